@@ -55,6 +55,11 @@ static bool ask_claims(void *arg, uint64_t queue_id, uint64_t opened)
     return pq->claims != NULL && pq->claims(pq->ended_arg, partition_index(pq->partition), queue_id, opened);
 }
 
+static int32_t epoch(void *arg)
+{
+    return partition_epoch(((struct partition_queues *)arg)->partition);
+}
+
 /* ---- high watermarks ----------------------------------------------------------------------------- */
 
 /* On one of the workers, which enters as a command does. */
@@ -112,6 +117,7 @@ void partition_queues_init(struct partition_queues *pq, struct partition *p,
         .arg = pq,
         .ended = ended,
         .ask_claims = ask_claims,
+        .epoch = epoch,
         .background = background,
         .opened = opened,
         .hw_moved = options->workers == NULL ? NULL : hw_moved,

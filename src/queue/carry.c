@@ -109,7 +109,7 @@ static bool put_queue(struct queue *q, size_t max, bool last, struct buf *out)
     struct buf state = {0};
 
     (void)queue_flush(q);
-    if (log_end(q->log) == 0 || q->carry_from == INT64_MAX)
+    if (!queue_has_past(q) || q->carry_from == INT64_MAX)
         return true;
     if (!put_log(&q->carry_from, q->spec.id, q->log, max, out))
         return false;
@@ -164,7 +164,8 @@ static uint64_t bytes_from(const struct log *log, int64_t from)
 {
     int64_t start = log_start(log), end = log_end(log);
 
-    return from >= end ? 0 : log_bytes(log) / (uint64_t)(end - start) * (uint64_t)(end - MAX_OF(from, start));
+    from = MAX_OF(from, start);
+    return from >= end ? 0 : log_bytes(log) / (uint64_t)(end - start) * (uint64_t)(end - from);
 }
 
 uint64_t queue_carry_left(struct queue_table *t)
@@ -191,7 +192,7 @@ void queue_shelve(struct queue *q)
     struct queue_table *t = q->table;
     struct queue_shelved *s;
 
-    if (q->failed != 0 || log_end(q->log) == 0)
+    if (q->failed != 0 || !queue_has_past(q))
         return;
     queue_shelf_clear(t, q->spec.id);
     mutex_lock(&t->shelf_mutex);

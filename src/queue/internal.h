@@ -139,10 +139,17 @@ struct queue {
     uint64_t opened; /* which opening of a queue of this process it is */
     struct queue_producer *producers; /* owned; those who forward to it, rule 16 */
     uint32_t producer_count, producer_cap;
+    int64_t began_at;   /* in memory, and begun empty: its first offset (open.c) */
     int64_t carry_from; /* in memory: the partition's next leader lacks the log from here on; INT64_MAX: it has all */
 
     uint64_t published, delivered, redelivered, acked, expired, dropped;
 };
+
+/* Whether anything was ever appended to it. */
+static inline bool queue_has_past(const struct queue *q)
+{
+    return log_end(q->log) > q->began_at;
+}
 
 /* The last batch of a producer of another node's front end. */
 struct queue_producer {

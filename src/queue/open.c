@@ -118,6 +118,20 @@ static bool is_short(const struct queue *q)
     return log_is_ready(q->log) && log_bytes(q->log) <= q->table->options.open_at_once_bytes;
 }
 
+/* Clients may still hold deliveries of a queue in memory that a crash has emptied, and name them by their offsets.
+ * So each epoch numbers from another place, or their acknowledgements would settle new messages. A checkpoint takes
+ * offsets below 2^46, half of which stay free to count in. */
+static int begin_in_memory(struct queue *q)
+{
+    const struct queue_table_options *o = &q->table->options;
+
+    if (o->epoch != NULL && !q->spec.exclusive)
+        q->began_at = (int64_t)(o->epoch(o->arg) & 0xfff) << 33;
+    q->head = q->began_at;
+    ackmap_init(&q->acks, q->began_at);
+    return q->began_at == 0 ? 0 : log_restart_at(q->log, q->began_at);
+}
+
 int queue_open(struct queue_table *t, const struct queue_spec *spec, int64_t now_ms, struct queue **ret)
 {
     struct queue *q = queue_find(t, spec->id);
@@ -162,7 +176,7 @@ int queue_open(struct queue_table *t, const struct queue_spec *spec, int64_t now
     if (err == 0 && q->on_disk)
         err = queue_recover(q);
     else if (err == 0)
-        ackmap_init(&q->acks, log_end(q->log));
+        err = begin_in_memory(q);
     err = settle(q, err);
     if (err == 0)
         *ret = q;

@@ -82,6 +82,7 @@ struct queue_table_options {
      * its last leader. True: they are being asked, and queue_claims_told follows. Under the lock; may
      * only post. NULL: nobody can hold any. */
     bool (*ask_claims)(void *arg, uint64_t queue_id, uint64_t opened);
+    int32_t (*epoch)(void *arg); /* of the partition. NULL: always 0 */
 };
 
 #define QUEUE_SEGMENT_BYTES (16u << 20) /* on a follower too: what is dead goes by whole segments */

@@ -428,7 +428,7 @@ void queue_enter(struct queue_table *t, struct queue *q)
     if (q->has_ttl && q->ready > 0)
         queue_mark_timed(q, t->now_ms);
     /* A queue that never held anything has given nobody anything. */
-    q->unclaimed = !q->spec.exclusive && log_end(q->log) > 0 && t->options.ask_claims != NULL &&
+    q->unclaimed = !q->spec.exclusive && queue_has_past(q) && t->options.ask_claims != NULL &&
                    t->options.ask_claims(t->options.arg, q->spec.id, q->opened);
 }
 

@@ -9,8 +9,10 @@ static struct fixture f, next;
 static void setup(void)
 {
     fixture_init(&f);
+    f.epoch = 4095;
     fixture_open(&f);
     fixture_init(&next);
+    next.epoch = 4096;
     fixture_open(&next);
 }
 
@@ -140,4 +142,28 @@ Test(carry, a_leader_that_goes_on_in_another_epoch_keeps_its_queues)
     queue_table_close(f.table);
     queue_shelf_clear(f.table, 0);
     cr_assert_eq(queue_ready(fixture_queue(&f, 7, false)), 0u);
+}
+
+Test(carry, what_was_held_of_a_queue_that_a_crash_emptied_names_no_new_message)
+{
+    static struct taster holder;
+    struct queue *q;
+
+    f.epoch = 1;
+    q = fixture_queue(&f, 7, false);
+    taster_init(&holder, &f);
+    publish_n(&f, q, 0, 3);
+    for (int i = 0; i < 3; i++)
+        taster_get(&holder, q, false);
+    cr_assert_eq(holder.count, 3);
+
+    next.epoch = 2;
+    next.asks = true;
+    q = fixture_queue(&next, 7, false);
+    cr_assert_not(queue_awaits_claims(q));
+    cr_assert_eq(queue_carry_left(next.table), 0);
+    publish_n(&next, q, 10, 3);
+    for (int i = 0; i < 3; i++)
+        cr_assert_not(queue_claim(q, NULL, &holder.got[i].handle));
+    cr_assert_eq(queue_ready(q), 3);
 }

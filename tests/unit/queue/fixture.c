@@ -55,6 +55,11 @@ static bool ask_claims(void *arg, uint64_t queue_id, uint64_t which)
     return f->asks;
 }
 
+static int32_t epoch(void *arg)
+{
+    return ((struct fixture *)arg)->epoch;
+}
+
 void fixture_open(struct fixture *f)
 {
     struct log_store_options so = {
@@ -68,6 +73,7 @@ void fixture_open(struct fixture *f)
     struct queue_table_options o = {
         .data_dir = f->dir,
         .partition = 7,
+        .epoch = epoch,
         .segment_bytes = f->segment_bytes,
         .checkpoint_bytes = f->checkpoint_bytes,
         .commit_at_end = f->commit_at_end,

@@ -21,6 +21,7 @@ struct fixture {
     struct queue_job *jobs; /* one; a second CHECKs */
     unsigned opened;        /* how often an opening ended, or claims were told */
     bool asks;              /* queues that are opened with a past wait for claims */
+    int32_t epoch;          /* of the partition */
     uint64_t asked;         /* the opening that waits */
 };
 
