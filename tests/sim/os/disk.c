@@ -119,6 +119,15 @@ static void write_all(int fd, const uint8_t *p, uint64_t from, uint64_t to)
     }
 }
 
+/* By the kernel: through the mapping each page would be a fault in each process. */
+static void make_durable(const struct disk *d, uint32_t slot, int fd, uint64_t from, uint64_t to)
+{
+    off64_t in = (off64_t)from, out = (off64_t)(slot * FILE_BYTES_MAX + from);
+
+    while ((uint64_t)in < to)
+        CHECK(copy_file_range(fd, &in, d->bytesfd, &out, to - (uint64_t)in, 0) > 0);
+}
+
 void file_written(struct disk *d, uint32_t slot, uint64_t from, uint64_t to)
 {
     struct file *f = &d->a->files[slot];
@@ -162,8 +171,7 @@ void file_sync(struct disk *d, uint32_t slot, uint64_t from, uint64_t to)
         if (kept < size)
             memset(bytes + kept, 0, size - kept);
     }
-    if (first < last)
-        read_all(fd, bytes + first, first, last);
+    make_durable(d, slot, fd, first, last);
     close(fd);
     if (whole)
         file_is_clean(f, size);
@@ -595,7 +603,7 @@ bool disk_flip(struct disk *d, const char *part, uint64_t from, uint64_t to, cha
 /* ---- opening -----------------------------------------------------------------------------------
  */
 
-static void *map_file(const char *dir, const char *name, size_t bytes)
+static void *map_file(const char *dir, const char *name, size_t bytes, int *ret_fd)
 {
     char *path = mem_printf("%s/%s", dir, name);
     int fd = __real_open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
@@ -604,7 +612,7 @@ static void *map_file(const char *dir, const char *name, size_t bytes)
     CHECK(fd >= 0 && __real_ftruncate(fd, (off_t)bytes) == 0);
     p = __real_mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE, fd, 0);
     CHECK(p != MAP_FAILED);
-    close(fd);
+    *ret_fd = fd;
     mem_free(path);
     return p;
 }
@@ -624,6 +632,7 @@ struct disk *disk_open(const char *dir)
     struct disk *d = mem_zalloc(sizeof(*d));
     char *files = mem_printf("%s/files", dir);
     struct stat st;
+    int fd;
 
     d->dir = mem_strdup(dir);
     d->root = mem_printf("%s/data", dir);
@@ -634,8 +643,9 @@ struct disk *disk_open(const char *dir)
     mem_free(files);
     CHECK(fstat(d->rootfd, &st) == 0);
     d->dev = st.st_dev;
-    d->a = map_file(dir, "account", sizeof(*d->a));
-    d->bytes = map_file(dir, "bytes", FILES_MAX * FILE_BYTES_MAX);
+    d->a = map_file(dir, "account", sizeof(*d->a), &fd);
+    close(fd);
+    d->bytes = map_file(dir, "bytes", FILES_MAX * FILE_BYTES_MAX, &d->bytesfd);
     if (d->a->boots == 0)
         disk_format(d, 0);
     return d;
@@ -647,6 +657,7 @@ void disk_close(struct disk *d, bool remove)
     munmap(d->bytes, FILES_MAX * FILE_BYTES_MAX);
     close(d->rootfd);
     close(d->filesfd);
+    close(d->bytesfd);
     if (remove) {
         empty_dir(d->dir);
         CHECK(__real_unlinkat(AT_FDCWD, d->dir, AT_REMOVEDIR) == 0);

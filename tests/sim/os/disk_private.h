@@ -64,7 +64,7 @@ struct disk {
     struct account *a;
     uint8_t *bytes; /* durable: FILE_BYTES_MAX a slot */
     char *dir, *root, *boot_id;
-    int rootfd, filesfd, fd;
+    int rootfd, filesfd, bytesfd;
     dev_t dev;
 };
 

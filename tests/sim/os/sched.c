@@ -412,8 +412,9 @@ static void map_shared(int fd, size_t size)
 
 /* ---- beginning ---- */
 
-/* jemalloc neither starts threads nor gives pages back by the real clock. */
-#define STEADY_MALLOC "background_thread:false,dirty_decay_ms:-1,muzzy_decay_ms:-1"
+/* jemalloc neither starts threads nor gives pages back by the real clock. Threads live too short here
+ * to pay for caches of their own. */
+#define STEADY_MALLOC "background_thread:false,dirty_decay_ms:-1,muzzy_decay_ms:-1,tcache:false"
 
 /* Looking for leaks stops threads by itself, which the run knows nothing of. */
 static char *steady_env[] = {"MALLOC_CONF=" STEADY_MALLOC, "ASAN_OPTIONS=detect_leaks=0", "TZ=UTC", NULL};
@@ -532,6 +533,18 @@ static void become(unsigned slot)
     sched_thread_enter(t);
 }
 
+/* Handlers of fork take and renew each lock of the allocator, which are most of the pages that a short
+ * life copies. None of them is held here: all other threads wait for the baton. Sanitizers need theirs. */
+int sched_fork(void)
+{
+    fflush(NULL);
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+    return fork();
+#else
+    return _Fork();
+#endif
+}
+
 int sched_spawn(const char *name, char **argv)
 {
     unsigned number = sh->processes;
@@ -555,8 +568,7 @@ int sched_spawn(const char *name, char **argv)
     snprintf(sh->process[number].name, sizeof(sh->process[number].name), "%s", name);
     t = new_thread(number);
     snprintf(t->name, sizeof(t->name), "main");
-    fflush(NULL);
-    pid = fork();
+    pid = sched_fork();
     if (pid < 0) {
         perror("sim: fork");
         abort();

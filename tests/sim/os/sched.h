@@ -74,6 +74,8 @@ enum { SCHED_PROCS_MAX = 64 };
  * run, 0 in the child. With argv the child becomes another program linked with the same wrap list,
  * which has its place from before main on. */
 int sched_spawn(const char *name, char **argv);
+/* fork(2) alone, of a process in which no other thread runs: the child has no place in a run. */
+int sched_fork(void);
 int sched_process(void); /* the caller's own number; 0 is the first */
 const char *sched_process_name(int process);
 bool sched_alive(int process);

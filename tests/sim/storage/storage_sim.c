@@ -298,8 +298,7 @@ static bool one(const struct options *o, struct run *r, uint64_t seed, void *con
             r->model = models[i];
     }
     rand_seed(&r->rand, seed * 0x9e3779b97f4a7c15ull + 7);
-    fflush(NULL);
-    pid = fork();
+    pid = sched_fork();
     if (pid == 0) {
         alarm(PATIENCE_S);
         signal(SIGCHLD, on_child);
