@@ -92,11 +92,9 @@ def use_of_keys_memory_and_time(t: Target) -> None:
         try:
             w.do("CONFIG", "SET", "latency-monitor-threshold", 5)
             w.do("LATENCY", "RESET")
-            slow = "local t = redis.call('TIME') repeat local n = redis.call('TIME') "
-            slow += "until (n[1] - t[1]) * 1e6 + n[2] - t[2] > 2e4"
-            w.do("EVAL", slow, 0)
+            w.do("EVAL", "for i = 1, 3e7 do end", 0)  # TIME stands still in a script
             latest = next(e for e in w.do("LATENCY", "LATEST") if e[0] == b"command")
-            assert abs(latest[1] - time.time()) < 60 and latest[2] >= 20 and latest[3] >= latest[2]
+            assert abs(latest[1] - time.time()) < 60 and latest[2] >= 5 and latest[3] >= latest[2]
             same(w.do("LATENCY", "HISTORY", "command")[-1], latest[1:3])
             contains(w.do("LATENCY", "GRAPH", "command"), b"command - high ")
             assert w.do("LATENCY", "RESET", "command", "none") == 1

@@ -165,6 +165,8 @@ ROWS = {
     "resp.idle_timeout": ("500ms", idle_client_is_closed),
     # No script runs here that could be too long: what is told of it follows.
     "resp.busy_reply_threshold": ("777ms", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "busy-reply-threshold")[1] == b"777"),
+    # A node alone has all its databases: cluster_resp_test.py looks for the effect.
+    "resp.cluster_databases": ("4", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "cluster-databases")[1] == b"4"),
     "kafka.message_max_bytes": ("2000", long_batch_is_refused),
     "kafka.num_partitions": ("9", lambda n: made_by_metadata(n)["partitions"] == 9),
     "kafka.auto_create_topics": ("false", lambda n: made_by_metadata(n) is None),
