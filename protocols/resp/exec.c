@@ -68,6 +68,8 @@ static struct partition_guard *guard_of_key(struct exec *x, struct slice key)
 {
     uint32_t index = exec_index_of_key(x, key), low = 0, high = x->guards_count;
 
+    if (index < high && partition_index(x->guards[index].p) == index) /* all are held, mostly */
+        return &x->guards[index];
     while (low < high) {
         uint32_t mid = (low + high) / 2;
 
@@ -204,6 +206,25 @@ bool exec_enter_keys(struct exec *x, const struct command_keys *keys)
             break;
     }
     return exec_enter_indexes(x, n);
+}
+
+/* P6 within one command, whose partitions are held: the cache misses of its first keys overlap. */
+static void prefetch_keys(struct exec *x, const struct command_keys *keys)
+{
+    enum { AHEAD = 32 };
+    const struct kv *kv[AHEAD];
+    uint64_t hash[AHEAD];
+    uint32_t n = 0, chained = 0;
+
+    for (uint32_t i = keys->first; i <= keys->last && n < AHEAD && x->argv[i].len < 1024; i += keys->step, n++) {
+        kv[n] = (x->guards_count == 1 ? x->guards : guard_of_key(x, x->argv[i]))->kv.kv;
+        hash[n] = kv_key_hash(x->argv[i]);
+        kv_prefetch_bucket(kv[n], x->s->db, hash[n]);
+    }
+    for (uint32_t k = 0; k < n; k++)
+        chained |= (uint32_t)!kv_prefetch_entry(kv[k], x->s->db, hash[k]) << k;
+    for (; chained != 0; chained &= chained - 1)
+        kv_prefetch_chained(kv[__builtin_ctz(chained)], x->s->db, hash[__builtin_ctz(chained)]);
 }
 
 int exec_leave(struct exec *x)
@@ -752,6 +773,8 @@ enum exec_outcome run_one(struct session *s, const struct request *q, const stru
             goto suppress;
         }
         mark = x.r.out->len;
+        if (keys.last >= keys.first + 2 * keys.step)
+            prefetch_keys(&x, &keys);
     }
     if (GM_LIKELY(q->size < LARGE_COMMAND) || !refuse_large(&x, &keys, q->size)) {
         if (GM_UNLIKELY(q->size >= ASIDE_BYTES) && aside_takes(&x)) {
@@ -790,12 +813,17 @@ suppress:
     return x.outcome;
 }
 
-/* A command that may join others of its partition: one key, nothing that waits or spans, not large, and nothing
- * refused; where a user's rules may refuse some keys, each is asked about by itself. */
+/* Not large, and nothing refused; where a user's rules may refuse some keys, each is asked about by itself. */
+static inline bool is_plain(struct session *s, const struct request *q, const struct command *cmd)
+{
+    return q->argc >= 2 && q->size < LARGE_COMMAND && command_arity_ok(cmd, q->argc) && !s->in_multi && !s->reply_off &&
+           !s->reply_skip && !s->restricted;
+}
+
+/* A command that may join others of its partition: one key, nothing that waits or spans. */
 static bool may_join(struct session *s, const struct request *q, const struct command *cmd)
 {
-    return cmd != NULL && cmd->one_key && q->argc >= 2 && q->size < LARGE_COMMAND &&
-           command_arity_ok(cmd, q->argc) && !s->in_multi && !s->reply_off && !s->reply_skip && !s->restricted;
+    return cmd != NULL && cmd->one_key && is_plain(s, q, cmd);
 }
 
 /* In a cluster, writes do not join reads: a replica may have been entered for these (READONLY), and too few
@@ -895,6 +923,21 @@ static void plan_batch(struct session *s, const struct request *q, uint32_t n, s
         prefetch(s, n, plan->index, plan->hashes);
 }
 
+/* The append of these n commands has failed. */
+static void take_all_back(struct exec *x, size_t mark, int err, const struct request *q, uint32_t n)
+{
+    bool gone = x->unknown || x->outcome == EXEC_BLOCKED; /* as in run_one */
+
+    x->cmd = NULL;
+    x->r.out->len = mark;
+    if (gone)
+        conn_abort(x->s->c, err);
+    for (uint32_t k = 0; k < n && !gone; k++) {
+        x->slot = placement_slot(q[k].argv[1]);
+        take_back(x, x->r.out->len, err);
+    }
+}
+
 /* The commands from `i` on that share a partition and may join, under one acquisition. Where the run ends; `i` itself when it
  * is parked. `x` is set up for the first of them, which was not refused; x->cmd is NULL behind one that was, or that failed.
  * *ticks: since when the first is under way; a command's time begins where that of the one before ended, or its append. */
@@ -940,24 +983,62 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
     err = exec_leave(x);
     if (g.wrote) /* the append is not the next command's time */
         *ticks = clock_ticks();
-    if (GM_UNLIKELY(err != 0)) {
-        bool gone = x->unknown || x->outcome == EXEC_BLOCKED; /* as in run_one */
-
-        x->cmd = NULL;
-        x->r.out->len = mark;
-        if (gone)
-            conn_abort(s->c, err);
-        for (uint32_t t = i; t < k && !gone; t++) {
-            x->slot = placement_slot(q[t].argv[1]);
-            take_back(x, x->r.out->len, err);
-        }
-    }
+    if (GM_UNLIKELY(err != 0))
+        take_all_back(x, mark, err, q + i, k - i);
     return k;
+}
+
+/* Where the MSETs from `i` on end that may be one write: on a node alone, since a cluster's are of one partition each. */
+static uint32_t end_of_msets(struct session *s, const struct request *q, uint32_t i, uint32_t n, const struct plan *plan)
+{
+    while (i < n && plan->cmds[i] == &command_table[COMMAND_MSET] && is_plain(s, &q[i], plan->cmds[i]) &&
+           !cluster_on(s->w->front) && !transaction_in_pieces(s))
+        i++;
+    return i;
+}
+
+/* These n MSETs under one acquisition of all their partitions: a batch a partition, where each would write as many
+ * as it has keys. False: nothing was done, each is to run and be refused or parked by itself. */
+static bool run_msets(struct session *s, const struct request *q, uint32_t n)
+{
+    struct command_keys keys = {.first = 1, .step = 2};
+    uint32_t held = 0;
+    uint64_t ticks;
+    struct exec x;
+    size_t mark;
+    int err;
+
+    exec_init(&x, s, q);
+    x.cmd = &command_table[COMMAND_MSET];
+    mark = x.r.out->len;
+    for (uint32_t k = 0; k < n; k++)
+        for (uint32_t i = 1; i < q[k].argc && held < partitions_count(s->w->front->o.partitions); i += 2)
+            held = exec_index_add(&x, held, exec_index_of_key(&x, q[k].argv[i]));
+    if (exec_refuse(&x) || partition_enter_set(s->w->front->o.partitions, s->w->indexes, held, s->db, NULL, s->w->guards) != 0) {
+        x.r.out->len = mark;
+        return false;
+    }
+    x.guards = s->w->guards;
+    x.guards_count = held;
+    ticks = clock_ticks();
+    for (uint32_t k = 0; k < n; k++) {
+        x.argv = q[k].argv;
+        x.argc = q[k].argc;
+        keys.last = x.argc - 1;
+        prefetch_keys(&x, &keys);
+        ticks = exec_call(&x, ticks);
+        note_command(&x);
+    }
+    err = exec_leave(&x);
+    if (GM_UNLIKELY(err != 0))
+        take_all_back(&x, mark, err, q, n);
+    return true;
 }
 
 uint32_t run_batch(struct session *s, const struct request *q, uint32_t n, enum exec_outcome *ret_outcome)
 {
     const struct command *admitted = NULL; /* was not refused, and nothing ran since that changes what is */
+    bool singly = false;                   /* MSETs could not be run together */
     struct plan plan;
     uint64_t ticks;
     uint32_t i = 0;
@@ -974,6 +1055,13 @@ uint32_t run_batch(struct session *s, const struct request *q, uint32_t n, enum 
             return i;
         if (!may_join(s, &q[i], plan.cmds[i])) {
             admitted = NULL;
+            end = singly ? i : end_of_msets(s, q, i, n, &plan);
+            if (end > i + 1) {
+                singly = !run_msets(s, &q[i], end - i);
+                i = singly ? i : end;
+                ticks = clock_ticks();
+                continue;
+            }
             *ret_outcome = run_one(s, &q[i], plan.cmds[i]);
             if (*ret_outcome == EXEC_PARKED)
                 return i;

@@ -114,3 +114,49 @@ Test(exec, an_unwanted_reply_is_left_out_however_long_it_is)
     cr_assert_str_eq(rig_hear(&r, 10000), "+OK\r\n");
     rig_stop(&r);
 }
+
+/* With eight partitions a, b and c lie in three. Inline commands would run one by one. */
+static const char msets[] = "*5\r\n$4\r\nMSET\r\n$1\r\na\r\n$1\r\n1\r\n$1\r\nb\r\n$1\r\n1\r\n"
+                            "*4\r\n$4\r\nMSET\r\n$1\r\na\r\n$1\r\n9\r\n$1\r\nb\r\n"
+                            "*5\r\n$4\r\nMSET\r\n$1\r\nc\r\n$1\r\n2\r\n$1\r\na\r\n$1\r\n2\r\n";
+
+Test(exec, msets_of_a_pipeline_are_one_batch_a_partition)
+{
+    struct partitions *ps;
+    struct rig r;
+
+    rig_init(&r);
+    r.po.count = PARTITIONS;
+    rig_start(&r);
+    ps = r.front->o.partitions;
+    rig_say(&r, msets);
+    cr_assert_str_eq(rig_hear(&r, 10000),
+                     "+OK\r\n-ERR wrong number of arguments for 'mset' command\r\n+OK\r\n");
+    rig_say(&r, "MGET a b c\r\n");
+    cr_assert_str_eq(rig_hear(&r, 10000), "*3\r\n$1\r\n2\r\n$1\r\n1\r\n$1\r\n2\r\n");
+    /* two effects, and the participants once */
+    cr_assert_eq(
+        log_end(partition_main_log(partitions_get(ps, placement_of_key(SLICE_LIT("a"), PARTITIONS)))), 3);
+    rig_stop(&r);
+}
+
+Test(exec, msets_that_the_disk_refuses_are_all_told_so)
+{
+    const char *said;
+    struct rig r;
+
+    rig_init(&r);
+    r.po.count = PARTITIONS;
+    r.lo.failpoint = "append:2:enospc";
+    rig_start(&r);
+    rig_say(&r, msets);
+    said = rig_hear(&r, 10000);
+    for (int i = 0; i < 3; i++, said = strchr(said, '\n') + 1)
+        cr_assert_eq(*said, '-', "%s", said);
+    do {
+        rig_say(&r, "EXISTS a b c\r\n");
+        said = rig_hear(&r, 10000);
+    } while (*said == '-'); /* memory is being rebuilt */
+    cr_assert_str_eq(said, ":0\r\n");
+    rig_stop(&r);
+}
