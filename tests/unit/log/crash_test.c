@@ -807,10 +807,10 @@ Test(crash, a_segment_behind_the_end_that_cannot_be_removed_stops_the_log)
 
 Test(crash, a_batch_whose_offset_changed_on_disk_is_damage_and_not_another_one)
 {
-    /* the first, which then looks like the 17th; the last; and one that no other follows */
+    /* the first, which then looks like the 17th; one in the midst; the last; and one that no other follows */
     static const struct {
         unsigned at, of;
-    } rows[] = {{0, 40}, {39, 40}, {0, 1}};
+    } rows[] = {{0, 40}, {5, 40}, {39, 40}, {0, 1}};
 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct rig r;
@@ -829,12 +829,16 @@ Test(crash, a_batch_whose_offset_changed_on_disk_is_damage_and_not_another_one)
         rig_flip(rig_segment(&r, topic, 0), rows[i].at * (rig_size(rig_segment(&r, topic, 0)) / rows[i].of) + 7);
         rig_open(&r);
         l = rig_log(&r, LOG_TOPIC, topic, 1);
-        cr_assert_eq(log_read(l, rows[i].at, rows[i].of, 100000, false, &span), ERR_CORRUPT);
         log_cursor_init(&c, l, 0, 100000);
-        while ((rc = log_cursor_next(&c, &h, &batch)) == 1)
-            ;
+        for (int64_t next = 0; (rc = log_cursor_next(&c, &h, &batch)) == 1; next++)
+            cr_assert_eq(h.base_offset, next);
         cr_assert_eq(rc, ERR_CORRUPT);
         log_cursor_fini(&c);
+        log_close(l);
+        rig_close(&r);
+        rig_open(&r);
+        l = rig_log(&r, LOG_TOPIC, topic, 1);
+        cr_assert_eq(log_read(l, rows[i].at, rows[i].of, 100000, false, &span), ERR_CORRUPT);
         log_close(l);
         rig_fini(&r);
     }

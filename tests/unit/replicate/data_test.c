@@ -177,6 +177,34 @@ Test(data, a_topic_that_asks_for_more_in_sync_replicas_gets_them)
     sim_end(&s);
 }
 
+/* The controller may not have put it into the set, and nobody would know of the copy. */
+Test(data, a_member_whose_addition_got_no_answer_is_none_of_those_a_topic_asks_for)
+{
+    struct log *l;
+
+    sim_init(&s, 3, 1);
+    sim_begin(&s, 3);
+    create_topic("t", 1, "3");
+    cr_assert_eq(sim_leader(&s, 0), 1);
+    l = open_topic(1, "t", 0);
+    sim_isolate(&s, 3, true);
+    append(l, 1, 10);
+    cr_assert(SIM_WAIT(sim_insync(&s, 0) == 2));
+    __atomic_store_n(&s.cut[1][0], true, __ATOMIC_SEQ_CST); /* the leader from the controller */
+    sim_isolate(&s, 3, false);
+    cr_assert(SIM_WAIT(sim_has_proposed(&s, 3)));
+    for (int i = 0; i < 300; i++) {
+        if (i % 30 == 0)
+            append(l, 1, 10);
+        cr_assert_eq(log_hw(l), 0);
+        sim_nap();
+    }
+    __atomic_store_n(&s.cut[1][0], false, __ATOMIC_SEQ_CST);
+    cr_assert(SIM_WAIT(log_hw(l) == 11));
+    log_close(l);
+    sim_end(&s);
+}
+
 Test(data, a_topic_may_ask_for_another_number_later)
 {
     struct buf command = {0}, configs = {0};

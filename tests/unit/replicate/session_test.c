@@ -156,19 +156,6 @@ Test(session, a_member_of_the_set_that_a_new_leader_has_not_heard_holds_the_wate
     sim_end(&s);
 }
 
-/* A set of so many members was proposed, and no answer came. */
-static bool has_proposed(unsigned members)
-{
-    struct topo_insync_request q = {.insync.count = members};
-    struct buf command = {0};
-    size_t size;
-
-    topo_cmd_partition_insync(&command, &q);
-    size = command.len;
-    buf_fini(&command);
-    return __atomic_load_n(&s.unanswered, __ATOMIC_SEQ_CST) >= size;
-}
-
 /* The controller may have put it into the set: its next leader may be elected from there. */
 Test(session, a_member_whose_addition_got_no_answer_holds_the_watermark)
 {
@@ -186,7 +173,7 @@ Test(session, a_member_whose_addition_got_no_answer_holds_the_watermark)
     __atomic_store_n(&s.cut[1][0], true, __ATOMIC_SEQ_CST); /* the leader from the controller */
     sim_isolate(&s, 3, false);
     cr_assert(SIM_WAIT(log_end(at_3) == upto));
-    cr_assert(SIM_WAIT(has_proposed(3)));
+    cr_assert(SIM_WAIT(sim_has_proposed(&s, 3)));
     sim_isolate(&s, 3, true);
     for (int i = 0; i < 400; i++) /* nor was it there a moment ago (R16) */
         sim_nap();
@@ -221,7 +208,7 @@ Test(session, a_member_whose_addition_got_no_answer_is_none_of_those_asked_for)
     __atomic_store_n(&s.cut[1][2], false, __ATOMIC_SEQ_CST);
     __atomic_store_n(&s.cut[2][1], false, __ATOMIC_SEQ_CST);
     cr_assert(SIM_WAIT(log_end(at_2) == upto));
-    cr_assert(SIM_WAIT(has_proposed(2)));
+    cr_assert(SIM_WAIT(sim_has_proposed(&s, 2)));
     for (int i = 0; i < 600; i++) {
         cr_assert_lt(log_hw(at_1), upto);
         sim_nap();

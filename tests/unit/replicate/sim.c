@@ -272,6 +272,18 @@ bool sim_is_insync(struct sim *s, uint32_t partition, uint32_t node)
     return topo_is_insync(&p, node);
 }
 
+bool sim_has_proposed(struct sim *s, unsigned members)
+{
+    struct topo_insync_request q = {.insync.count = members};
+    struct buf command = {0};
+    size_t size;
+
+    topo_cmd_partition_insync(&command, &q);
+    size = command.len;
+    buf_fini(&command);
+    return __atomic_load_n(&s->unanswered, __ATOMIC_SEQ_CST) >= size;
+}
+
 struct partition *sim_partition(struct sim *s, uint32_t id, uint32_t partition)
 {
     return partitions_get(s->node[id].ps, partition);

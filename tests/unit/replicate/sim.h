@@ -59,6 +59,7 @@ void sim_isolate(struct sim *s, uint32_t id, bool cut);
 uint32_t sim_leader(struct sim *s, uint32_t partition);
 uint32_t sim_insync(struct sim *s, uint32_t partition); /* how many */
 bool sim_is_insync(struct sim *s, uint32_t partition, uint32_t node);
+bool sim_has_proposed(struct sim *s, unsigned members); /* an in-sync set of so many, and no answer came */
 struct partition *sim_partition(struct sim *s, uint32_t id, uint32_t partition);
 
 int sim_set(struct sim *s, uint32_t id, const char *key, const char *value, int64_t *ret_end); /* on that node, at level leader */
