@@ -368,6 +368,7 @@ def long_strings_are_answered_in_their_place():
         assert c.pipeline([("RPUSH", "l", *many), ("LLEN", "l"), ("HSET", "h", *many), ("HLEN", "h"), ("SADD", "s", *many), ("SCARD", "s")]) == \
             [100_000, 100_000, 50_000, 50_000, 100_000, 100_000]
         # Their replies are longer than what may wait, and nobody reads one before all is sent.
+        c = Resp(node.ports["resp"])  # the kernel's buffers of the former have grown enough to take it all
         c.call("SET", "k" * 200, b"x" * 500)
         c.send(c.encode("GET", "k" * 200) * 60_000)
         c.sock.shutdown(socket.SHUT_WR)
