@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/fileio.h"
 #include "rig.h"
 
 #define DIR_A "p-0001/main"
@@ -251,4 +252,30 @@ Test(arrive, behind_a_hole_of_a_queues_log)
         log_close(b);
         rig_fini(&r);
     }
+}
+
+/* A power cut took it, and a kill came before there was another. */
+Test(arrive, makes_the_directory_of_a_log_that_the_ledger_knows)
+{
+    struct log_arrival *given_up;
+    struct log *a, *b;
+    struct buf first;
+    struct rig r;
+    char path[128];
+
+    rig_init(&r);
+    a = rig_log(&r, LOG_MAIN, DIR_A, 1);
+    b = rig_log(&r, LOG_MAIN, DIR_B, 2);
+    rig_append(&r, a, 1, 1000);
+    first = batch_at(a, 0);
+    cr_assert_eq(log_arrival_begin(b, first.data, &given_up), 0);
+    log_arrival_free(given_up);
+    buf_fini(&first);
+    snprintf(path, sizeof(path), "%s/%s", r.dir, DIR_B);
+    file_remove_tree(path);
+    arrive(a, b, 0, 100);
+    cr_assert_eq(rig_check(b, 0, 1), 1);
+    log_close(a);
+    log_close(b);
+    rig_fini(&r);
 }

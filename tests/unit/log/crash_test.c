@@ -357,7 +357,7 @@ static void begun_late_once(struct rig *r)
     appended(r, other, 10);
     cr_assert_eq(log_restart_at(l, 100), 0);
     appended(r, l, 10);
-    cr_assert_eq(log_truncate(other, 5), 0); /* writes what waits for the ledger, too */
+    cr_assert_eq(log_restart_at(other, 50), 0); /* writes what waits for the ledger, too */
 }
 
 static void begun_later_again(struct rig *r)
@@ -368,24 +368,33 @@ static void begun_later_again(struct rig *r)
     appended(r, l, 10);
 }
 
+static void begun_later_behind_a_round(struct rig *r)
+{
+    cr_assert_eq(log_recover(rig_log(r, LOG_TOPIC, topic, 1)), 0);
+    synced(r);
+    begun_later_again(r);
+}
+
 Test(crash, a_log_that_begins_again_behind_a_power_cut_survives_a_kill)
 {
-    struct rig r;
-    struct log *l;
+    for (int round = 0; round < 2; round++) {
+        struct rig r;
+        struct log *l;
 
-    rig_init(&r);
-    rig_close(&r);
-    r.opt.boot_id = boots[0];
-    rig_crash(&r, begun_late_once);
-    r.opt.boot_id = boots[1];
-    rig_crash(&r, begun_later_again);
-    rig_open(&r);
-    l = rig_log(&r, LOG_TOPIC, topic, 1);
-    cr_assert_eq(log_recover(l), 0);
-    cr_assert_eq(log_end(l), 410);
-    cr_assert_eq(rig_check(l, 400, 410), 10);
-    log_close(l);
-    rig_fini(&r);
+        rig_init(&r);
+        rig_close(&r);
+        r.opt.boot_id = boots[0];
+        rig_crash(&r, begun_late_once);
+        r.opt.boot_id = boots[1];
+        rig_crash(&r, round ? begun_later_behind_a_round : begun_later_again);
+        rig_open(&r);
+        l = rig_log(&r, LOG_TOPIC, topic, 1);
+        cr_assert_eq(log_recover(l), 0);
+        cr_assert_eq(log_end(l), 410);
+        cr_assert_eq(rig_check(l, 400, 410), 10);
+        log_close(l);
+        rig_fini(&r);
+    }
 }
 
 static void deleted_and_made(struct rig *r)
@@ -459,6 +468,32 @@ Test(crash, a_log_whose_identity_was_damaged_keeps_its_files)
     cr_assert_eq(log_open(r.s, &(struct log_options){.kind = LOG_TOPIC, .dir = topic, .log_id = 1}, &l),
                  ERR_CORRUPT);
     cr_assert_gt(rig_size(rig_segment(&r, topic, 0)), 0);
+    log_close(l);
+    rig_fini(&r);
+}
+
+/* A copy that is called damaged may be thrown away. A directory in the file's place fails each read. */
+Test(crash, an_identity_that_cannot_be_read_is_no_damage)
+{
+    char path[160], aside[170];
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    rig_crash(&r, never_synced);
+    snprintf(path, sizeof(path), "%s/%s/identity", r.dir, topic);
+    snprintf(aside, sizeof(aside), "%s.aside", path);
+    cr_assert(rename(path, aside) == 0 && mkdir(path, 0750) == 0);
+    rig_open(&r);
+    cr_assert_eq(log_open(r.s, &(struct log_options){.kind = LOG_TOPIC, .dir = topic, .log_id = 1}, &l),
+                 ERR_IO);
+    log_close(l);
+    rig_close(&r);
+    cr_assert(rmdir(path) == 0 && rename(aside, path) == 0);
+    rig_open(&r);
+    l = rig_log(&r, LOG_TOPIC, topic, 1);
+    cr_assert_eq(rig_check(l, 0, 10), 10);
     log_close(l);
     rig_fini(&r);
 }
@@ -702,6 +737,35 @@ Test(crash, a_log_that_began_again_and_went_on_behind_a_hole_survives_kills)
     rig_fini(&r);
 }
 
+static void started_in_the_hole(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_QUEUE, queue, 1);
+
+    cr_assert_eq(log_advance_start(l, 15), 0);
+    synced(r);
+}
+
+Test(crash, an_empty_file_in_front_of_a_hole_is_no_damage_when_the_start_has_moved_into_that)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.boot_id = boots[0];
+    rig_crash(&r, gone_on_behind_an_empty_segment);
+    rig_crash(&r, started_in_the_hole);
+    fclose(fopen(rig_segment(&r, queue, 10), "a")); /* its unlink was still due */
+    r.opt.boot_id = boots[1];
+    rig_open(&r);
+    l = rig_log(&r, LOG_QUEUE, queue, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(log_end(l), 21);
+    cr_assert_eq(batches(l, log_start(l)), 1);
+    log_close(l);
+    rig_fini(&r);
+}
+
 static void dropped_in_front_of_a_hole(struct rig *r)
 {
     struct log *l = rig_log(r, LOG_QUEUE, queue, 1);
@@ -826,7 +890,8 @@ Test(crash, a_batch_whose_offset_changed_on_disk_is_damage_and_not_another_one)
         appended(&r, l, (int)rows[i].of);
         log_close(l);
         rig_close(&r);
-        rig_flip(rig_segment(&r, topic, 0), rows[i].at * (rig_size(rig_segment(&r, topic, 0)) / rows[i].of) + 7);
+        rig_flip(rig_segment(&r, topic, 0),
+                 rows[i].at * (rig_size(rig_segment(&r, topic, 0)) / rows[i].of) + 7);
         rig_open(&r);
         l = rig_log(&r, LOG_TOPIC, topic, 1);
         log_cursor_init(&c, l, 0, 100000);

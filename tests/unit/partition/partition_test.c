@@ -325,6 +325,43 @@ Test(set, no_round_takes_its_positions_while_a_command_is_under_way)
     rig_fini(&r);
 }
 
+static bool backgrounds_go_on; /* atomic */
+
+static void hold_background(struct bg_job *job)
+{
+    (void)job;
+    while (!ALOAD(&backgrounds_go_on))
+        usleep(1000);
+}
+
+/* What a mark covers passes for complete. */
+Test(set, no_round_takes_its_positions_before_recovery_has_judged)
+{
+    struct bg_job holders[2] = {{.run = hold_background}, {.run = hold_background}};
+    struct rig r;
+    struct syncer s = {.r = &r};
+    pthread_t thread;
+
+    rig_init(&r, 4);
+    r.so.sync_interval_ms = 100000;
+    cr_assert_eq(rig_try_open_store(&r), 0);
+    r.po.store = r.store;
+    r.po.workers = r.ws;
+    cr_assert_eq(partitions_new(&r.po, &r.ps), 0);
+    for (unsigned i = 0; i < r.worker_count; i++)
+        bg_submit(r.ws, BG_FREE, &holders[i]);
+    partitions_recover(r.ps, NULL, NULL, NULL);
+    cr_assert_eq(pthread_create(&thread, NULL, sync_once, &s), 0);
+    usleep(100000);
+    cr_assert_not(ALOAD(&s.done));
+    ASTORE(&backgrounds_go_on, true);
+    pthread_join(thread, NULL);
+    while (!partitions_ready(r.ps))
+        usleep(1000);
+    rig_close(&r);
+    rig_fini(&r);
+}
+
 static void wait_open(struct rig *r)
 {
     for (uint32_t i = 0; i < r->po.count; i++) {
