@@ -15,6 +15,7 @@
 #define ENTRIES_MAX 8192
 #define ASKED_MAX 24
 #define BATCH_MAX 8
+#define REFUSED_MAX 100 /* more than a life has steps */
 
 struct known_entry {
     uint64_t term;
@@ -52,8 +53,9 @@ struct raft_model {
     struct known_entry entry[ENTRIES_MAX]; /* by index */
     struct known_vote vote;
     struct known_snapshot snapshot;
-    struct known_snapshot refused; /* the last that found no room: it may be there all the same */
-    bool refused_log;              /* ... and an empty log behind it */
+    struct known_snapshot refused[REFUSED_MAX]; /* since then: any may be there all the same */
+    unsigned refused_n;
+    bool refused_log; /* ... and an empty log behind the last */
     /* asked since, in order */
     unsigned asked_n;
     struct asked asked[ASKED_MAX];
@@ -126,12 +128,15 @@ static bool find_state(struct raft_model *m, const struct raft_recovered *rec,
 static bool find_refused(struct raft_model *m, const struct raft_recovered *rec,
                          const struct known_snapshot *found)
 {
-    if (m->refused.index == 0)
-        return false;
-    m->snapshot = m->refused;
-    if (m->refused_log && m->last < m->refused.index)
-        m->last = m->refused.index;
-    return find_state(m, rec, found);
+    for (unsigned i = 0; i < m->refused_n; i++) {
+        if (!same_snapshot(&m->refused[i], found))
+            continue;
+        m->snapshot = m->refused[i];
+        if (m->refused_log && i + 1 == m->refused_n)
+            m->last = MAX_OF(m->last, m->snapshot.index);
+        return find_state(m, rec, found);
+    }
+    return false;
 }
 
 /* Nobody is told of a snapshot that found no room, and writes go on behind it. */
@@ -199,7 +204,7 @@ static void check(struct run *r, struct raft_model *m, const struct raft_recover
                   "leaves; durable to %llu",
                   (unsigned long long)(rec->base + rec->entry_count), (unsigned long long)found.index,
                   (unsigned long long)last);
-    m->refused = (struct known_snapshot){0};
+    m->refused_n = 0;
     m->asked_n = 0;
     m->last_asked = m->last;
     m->term = MAX_OF(rec->term, m->last == 0 ? 0 : m->entry[m->last].term);
@@ -218,7 +223,8 @@ static void finished(struct raft_model *m, unsigned n)
         if (a->kind == INSTALL && a->done)
             m->last = a->snapshot.index;
         if (a->kind != WRITE) {
-            m->refused = a->done ? (struct known_snapshot){0} : a->snapshot;
+            m->refused[m->refused_n] = a->snapshot;
+            m->refused_n = a->done ? 0 : m->refused_n + 1;
             m->refused_log = a->kind == INSTALL && !a->done;
         }
         if (a->truncate_from != 0)
@@ -311,8 +317,9 @@ static void do_write(struct run *r, struct raft_model *m)
     if (m->term > 0 && chance(r, 80) && m->last_asked + BATCH_MAX + 2 < ENTRIES_MAX) {
         uint64_t low = MAX_OF(m->snapshot.index, m->asked_n == 0 ? 0 : m->last_asked);
 
-        if (!m->refused_log) /* what a snapshot was asked for is committed, though there was no room for it */
-            low = MAX_OF(low, m->refused.index);
+        /* What a snapshot was asked for is committed, though there was no room for it. */
+        for (unsigned i = 0; i < m->refused_n && !m->refused_log; i++)
+            low = MAX_OF(low, m->refused[i].index);
         if (chance(r, 15) && low < m->last_asked) {
             m->last_asked = low + draw(r, m->last_asked - low);
             up.truncate_from = a->truncate_from = m->last_asked + 1;
