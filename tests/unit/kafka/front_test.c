@@ -882,9 +882,17 @@ Test(front, members_that_died_with_the_coordinator_lose_their_session, .timeout 
     node_start(&n, n.dir, 0);
     client_open(&c, &n);
     cr_assert_not(is_empty("g"));
-    for (unsigned i = 0; i < 400 && !is_empty("g"); i++)
-        usleep(100000);
-    cr_assert(is_empty("g"));
+    for (unsigned starts = 0; starts < 3 && !is_empty("g"); starts++) { /* a slow machine may stop before it was saved */
+        for (unsigned i = 0; i < 400 && !is_empty("g"); i++)
+            usleep(100000);
+        cr_assert(is_empty("g"));
+        usleep(500000);
+        client_close(&c);
+        node_stop(&n);
+        node_start(&n, n.dir, 0);
+        client_open(&c, &n);
+    }
+    cr_assert(is_empty("g"), "the dead are back behind the next start");
     end();
 }
 

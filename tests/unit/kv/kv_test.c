@@ -82,6 +82,47 @@ Test(kv, the_same_with_tiny_limits_of_the_compact_forms)
         run_model(seed, &o, 5, 6000, false);
 }
 
+Test(kv, a_member_of_a_large_sorted_set_moves_with_its_score)
+{
+    struct kv_zadd done;
+    struct fixture f;
+    uint64_t rank;
+    double score;
+
+    fixture_init(&f, NULL);
+    for (unsigned i = 0; i < 1000; i++) {
+        char name[20];
+        struct kv_scored item = {slice_of(name, (size_t)sprintf(name, "m%u", i)), i};
+
+        cr_assert_eq(kv_zset_add(&f.c, S("z"), &item, 1, 0, &done), 0);
+    }
+    cr_assert_eq(kv_zset_add(&f.c, S("z"), &(struct kv_scored){S("m3"), 700.5}, 1, 0, &done), 0);
+    cr_assert_eq(kv_zset_rank(&f.c, S("z"), S("m3"), &rank, &score), 0);
+    cr_assert_eq(rank, 700);
+    fixture_fini(&f);
+}
+
+static void is_timed(enum kv_timed done, void *arg)
+{
+    cr_assert_eq(done, KV_TIMED_SET);
+}
+
+Test(kv, a_field_that_is_set_again_has_no_time_to_live)
+{
+    const struct slice pairs[] = {S("a"), S("1"), S("b"), S("2")}, names[] = {S("a"), S("b")};
+    const int64_t due = INT64_C(4000000000000);
+    struct fixture f;
+    uint64_t added;
+
+    fixture_init(&f, NULL);
+    cr_assert_eq(kv_hash_set(&f.c, S("h"), pairs, 2, &added), 0);
+    cr_assert_eq(kv_fields_expire_at(&f.c, S("h"), names, 2, due, KV_WHEN_ALWAYS, is_timed, NULL), 0);
+    cr_assert_eq(kv_hash_set(&f.c, S("h"), pairs, 1, &added), 0);
+    cr_assert_eq(kv_field_expire_time(&f.c, S("h"), S("a")), -1);
+    cr_assert_eq(kv_field_expire_time(&f.c, S("h"), S("b")), due);
+    fixture_fini(&f);
+}
+
 Test(kv, effects_of_each_kind_were_written)
 {
     struct fixture f;

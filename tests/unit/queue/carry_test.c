@@ -146,7 +146,7 @@ Test(carry, a_leader_that_goes_on_in_another_epoch_keeps_its_queues)
 
 Test(carry, what_was_held_of_a_queue_that_a_crash_emptied_names_no_new_message)
 {
-    static struct taster holder;
+    static struct taster holder, other;
     struct queue *q;
 
     f.epoch = 1;
@@ -163,7 +163,12 @@ Test(carry, what_was_held_of_a_queue_that_a_crash_emptied_names_no_new_message)
     cr_assert_not(queue_awaits_claims(q));
     cr_assert_eq(queue_carry_left(next.table), 0);
     publish_n(&next, q, 10, 3);
+    taster_init(&other, &next);
+    for (int i = 0; i < 3; i++) {
+        taster_get(&other, q, false);
+        queue_settle(q, NULL, QUEUE_ACK, &holder.got[i].handle, 1);
+    }
     for (int i = 0; i < 3; i++)
-        cr_assert_not(queue_claim(q, NULL, &holder.got[i].handle));
+        queue_settle(q, NULL, QUEUE_REQUEUE, &other.got[i].handle, 1);
     cr_assert_eq(queue_ready(q), 3);
 }
