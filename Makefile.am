@@ -25,6 +25,7 @@ PHONY_EXTRA =
 include src/base/module.mk
 include src/config/module.mk
 include src/metrics/module.mk
+include src/sasl/module.mk
 include src/io/module.mk
 include src/log/module.mk
 include src/rdb/module.mk
@@ -37,6 +38,7 @@ include cluster/raft/module.mk
 include cluster/topology/module.mk
 include cluster/replicate/module.mk
 include cluster/member/module.mk
+include cluster/login/module.mk
 include protocols/http/module.mk
 include protocols/resp/module.mk
 include protocols/kafka/module.mk

@@ -52,6 +52,8 @@ kafka:
   max_connections: 10000
   # Longest request
   max_request_bytes: 100MiB
+  # A client that logged in by SASL has to do so again within this time; 0: only when its token expires. Reloadable
+  max_reauth: 0
   # Longest record batch of a topic that sets no max.message.bytes. Reloadable, the same on all nodes
   message_max_bytes: 1048588
   # Partitions of a topic created without a count. Reloadable, the same on all nodes
@@ -160,8 +162,26 @@ cluster:
 # Kafka clients never log in, and Redis clients only once there is a password, so listeners stay on
 # loopback unless this says otherwise.
 security:
-  # Allow listeners that other machines can reach although nobody has to log in
+  # Clients of other machines need not log in, and nodes need no cluster.secret: for a network on which everybody is trusted. Reloadable
   allow_unauthenticated: false
+  # Clients on this machine need not log in, and may be guest; false: they count as those of other machines. Reloadable
+  trust_loopback: true
+  # A client that has to log in is closed when it has not within this time. Reloadable
+  login_timeout: 30s
+  # Connections from one address that have yet to log in, at most. Reloadable
+  max_pending_logins: 1000
+  # Failed logins a second for one name from one address, and ten times as many for all names; further attempts wait; 0: no limit. Reloadable
+  login_failure_rate: 10
+  # Connections of one user to this node, over all protocols; 0: no limit. Reloadable
+  max_user_connections: 0
+  # File of the public keys that sign bearer tokens, a JSON Web Key Set or PEM, read again on SIGHUP; empty: no tokens
+  token_keys: ''
+  # The iss that a token must have; empty: any
+  token_issuer: ''
+  # The aud that a token must have; empty: any
+  token_audience: gomsg
+  # The claim of a token that names its user
+  token_user_claim: sub
 
 # Diagnostics, one line an event on stderr.
 diag:

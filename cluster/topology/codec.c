@@ -3,7 +3,7 @@
  *   be32 level, be64 index, 16 cluster id, be32 partitions, be64 next id, be64 next producer id, then objects: a letter and its fields, ended by 'E'.
  *
  * From level 2 on (rule 10: written only when the topology is there): 'n' instead of 'N', 'S' the cluster's settings, 'R' a partition's record. From level 3 on 'u': a
- * user with rules. */
+ * user with rules; 'v': the verifiers of the user in front. */
 #include "base/err.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/partition.h"
@@ -54,6 +54,11 @@ EACH(users, topo_user, {
     buf_put_lslice(b, o->tags);
     if (o->rules.len != 0)
         buf_put_lslice(b, o->rules);
+    if (o->verifiers.len != 0) {
+        buf_put_u8(b, 'v');
+        buf_put_lslice(b, o->name);
+        buf_put_lslice(b, o->verifiers);
+    }
 })
 EACH(permissions, topo_permission, {
     buf_put_u8(b, 'P');
@@ -291,6 +296,19 @@ static int decode_user_with_rules(struct topo_state *s, struct reader *r)
     return decode_user_of(s, r, true);
 }
 
+static int decode_verifiers(struct topo_state *s, struct reader *r)
+{
+    const struct topo_user *u = topo_user_find(&s->v, reader_lslice(r));
+    struct topo_user o;
+
+    if (u == NULL)
+        return ERR_CORRUPT;
+    o = *u;
+    o.verifiers = reader_lslice(r);
+    topo_insert_user(s, &o);
+    return 0;
+}
+
 static int decode_permission(struct topo_state *s, struct reader *r)
 {
     struct topo_permission o = {.user = reader_lslice(r)};
@@ -393,7 +411,7 @@ static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
     ['N'] = decode_node_of_level_1, ['n'] = decode_node,       ['R'] = decode_partition, ['S'] = decode_settings,
     ['V'] = decode_vhost,           ['U'] = decode_user,       ['P'] = decode_permission, ['X'] = decode_exchange,
     ['Q'] = decode_queue,           ['B'] = decode_binding,    ['T'] = decode_topic,      ['C'] = decode_config,
-    ['u'] = decode_user_with_rules,
+    ['u'] = decode_user_with_rules, ['v'] = decode_verifiers,
 };
 
 int topo_state_read(struct topo_state *s, struct reader *r)

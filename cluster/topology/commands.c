@@ -75,6 +75,19 @@ void topo_cmd_user_rules(struct buf *out, struct slice name, struct slice was, s
     buf_put_lslice(out, rules);
 }
 
+void topo_cmd_user_verifiers(struct buf *out, struct slice name, struct slice verifiers)
+{
+    put_named(out, TOPO_CMD_USER_VERIFIERS, name);
+    buf_put_lslice(out, verifiers);
+}
+
+void topo_cmd_user_credential(struct buf *out, struct slice name, uint8_t mechanism, struct slice verifier)
+{
+    put_named(out, TOPO_CMD_USER_CREDENTIAL, name);
+    buf_put_u8(out, mechanism);
+    buf_put_lslice(out, verifier);
+}
+
 void topo_cmd_user_delete(struct buf *out, struct slice name)
 {
     put_named(out, TOPO_CMD_USER_DELETE, name);

@@ -77,6 +77,12 @@ void topo_cmd_vhost_delete(struct buf *out, struct slice name);
 void topo_cmd_user_put(struct buf *out, const struct topo_user *u);
 /* Redis' rules of a user, who is added when there is none. `was`: those that they were made from; ERR_MISMATCH: it has others by now. Without keep_password the one of USER_PUT is forgotten. From level 3 on. */
 void topo_cmd_user_rules(struct buf *out, struct slice name, struct slice was, struct slice rules, bool keep_password);
+/* Adds verifiers (topo_verifier_put) of passwords; those of passwords that the user does not have by now are
+ * dropped. ERR_NOT_FOUND. From level 3 on, as the next. */
+void topo_cmd_user_verifiers(struct buf *out, struct slice name, struct slice verifiers);
+/* Kafka's: the one verifier of a mechanism, for a user who is added when there is none; empty: deletes it,
+ * ERR_NOT_FOUND. Passwords that were set in clear end with a new one, and with the last that is deleted. */
+void topo_cmd_user_credential(struct buf *out, struct slice name, uint8_t mechanism, struct slice verifier);
 void topo_cmd_user_delete(struct buf *out, struct slice name); /* ERR_NOT_FOUND */
 void topo_cmd_permission_put(struct buf *out, const struct topo_permission *p); /* ERR_NOT_FOUND */
 void topo_cmd_permission_delete(struct buf *out, struct slice user, struct slice vhost);

@@ -47,7 +47,7 @@ static void *copy(const void *object, size_t size, const uint16_t *strings, size
 #define AT(type, member) offsetof(struct type, member)
 
 COPY(topo_vhost, AT(topo_vhost, name))
-COPY(topo_user, AT(topo_user, name), AT(topo_user, tags), AT(topo_user, rules))
+COPY(topo_user, AT(topo_user, name), AT(topo_user, tags), AT(topo_user, rules), AT(topo_user, verifiers))
 COPY(topo_permission, AT(topo_permission, user), AT(topo_permission, vhost), AT(topo_permission, configure), AT(topo_permission, write),
      AT(topo_permission, read))
 COPY(topo_exchange, AT(topo_exchange, vhost), AT(topo_exchange, name), AT(topo_exchange, args))
@@ -103,8 +103,9 @@ static bool next_word(struct slice *rules, struct slice *ret)
     return true;
 }
 
-static bool has_word(struct slice rules, struct slice word)
+bool topo_user_has_rule(const struct topo_user *u, struct slice word)
 {
+    struct slice rules = u->rules;
     bool found = false;
 
     for (struct slice w; next_word(&rules, &w);)
@@ -139,10 +140,10 @@ bool topo_user_password_ok(const struct topo_user *u, struct slice password)
     if (u->rules.len == 0)
         return false;
     topo_password_word(password, word);
-    return has_word(u->rules, slice_str(word));
+    return topo_user_has_rule(u, slice_str(word));
 }
 
-const char *topo_login(const struct topology *v, struct slice name, struct slice password, bool from_loopback)
+const char *topo_user_barred(const struct topology *v, struct slice name, bool from_loopback)
 {
     const struct topo_user *u = topo_user_find(v, name);
 
@@ -150,9 +151,19 @@ const char *topo_login(const struct topology *v, struct slice name, struct slice
         return "there is no such user";
     if (slice_eq(name, SLICE_LIT("guest")) && !from_loopback)
         return "guest is for clients on the server's machine; gomsgctl user add makes others";
-    if (has_word(u->rules, SLICE_LIT("off")))
-        return "the user is disabled (ACL SETUSER … on enables it)";
-    return has_word(u->rules, SLICE_LIT("nopass")) || topo_user_password_ok(u, password) ? NULL : "the password is wrong";
+    if (topo_user_has_rule(u, SLICE_LIT("off")))
+        return "the user is disabled (gomsgctl user enable)";
+    return NULL;
+}
+
+const char *topo_login(const struct topology *v, struct slice name, struct slice password, bool from_loopback)
+{
+    const struct topo_user *u = topo_user_find(v, name);
+    const char *why = topo_user_barred(v, name, from_loopback);
+
+    if (why != NULL)
+        return why;
+    return topo_user_has_rule(u, SLICE_LIT("nopass")) || topo_user_password_ok(u, password) ? NULL : "the password is wrong";
 }
 
 static bool has_tag(struct slice tags, const char *tag)

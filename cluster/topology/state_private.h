@@ -23,6 +23,11 @@ int topo_add_vhost(struct topo_state *s, struct slice name, uint64_t *ret_id);
 void topo_remove_queues(struct topo_state *s, bool (*gone)(const struct topo_queue *q, const void *arg), const void *arg);
 void topo_remove_transient_exchanges(struct topo_state *s);
 
+/* state_verifier.c */
+/* Inserts the user with those of the verifiers whose passwords it has, and tells of the change. `keep_given`:
+ * and with those that Kafka gave. */
+void topo_put_user(struct topo_state *s, const struct topo_user *u, struct slice verifiers, bool keep_given);
+
 /* state_node.c */
 /* The fields of NODE_ENTER but its last; ERR_CORRUPT, ERR_INVALID. Strings are borrowed. */
 int topo_read_node(struct reader *r, struct topo_node *n);

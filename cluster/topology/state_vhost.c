@@ -234,6 +234,7 @@ int topo_apply_user_put(struct topo_state *s, struct reader *r, struct topo_resu
     const uint8_t *salt = reader_take(r, sizeof(o.salt)), *hash = reader_take(r, sizeof(o.hash));
     const struct topo_user *old;
     struct buf rules = {0};
+    bool same;
 
     (void)ret;
     o.tags = reader_lslice(r);
@@ -244,15 +245,15 @@ int topo_apply_user_put(struct topo_state *s, struct reader *r, struct topo_resu
     memcpy(o.salt, salt, sizeof(o.salt));
     memcpy(o.hash, hash, sizeof(o.hash));
     old = topo_user_find(&s->v, o.name);
-    if (old != NULL && memcmp(old->salt, o.salt, sizeof(o.salt)) == 0 &&
-        memcmp(old->hash, o.hash, sizeof(o.hash)) == 0)
+    same = old != NULL && memcmp(old->salt, o.salt, sizeof(o.salt)) == 0 &&
+           memcmp(old->hash, o.hash, sizeof(o.hash)) == 0;
+    if (same)
         buf_put_slice(&rules, old->rules);
     else if (old != NULL)
         topo_rules_without_passwords(&rules, old->rules);
     o.rules = buf_slice(&rules);
-    topo_insert_user(s, &o);
+    topo_put_user(s, &o, same ? old->verifiers : SLICE_NONE, true);
     buf_fini(&rules);
-    topo_add_change(s, TOPO_USER_CHANGED, o.name);
     return 0;
 }
 
@@ -280,8 +281,7 @@ int topo_apply_user_rules(struct topo_state *s, struct reader *r, struct topo_re
         memcpy(o.salt, old->salt, sizeof(o.salt));
         memcpy(o.hash, old->hash, sizeof(o.hash));
     }
-    topo_insert_user(s, &o);
-    topo_add_change(s, TOPO_USER_CHANGED, o.name);
+    topo_put_user(s, &o, old == NULL ? SLICE_NONE : old->verifiers, keep_password);
     return 0;
 }
 

@@ -31,7 +31,20 @@ struct topo_user {
     /* Redis' rules as ACL LIST shows them: "on #<SHA-256 of a password> ~* &* +@all"; empty: none were ever set. What stands in front of the first "(" and is no pattern holds for all protocols:
      * off, nopass and the passwords. The rest is RESP's. */
     struct slice rules;
+    struct slice verifiers; /* SCRAM's, the newest first: topo_verifier_next */
 };
+
+struct topo_verifier {
+    uint8_t mechanism; /* enum sasl_mechanism */
+    /* Its password: the user's `hash`, or a word of its rules. Empty: Kafka gave it, and it is all that is
+     * known of that password. */
+    struct slice of;
+    struct slice bytes; /* sasl/scram.h */
+};
+bool topo_verifier_next(struct reader *r, struct topo_verifier *ret);
+void topo_verifier_put(struct buf *out, const struct topo_verifier *v);
+/* Whether the word is among those of its rules that hold for all protocols. In constant time. */
+bool topo_user_has_rule(const struct topo_user *u, struct slice word);
 
 /* One of the user's passwords, of either kind? Compares in constant time. */
 bool topo_user_password_ok(const struct topo_user *u, struct slice password);
@@ -200,6 +213,8 @@ void topology_unpin(struct topology_store *t);
 
 const struct topo_vhost *topo_vhost_find(const struct topology *v, struct slice name);
 const struct topo_user *topo_user_find(const struct topology *v, struct slice name);
+/* Why nobody can log in by this name, whatever the proof; NULL: one can. */
+const char *topo_user_barred(const struct topology *v, struct slice name, bool from_loopback);
 /* Whether this is the user's password: NULL, or why the login is refused. guest is for the server's own machine, as in RabbitMQ (loopback_users). */
 const char *topo_login(const struct topology *v, struct slice name, struct slice password, bool from_loopback);
 const struct topo_permission *topo_permission_find(const struct topology *v, struct slice user, struct slice vhost);

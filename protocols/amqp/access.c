@@ -1,57 +1,9 @@
-/* Who may do what: login, permissions as regular expressions over names (RabbitMQ's access control), names in
+/* Who may do what: permissions as regular expressions over names (RabbitMQ's access control), names in
  * error texts. */
 #include <regex.h>
 
 #include "base/mem.h"
 #include "protocols/amqp/session.h"
-
-/* ---- login --------------------------------------------------------------------------------------------- */
-
-/* PLAIN (RFC 4616): [authzid] NUL user NUL password. AMQPLAIN: a table's bytes with LOGIN and PASSWORD. */
-static int read_response(struct slice mechanism, struct slice response, struct slice *ret_user,
-                         struct slice *ret_password)
-{
-    const uint8_t *a, *b;
-    struct amqp_value user, password;
-
-    if (slice_eq(mechanism, SLICE_LIT("AMQPLAIN"))) {
-        if (amqp_table_check(response) < 0 || !amqp_table_find(response, "LOGIN", &user) ||
-            !amqp_table_find(response, "PASSWORD", &password) || user.type != 'S' || password.type != 'S')
-            return ERR_SYNTAX;
-        *ret_user = user.bytes;
-        *ret_password = password.bytes;
-        return 0;
-    }
-    if (response.len == 0 || (a = memchr(response.data, 0, response.len)) == NULL)
-        return ERR_SYNTAX;
-    a++;
-    b = memchr(a, 0, response.len - (size_t)(a - response.data));
-    if (b == NULL)
-        return ERR_SYNTAX;
-    *ret_user = slice_of(a, (size_t)(b - a));
-    *ret_password = slice_of(b + 1, response.len - (size_t)(b + 1 - response.data));
-    return 0;
-}
-
-bool amqp_authenticate(struct amqp_session *s, struct slice mechanism, struct slice response, int *ret_err)
-{
-    struct slice name, password;
-    const char *why;
-
-    *ret_err = read_response(mechanism, response, &name, &password);
-    if (*ret_err < 0)
-        return false;
-    *ret_err = ERR_AUTH;
-    why = topo_login(amqp_session_view(s), name, password, conn_peer_is_loopback(s->conn));
-    if (why != NULL) {
-        conn_login_refused(s->conn, name, why);
-        return false;
-    }
-    if (s->user.data == NULL)
-        s->user = slice_of(mem_strdup_slice(name), name.len);
-    *ret_err = 0;
-    return true;
-}
 
 /* ---- permissions --------------------------------------------------------------------------------------- */
 

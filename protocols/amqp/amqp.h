@@ -9,6 +9,7 @@
 
 #include "base/buf.h"
 #include "base/slice.h"
+#include "cluster/login/login.h"
 #include "cluster/topology/topology.h"
 #include "io/conn.h"
 #include "io/listener.h"
@@ -32,6 +33,7 @@ struct amqp_front_options {
     struct workers *workers; /* borrowed, as all of these */
     struct partitions *partitions;
     struct topology_store *topology;
+    struct logins *logins;
     struct log_store *store;
     struct bus *bus;               /* a cluster; NULL: a node alone. The front is made before bus_start and freed after bus_close */
     struct worker *data;           /* with bus: the data worker */

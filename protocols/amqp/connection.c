@@ -79,13 +79,14 @@ static void read_capabilities(struct amqp_session *s, struct slice client_proper
  * RabbitMQ. */
 static int login_refused(struct amqp_session *s, struct slice mechanism)
 {
+    const char *advice = s->login.advice;
+
     amqp_count(&s->aw->count.login_failures, 1);
     s->method = 0;
     if (s->capabilities & AMQP_CAP_AUTH_FAILURE_CLOSE) {
-        amqp_connection_fail(
-            s, AMQP_ACCESS_REFUSED,
-            "Login was refused using authentication mechanism %.*s. For details see the broker logfile.",
-            SLICE_FMT(mechanism));
+        amqp_connection_fail(s, AMQP_ACCESS_REFUSED, "Login was refused using authentication mechanism %.*s%s%s",
+                             SLICE_FMT(mechanism), advice == NULL ? ". " : ": ",
+                             advice == NULL ? "For details see the broker logfile." : advice);
         return 0;
     }
     s->state = AMQP_CLOSED;
@@ -93,22 +94,9 @@ static int login_refused(struct amqp_session *s, struct slice mechanism)
     return 0;
 }
 
-int amqp_on_connection_start_ok(struct amqp_session *s, const struct amqp_connection_start_ok *m)
+static int logged_in(struct amqp_session *s)
 {
-    int err = 0;
-
-    if (s->state != AMQP_STARTING)
-        return wrong_state(s);
-    read_capabilities(s, m->client_properties);
-    if (!slice_eq(m->mechanism, SLICE_LIT("PLAIN")) && !slice_eq(m->mechanism, SLICE_LIT("AMQPLAIN")))
-        return amqp_connection_fail(s, AMQP_COMMAND_INVALID, "unknown authentication mechanism '%.*s'",
-                                    SLICE_FMT(m->mechanism));
-    if (!amqp_authenticate(s, m->mechanism, m->response, &err)) {
-        if (err == ERR_SYNTAX)
-            return amqp_connection_fail(s, AMQP_SYNTAX_ERROR, "response of %zu octets invalid",
-                                        m->response.len);
-        return login_refused(s, m->mechanism);
-    }
+    s->user = slice_of(mem_strdup_slice(s->login.user), s->login.user.len);
     amqp_count(&s->aw->count.logins, 1);
     s->state = AMQP_TUNING;
     amqp_put_connection_tune(conn_out(s->conn), 0,
@@ -116,11 +104,58 @@ int amqp_on_connection_start_ok(struct amqp_session *s, const struct amqp_connec
     return 0;
 }
 
-/* Only a multi-step mechanism would ask for it. */
+/* A table's bytes with LOGIN and PASSWORD. */
+static enum login_verdict by_amqplain(struct amqp_session *s, struct slice response)
+{
+    struct amqp_value user, password;
+
+    if (amqp_table_check(response) < 0 || !amqp_table_find(response, "LOGIN", &user) ||
+        !amqp_table_find(response, "PASSWORD", &password) || user.type != 'S' || password.type != 'S')
+        return LOGIN_MALFORMED;
+    return login_password(&s->login, user.bytes, password.bytes, true);
+}
+
+/* connection.tune has no room for SCRAM's last message, so that goes as one more challenge (RFC 4422, 5). */
+static int take_response(struct amqp_session *s, struct slice mechanism, struct slice response)
+{
+    struct buf answer = {0};
+    enum login_verdict verdict = s->mechanism == SASL_MECHANISMS
+                                     ? by_amqplain(s, response)
+                                     : login_sasl(&s->login, s->mechanism, response, &answer);
+
+    if (verdict == LOGIN_WAIT)
+        return AMQP_AGAIN;
+    if (verdict == LOGIN_MALFORMED)
+        return amqp_connection_fail(s, AMQP_SYNTAX_ERROR, "response of %zu octets invalid", response.len);
+    if (verdict == LOGIN_REFUSED)
+        return login_refused(s, mechanism);
+    if (answer.len == 0)
+        return logged_in(s);
+    s->secure = verdict == LOGIN_OK ? AMQP_SECURE_OUTCOME : AMQP_SECURE_CHALLENGE;
+    amqp_put_connection_secure(conn_out(s->conn), 0, &(struct amqp_connection_secure){buf_slice(&answer)});
+    buf_fini(&answer);
+    return 0;
+}
+
+int amqp_on_connection_start_ok(struct amqp_session *s, const struct amqp_connection_start_ok *m)
+{
+    if (s->state != AMQP_STARTING || s->secure != AMQP_SECURE_NOTHING)
+        return wrong_state(s);
+    read_capabilities(s, m->client_properties);
+    s->mechanism = sasl_find(m->mechanism);
+    if (!login_offers(&s->login, s->mechanism) && !slice_eq(m->mechanism, SLICE_LIT("AMQPLAIN")))
+        return amqp_connection_fail(s, AMQP_COMMAND_INVALID, "unknown authentication mechanism '%.*s'",
+                                    SLICE_FMT(m->mechanism));
+    return take_response(s, m->mechanism, m->response);
+}
+
 int amqp_on_connection_secure_ok(struct amqp_session *s, const struct amqp_connection_secure_ok *m)
 {
-    (void)m;
-    return wrong_state(s);
+    if (s->state != AMQP_STARTING || s->secure == AMQP_SECURE_NOTHING)
+        return wrong_state(s);
+    if (s->secure == AMQP_SECURE_OUTCOME)
+        return logged_in(s);
+    return take_response(s, slice_str(sasl_name(s->mechanism)), m->response);
 }
 
 int amqp_on_connection_tune_ok(struct amqp_session *s, const struct amqp_connection_tune_ok *m)
@@ -215,14 +250,19 @@ int amqp_on_connection_close_ok(struct amqp_session *s, const struct amqp_connec
     return wrong_state(s);
 }
 
-/* RabbitMQ's renewal of a credential. Its internal users have none that expires, so any secret will do, as
- * there; access to the vhost is asked again. */
+/* RabbitMQ's renewal of a credential: a token takes the place of the one that expires. A password does not
+ * expire, so behind one any secret will do, as there. Access to the vhost is asked again. */
 int amqp_on_connection_update_secret(struct amqp_session *s, const struct amqp_connection_update_secret *m)
 {
-    (void)m;
+    enum login_verdict verdict = LOGIN_OK;
+
     if (s->state != AMQP_RUNNING)
         return wrong_state(s);
-    if (topo_user_find(amqp_session_view(s), s->user) == NULL)
+    if (s->login.expires_ms != 0)
+        verdict = login_password(&s->login, s->user, m->new_secret, true);
+    if (verdict == LOGIN_WAIT)
+        return AMQP_AGAIN;
+    if (verdict != LOGIN_OK || topo_user_find(amqp_session_view(s), s->user) == NULL)
         return amqp_connection_fail(s, AMQP_NOT_ALLOWED, "New secret was refused by one of the backends");
     if (!vhost_allowed(s, s->vhost))
         return 0;

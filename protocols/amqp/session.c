@@ -28,12 +28,27 @@ static void beat(struct worker *w, struct io_timer *t)
     s->last_sent_bytes = s->conn->bytes_out + conn_output_pending(s->conn);
 }
 
+static void login_lapsed(struct login *l, const char *why)
+{
+    struct amqp_session *s = CONTAINER_OF(l, struct amqp_session, login);
+
+    s->method = 0;
+    if (s->state < AMQP_TUNING)
+        conn_abort(s->conn, ERR_AUTH);
+    else
+        amqp_connection_fail(s, AMQP_CONNECTION_FORCED, "%s", why);
+}
+
 int amqp_session_open(struct conn *c)
 {
     struct amqp_front *f = conn_listener_arg(c);
     struct amqp_session *s = mem_zalloc(sizeof(*s));
 
     MAGIC_CHECK(f, AMQP_FRONT_MAGIC);
+    if (login_begin(&s->login, f->o.logins, c, login_lapsed) < 0) {
+        mem_free(s);
+        return ERR_LIMIT;
+    }
     MAGIC_INIT(s, AMQP_SESSION_MAGIC);
     s->front = f;
     s->aw = &f->workers[worker_index(c->worker)];
@@ -153,6 +168,21 @@ static struct slice server_properties(struct amqp_session *s)
     return buf_slice(out);
 }
 
+static void put_start(struct amqp_session *s)
+{
+    struct amqp_connection_start m = {.version_minor = 9, .locales = SLICE_LIT("en_US")};
+    struct buf mechanisms = {0};
+
+    buf_put_str(&mechanisms, "PLAIN AMQPLAIN");
+    for (enum sasl_mechanism other = SASL_PLAIN + 1; other < SASL_MECHANISMS; other++)
+        if (login_offers(&s->login, other))
+            buf_printf(&mechanisms, " %s", sasl_name(other));
+    m.mechanisms = buf_slice(&mechanisms);
+    m.server_properties = server_properties(s);
+    amqp_put_connection_start(conn_out(s->conn), 0, &m);
+    buf_fini(&mechanisms);
+}
+
 /* Section 4.2.2. Returns bytes consumed, 0 when more are needed. */
 static size_t protocol_header(struct amqp_session *s, const uint8_t *data, size_t len)
 {
@@ -167,12 +197,7 @@ static size_t protocol_header(struct amqp_session *s, const uint8_t *data, size_
         return 0;
     }
     if (memcmp(data, ours, MIN_OF(len, 8)) == 0 || memcmp(data, v09, MIN_OF(len, 8)) == 0) {
-        struct amqp_connection_start m = {.version_minor = 9,
-                                          .server_properties = server_properties(s),
-                                          .mechanisms = SLICE_LIT("PLAIN AMQPLAIN"),
-                                          .locales = SLICE_LIT("en_US")};
-
-        amqp_put_connection_start(conn_out(s->conn), 0, &m);
+        put_start(s);
         s->state = AMQP_STARTING;
         return 8;
     }
@@ -348,6 +373,9 @@ void amqp_session_tick(struct conn *c, uint64_t now_us)
     struct amqp_session *s = c->session;
     uint64_t heard_us;
 
+    login_tick(&s->login, now_us);
+    if (s->login.expires_ms != 0 && worker_wall_ms(c->worker) >= s->login.expires_ms)
+        login_lapsed(&s->login, "credential expired");
     switch (s->state) {
     case AMQP_HEADER:
     case AMQP_STARTING:
@@ -409,6 +437,7 @@ void amqp_session_closed(struct conn *c, int reason)
     (void)reason;
     MAGIC_CHECK(s, AMQP_SESSION_MAGIC);
     io_timer_stop(s->aw->worker, &s->beat);
+    login_fini(&s->login);
     c->session = NULL;
     s->conn = NULL;
     s->state = AMQP_CLOSED;

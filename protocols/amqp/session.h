@@ -185,6 +185,12 @@ struct amqp_wait {
     struct amqp_consumer *consumer; /* being attached there */
 };
 
+enum amqp_secure { /* STARTING: what connection.secure has sent */
+    AMQP_SECURE_NOTHING,
+    AMQP_SECURE_CHALLENGE,
+    AMQP_SECURE_OUTCOME, /* the server's own proof: the client has logged in, and only has to answer */
+};
+
 struct amqp_session {
     uint32_t magic;
 #define AMQP_SESSION_MAGIC 0x414d5153u
@@ -204,6 +210,9 @@ struct amqp_session {
     struct amqp_worker *aw;
     struct conn *conn; /* NULL once dead */
     uint64_t conn_id;
+    struct login login;
+    enum sasl_mechanism mechanism;  /* of the login */
+    enum amqp_secure secure;
     struct slice user, vhost;       /* owned */
     struct amqp_channel **channels; /* sorted by number; owned */
     uint32_t channel_count, channel_cap;
@@ -428,8 +437,6 @@ const char *amqp_rs(char text[AMQP_RS_MAX], enum amqp_kind kind, struct slice na
 /* True, or the channel was failed with 403. */
 bool amqp_permitted(struct amqp_channel *ch, enum amqp_permission p, enum amqp_kind kind, struct slice name);
 bool amqp_allowed(struct amqp_session *s, enum amqp_permission p, struct slice name);
-/* True when the password is right for the user and the user may come from where it comes. */
-bool amqp_authenticate(struct amqp_session *s, struct slice mechanism, struct slice response, int *ret_err);
 void amqp_regexes_free(struct regex_cache *c);
 
 #endif

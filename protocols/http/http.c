@@ -7,11 +7,13 @@
  * or none, began longest ago: connections that are held open, or read slowly, do not keep a probe out. */
 #include "protocols/http/http.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <microhttpd.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
@@ -68,6 +70,8 @@ static enum MHD_Result answer(struct MHD_Connection *c, unsigned status, const c
     MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
     if (status == MHD_HTTP_METHOD_NOT_ALLOWED)
         MHD_add_response_header(r, MHD_HTTP_HEADER_ALLOW, "GET, HEAD");
+    if (status == MHD_HTTP_UNAUTHORIZED)
+        MHD_add_response_header(r, MHD_HTTP_HEADER_WWW_AUTHENTICATE, "Basic realm=\"GoMsg\", charset=\"UTF-8\"");
     result = MHD_queue_response(c, status, r);
     MHD_destroy_response(r);
     return result;
@@ -91,6 +95,65 @@ static enum MHD_Result answer_check(struct http *h, struct MHD_Connection *c,
         buf_put_str(&body, good ? "{\"status\":\"ok\"}" : "{\"status\":\"failed\"}");
     buf_put_u8(&body, '\n');
     return answer(c, good ? MHD_HTTP_OK : MHD_HTTP_SERVICE_UNAVAILABLE, application_json, &body);
+}
+
+/* As conn_peer_text has it; true: it is on this machine. */
+static bool peer_of(struct MHD_Connection *c, char *text, size_t size)
+{
+    const void *at = MHD_get_connection_info(c, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+    const struct sockaddr_in *v4 = at;
+    const struct sockaddr_in6 *v6 = at;
+    char host[INET6_ADDRSTRLEN];
+
+    if (at != NULL && v4->sin_family == AF_INET) {
+        snprintf(text, size, "%s:%u", inet_ntop(AF_INET, &v4->sin_addr, host, sizeof(host)), ntohs(v4->sin_port));
+        return ntohl(v4->sin_addr.s_addr) >> 24 == 127;
+    }
+    if (at != NULL && v4->sin_family == AF_INET6) {
+        snprintf(text, size, "[%s]:%u", inet_ntop(AF_INET6, &v6->sin6_addr, host, sizeof(host)), ntohs(v6->sin6_port));
+        return IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr) ||
+               (IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr) && v6->sin6_addr.s6_addr[12] == 127);
+    }
+    snprintf(text, size, "unix:");
+    return true;
+}
+
+static enum http_access access_of(struct http *h, struct MHD_Connection *c)
+{
+    char peer[INET6_ADDRSTRLEN + 16], *password = NULL, *user;
+    enum http_access access;
+    bool from_loopback;
+
+    if (h->options.may_monitor == NULL)
+        return HTTP_ALLOWED;
+    from_loopback = peer_of(c, peer, sizeof(peer));
+    user = MHD_basic_auth_get_username_password(c, &password);
+    access = h->options.may_monitor(h->options.arg, peer, from_loopback, user == NULL ? SLICE_NONE : slice_str(user),
+                                    slice_str(password == NULL ? "" : password));
+    MHD_free(user);
+    MHD_free(password);
+    return access;
+}
+
+static enum MHD_Result answer_metrics(struct http *h, struct MHD_Connection *c)
+{
+    static const struct {
+        unsigned status;
+        const char *text;
+    } refusals[] = {
+        [HTTP_LOG_IN] = {MHD_HTTP_UNAUTHORIZED, "log in as a user with the tag monitoring; on the server's machine, "
+                                                "gomsgctl user add NAME PASSWORD monitoring makes one\n"},
+        [HTTP_FORBIDDEN] = {MHD_HTTP_FORBIDDEN, "the user needs a tag: gomsgctl user tags NAME monitoring\n"},
+        [HTTP_TOO_MANY] = {MHD_HTTP_TOO_MANY_REQUESTS, "too many logins from this address have failed\n"},
+        [HTTP_NOT_YET] = {MHD_HTTP_SERVICE_UNAVAILABLE, "the node is starting, and does not know its users yet\n"},
+    };
+    enum http_access access = access_of(h, c);
+    struct buf body = {0};
+
+    if (access != HTTP_ALLOWED)
+        return answer_text(c, refusals[access].status, refusals[access].text);
+    h->options.metrics(h->options.arg, &body);
+    return answer(c, MHD_HTTP_OK, prometheus, &body);
 }
 
 static void refresh(struct http *h, struct MHD_Connection *c)
@@ -125,12 +188,8 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
         *upload_size = 0; /* a GET with a body: thrown away */
         return MHD_YES;
     }
-    if (strcmp(url, "/metrics") == 0) {
-        struct buf body = {0};
-
-        h->options.metrics(h->options.arg, &body);
-        return answer(c, MHD_HTTP_OK, prometheus, &body);
-    }
+    if (strcmp(url, "/metrics") == 0)
+        return answer_metrics(h, c);
     if (strcmp(url, "/readyz") == 0)
         return answer_check(h, c, h->options.ready);
     if (strcmp(url, "/healthz") == 0)

@@ -13,10 +13,16 @@
 
 struct http;
 
+enum http_access { HTTP_ALLOWED, HTTP_LOG_IN, HTTP_FORBIDDEN, HTTP_TOO_MANY, HTTP_NOT_YET };
+
 struct http_options {
     const char *address; /* as in listener.h */
     /* What /metrics shows; on the HTTP thread. */
     void (*metrics)(void *arg, struct buf *out);
+    /* Whether this client may see it; user.data NULL: it has sent no credentials (RFC 7617). On the HTTP
+     * thread. NULL: all may. */
+    enum http_access (*may_monitor)(void *arg, const char *peer, bool from_loopback, struct slice user,
+                                    struct slice password);
     /* True when the node serves; the body, a JSON object, says what it waits for otherwise. On the HTTP
      * thread. */
     bool (*ready)(void *arg, struct buf *out);

@@ -12,6 +12,7 @@
 
 #include "base/slice.h"
 #include "config/config.h"
+#include "cluster/login/login.h"
 #include "cluster/topology/topology.h"
 #include "io/conn.h"
 #include "partition/partition.h"
@@ -24,6 +25,7 @@ struct kafka_front_options {
     struct partitions *partitions;
     struct stream_table *streams;
     struct topology_store *topology;
+    struct logins *logins;
     struct log_store *logs;
     uint32_t group_initial_rebalance_delay_ms; /* members that start together join one generation; Kafka's default is 3000 */
     uint32_t farewell_ms; /* Metadata goes on naming a node that was fenced for so long */

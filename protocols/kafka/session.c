@@ -13,6 +13,8 @@
 #include "io/listener.h"
 #include "io/stranger.h"
 
+enum { REQUEST_MAX_BEFORE_LOGIN = 64 << 10 };
+
 /* ---- replies ------------------------------------------------------------------------------------------ */
 
 void kafka_frame_begin(struct kafka_reply *r, const struct kafka_request *rq, struct buf *b)
@@ -325,6 +327,8 @@ static int handle_frame(struct kafka_session *s, uint8_t *data, size_t len)
     rq.api = kafka_api_find(key);
     if (rq.api == NULL || rq.version < rq.api->first || rq.version > rq.api->last)
         return unknown_version(s, key, rq.version, rq.correlation);
+    if (GM_UNLIKELY(s->guarded) && (outcome = kafka_login_guard(s, key)) < 0)
+        return outcome;
     id_len = kafka_read_string_len(&r, false);
     if (id_len >= 0)
         rq.client_id = reader_slice(&r, (size_t)id_len);
@@ -361,6 +365,23 @@ static void pause_for_output(struct kafka_session *s)
     }
 }
 
+/* A client that never logs in may begin with a long request, so its key is looked at. ERR_MORE: that has
+ * not come yet. */
+static int admit_size(struct kafka_session *s, uint32_t size, struct slice begun)
+{
+    int key, err;
+
+    if (size <= REQUEST_MAX_BEFORE_LOGIN || (s->sasl == KAFKA_SASL_NONE && s->login.standing != LOGIN_NOBODY))
+        return 0;
+    if (begun.len < 2)
+        return ERR_MORE;
+    key = be16_get(begun.data);
+    err = kafka_login_guard(s, key);
+    if (err == 0 && (s->sasl != KAFKA_SASL_NONE || s->login.standing == LOGIN_NOBODY))
+        return refuse_request(s, "longer than 64 KiB before a login", key, -1);
+    return err;
+}
+
 static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
 {
     struct kafka_session *s = c->session;
@@ -380,18 +401,24 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
             break;
         }
         size = be32_get(data + used);
-        if (size < 8 || size > (uint64_t)CONFIG_GET(s->front->options.config, kafka_max_request_bytes))
+        if ((size < 8 && s->sasl != KAFKA_SASL_BARE) ||
+            size > (uint64_t)CONFIG_GET(s->front->options.config, kafka_max_request_bytes))
             return refuse_size(s, size);
+        if (GM_UNLIKELY(s->guarded) && (outcome = admit_size(s, size, slice_of(data + used + 4, len - used - 4))) < 0)
+            return outcome == ERR_MORE ? (ssize_t)used : outcome;
         if (len - used - 4 < size) {
             conn_want_input(c, (size_t)size + 4);
             break;
         }
         /* The input buffer is ours until it is consumed; produced batches get their base offsets in it. */
-        outcome = handle_frame(s, (uint8_t *)(uintptr_t)data + used + 4, size);
+        if (GM_UNLIKELY(s->sasl == KAFKA_SASL_BARE))
+            outcome = kafka_login_bare(s, slice_of(data + used + 4, size));
+        else
+            outcome = handle_frame(s, (uint8_t *)(uintptr_t)data + used + 4, size);
         if (outcome < 0)
             return outcome;
         if (outcome == KAFKA_RETRY) {
-            s->retried |= !partition_is_parked(&s->park) && !s->behind && !s->turning; /* those wait for the lock, the end of a handover, or their turn */
+            s->retried |= !partition_is_parked(&s->park) && !s->behind && !s->turning && s->sasl == KAFKA_SASL_NONE; /* those wait for the lock, the end of a handover, or their turn */
             break;
         }
         used += (size_t)size + 4;
@@ -422,6 +449,11 @@ static void session_hangup(struct conn *c)
         conn_abort(c, ERR_CLOSED);
 }
 
+static void session_tick(struct conn *c, uint64_t now_us)
+{
+    login_tick(&((struct kafka_session *)c->session)->login, now_us);
+}
+
 static int session_open(struct conn *c)
 {
     struct kafka_session *s = mem_zalloc(sizeof(*s));
@@ -430,6 +462,10 @@ static int session_open(struct conn *c)
     s->front = conn_listener_arg(c);
     MAGIC_CHECK(s->front, KAFKA_FRONT_MAGIC);
     s->conn = c;
+    if (kafka_login_begin(s) < 0) {
+        mem_free(s);
+        return ERR_LIMIT;
+    }
     s->park.worker = c->worker;
     s->park.conn = c;
     list_init(&s->holds);
@@ -459,6 +495,7 @@ static void session_closed(struct conn *c, int reason)
     kafka_fetch_session_free(s->fetch_session);
     kafka_remake_free(s->remade);
     kafka_turns_drop(s);
+    login_fini(&s->login);
     list_remove(&s->node);
     c->session = NULL;
     MAGIC_FINI(s, KAFKA_SESSION_MAGIC);
@@ -484,6 +521,7 @@ struct conn_ops kafka_session_ops(void)
         .input = session_input,
         .writable = session_writable,
         .hangup = session_hangup,
+        .tick = session_tick,
         .closed = session_closed,
     };
 }

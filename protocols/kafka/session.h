@@ -51,6 +51,12 @@ struct kafka_request {
     bool flexible;
 };
 
+enum kafka_sasl { /* what follows a SaslHandshake */
+    KAFKA_SASL_NONE,
+    KAFKA_SASL_FRAMED, /* SaslAuthenticate */
+    KAFKA_SASL_BARE,   /* version 0: tokens with their size and no header */
+};
+
 struct kafka_session {
     uint32_t magic;
     struct kafka_front *front;           /* borrowed */
@@ -62,6 +68,11 @@ struct kafka_session {
     struct list holds;                   /* log_hold.node: answers that wait for the log */
     struct io_timer hold_timer;          /* runs while one of them has a deadline */
     struct partition_park park;
+    struct login login;
+    enum kafka_sasl sasl;
+    enum sasl_mechanism mechanism;
+    uint64_t login_ends_us; /* 0: never */
+    bool guarded;           /* kafka_login_guard has to see each request */
     bool behind; /* a request waits until the answers before it have left */
     bool turning;              /* the request being handled has its next turn soon ... */
     struct kafka_turns *turns; /* ... and has come so far (turns.h), owned; NULL: it has none */
@@ -128,6 +139,17 @@ struct conn_ops kafka_session_ops(void); /* all but the sizes, which are the fro
 void kafka_upkeep_tick(struct worker *w, struct io_timer *t); /* front->upkeep_timer's, every 5 s: upkeep.c */
 
 #define KAFKA_CONFIG(s, field) CONFIG_GET((s)->front->options.config, field)
+
+/* ---- who the client is: sasl.c ------------------------------------------------------------------------ */
+/* Empty: nobody has logged in. */
+static inline struct slice kafka_user(const struct kafka_session *s)
+{
+    return s->login.user;
+}
+int kafka_login_begin(struct kafka_session *s); /* as login_begin */
+/* 0: a request of this API may be handled. Else the connection ends. */
+int kafka_login_guard(struct kafka_session *s, int key);
+int kafka_login_bare(struct kafka_session *s, struct slice token); /* as a handler */
 
 /* ---- replies ------------------------------------------------------------------------------------------ */
 struct kafka_reply {

@@ -85,7 +85,7 @@ const struct acl_rules *acl_find(struct resp_worker *w, struct slice name)
 
 /* ---- sessions ---- */
 
-/* Whether nobody has to log in. */
+/* Whether the user "default" needs no password. */
 static bool is_open(struct resp_worker *w)
 {
     const struct acl_rules *r = acl_find(w, SLICE_LIT("default"));
@@ -102,7 +102,7 @@ static bool settle(struct session *s)
 
     if (u == NULL)
         return false;
-    if (s->user == NULL && (trusted || is_open(s->w)))
+    if (s->user == NULL && !s->authenticated && (trusted || is_open(s->w)) && login_skip(&s->login))
         s->authenticated = true;
     s->acl = u->may_all || trusted ? NULL : &u->rules;
     s->restricted = !trusted && (!s->authenticated || s->acl != NULL || !s->w->acl->known);
@@ -114,38 +114,60 @@ void acl_begin(struct session *s)
     mem_free(s->user);
     s->user = NULL;
     s->authenticated = false;
+    login_forget(&s->login);
     CHECK(settle(s));
+}
+
+/* The session has become the user of its login. */
+static void take_login(struct session *s)
+{
+    mem_free(s->user);
+    s->user = slice_eq(s->login.user, SLICE_LIT("default")) ? NULL : mem_strdup_slice(s->login.user);
+    s->authenticated = true;
+    if (!settle(s)) { /* deleted this very moment */
+        acl_begin(s);
+        conn_abort(s->c, ERR_CLOSED);
+    }
 }
 
 bool acl_login(struct exec *x, struct slice user, struct slice password)
 {
     struct session *s = x->s;
-    const struct resp_options *o = &x->w->front->o;
-    /* Kept as a C string: with a NUL it would become another's name. */
-    const struct acl_rules *r =
-        user.len == 0 || memchr(user.data, 0, user.len) != NULL ? NULL : acl_find(x->w, user);
-    bool is_default = slice_eq(user, SLICE_LIT("default"));
-    const char *why = NULL;
+    enum login_verdict verdict = login_password(&s->login, user, password, !x->in_exec);
+    char *name;
 
-    if (r == NULL || (o->login == NULL && !is_default))
-        why = "there is no such user";
-    else if (!is_default || !r->on || !r->nopass)
-        why = o->login == NULL ? "the password is wrong" : o->login(o->login_arg, s->c, user, password);
-    if (why != NULL) {
-        char *name = mem_strdup_slice(user);
-
-        conn_login_refused(s->c, user, why);
-        acl_log_add(s, ACL_NO_LOGIN, s->in_multi || x->in_exec ? ACL_IN_MULTI : ACL_TOPLEVEL, name,
-                    x->argv[0]);
-        mem_free(name);
-        reply_err(&x->r, ERR_AUTH);
+    if (verdict == LOGIN_OK) {
+        take_login(s);
+        return true;
+    }
+    if (verdict == LOGIN_WAIT) {
+        x->outcome = EXEC_PARKED;
         return false;
     }
-    mem_free(s->user);
-    s->user = is_default ? NULL : mem_strdup_slice(user);
-    s->authenticated = true;
-    (void)settle(s);
-    return true;
+    name = mem_strdup_slice(user);
+    acl_log_add(s, ACL_NO_LOGIN, s->in_multi || x->in_exec ? ACL_IN_MULTI : ACL_TOPLEVEL, name, x->argv[0]);
+    mem_free(name);
+    if (s->login.advice != NULL)
+        reply_errorf(&x->r, "WRONGPASS invalid username-password pair or user is disabled: %s", s->login.advice);
+    else
+        reply_err(&x->r, ERR_AUTH);
+    return false;
+}
+
+/* Who deletes or disables itself still gets the answer. */
+static void send_away(struct session *s)
+{
+    if (s->waiting && s->last_command != NULL &&
+        (s->last_command->id == COMMAND_ACL_DELUSER || s->last_command->id == COMMAND_ACL_SETUSER))
+        s->kill_me = true;
+    else
+        conn_abort(s->c, ERR_CLOSED);
+}
+
+void acl_lapsed(struct login *l, const char *why)
+{
+    (void)why;
+    send_away(CONTAINER_OF(l, struct session, login));
 }
 
 /* ---- commands ---- */
@@ -187,7 +209,11 @@ bool acl_refuse(struct exec *x)
     enum acl_denied why;
 
     if (!x->s->authenticated && !(c->flags & CMD_NO_AUTH)) {
-        reply_error(&x->r, "NOAUTH Authentication required.");
+        if (is_open(x->w))
+            reply_error(&x->r, "NOAUTH Authentication required. The user default has no password, so it is for clients on the "
+                               "server's machine; there, gomsgctl user add NAME makes a user to log in as.");
+        else
+            reply_error(&x->r, "NOAUTH Authentication required.");
         return true;
     }
     if (!x->w->acl->known && (c->flags & CMD_ADMIN) && c->id != COMMAND_GOMSG && c->id != COMMAND_SHUTDOWN) {
@@ -292,11 +318,7 @@ static void follow(struct conn *c, void *arg)
         s->authenticated = false;
         s->restricted = true;
     }
-    /* Who deletes itself still gets the answer. */
-    if (s->waiting && s->last_command != NULL && s->last_command->id == COMMAND_ACL_DELUSER)
-        s->kill_me = true;
-    else
-        conn_abort(c, ERR_CLOSED);
+    send_away(s);
 }
 
 static void hear(struct worker *worker, struct mail *mail)

@@ -15,7 +15,9 @@ void acl_free(struct acl *a);
 
 /* A connection is new, or as new: it is the user "default", logged in when that one needs no password. */
 void acl_begin(struct session *s);
-/* False: an error was written, and nothing changed. */
+/* The session's login has lapsed (login.h). */
+void acl_lapsed(struct login *l, const char *why);
+/* False: nothing changed; an error was written, or the command is parked. */
 bool acl_login(struct exec *x, struct slice user, struct slice password);
 static inline const char *acl_name(const struct session *s)
 {

@@ -19,6 +19,8 @@ struct change *change_new(struct exec *x)
 
 void change_free(struct change *c)
 {
+    if (c->verifiers != NULL)
+        login_verifiers_derive(c->verifiers, NULL);
     buf_fini(&c->p.command);
     buf_fini(&c->commands);
     buf_fini(&c->answer);
@@ -77,6 +79,20 @@ static void proposed(struct topology_proposal *p)
         go_on(c);
 }
 
+static void derive(struct bg_job *job)
+{
+    struct change *c = CONTAINER_OF(job, struct change, job);
+
+    login_verifiers_derive(c->verifiers, &c->p.command);
+    c->verifiers = NULL;
+    buf_put_lslice(&c->commands, buf_slice(&c->p.command));
+}
+
+static void derived(struct bg_job *job)
+{
+    go_on(CONTAINER_OF(job, struct change, job));
+}
+
 void change_start(struct exec *x, struct change *c)
 {
     if (x->w->front->o.topology == NULL) {
@@ -97,5 +113,10 @@ void change_start(struct exec *x, struct change *c)
     c->p.done = proposed;
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
-    go_on(c);
+    if (c->verifiers == NULL) {
+        go_on(c);
+        return;
+    }
+    c->job = (struct bg_job){.reply_to = x->w->worker, .run = derive, .done = derived};
+    bg_submit(x->w->front->o.workers, BG_FREE, &c->job);
 }

@@ -3,6 +3,7 @@
 #ifndef GM_RESP_CHANGE_H
 #define GM_RESP_CHANGE_H
 
+#include "cluster/login/verifiers.h"
 #include "cluster/topology/topology.h"
 #include "protocols/resp/exec.h"
 
@@ -12,6 +13,8 @@ struct change {
     uint64_t conn_id;
     struct buf commands; /* lslices: what is still to be proposed */
     size_t at;
+    struct login_verifiers *verifiers; /* owned: derived first, and proposed last; NULL: none */
+    struct bg_job job;
     struct buf answer; /* owned: the whole reply when all is done */
 };
 

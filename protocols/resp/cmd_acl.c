@@ -58,7 +58,7 @@ static bool may_change(struct exec *x, struct slice name)
         return true;
     me = x->s->user == NULL ? NULL : topo_user_find(v, slice_str(x->s->user));
     if ((me != NULL && topo_user_rights(me) == TOPO_ADMINISTERS) ||
-        (conn_peer_is_loopback(x->s->c) && !topo_tags_administer(u->tags)))
+        (session_is_trusted(x->s) && !topo_tags_administer(u->tags)))
         return true;
     reply_errorf(&x->r,
                  "NOPERM the user '%.*s' has rights beyond Redis: log in as a user with the tag "
@@ -84,9 +84,30 @@ static const struct topo_user *read_rules(struct exec *x, struct slice name, str
     return u;
 }
 
-/* Proposes them; answers OK when all nodes go by them. */
+/* SCRAM's verifiers for the rules ">password"; NULL: there is none. */
+static struct login_verifiers *verifiers_of(struct exec *x, struct slice name, const struct acl_rules *r,
+                                            const struct slice *said, uint32_t count)
+{
+    struct login_verifiers *d = NULL;
+    char word[TOPO_PASSWORD_WORD + 1];
+
+    for (uint32_t i = 0; i < count; i++) {
+        struct slice password;
+
+        if (said[i].len < 2 || said[i].data[0] != '>')
+            continue;
+        if (d == NULL && (d = login_verifiers_new(view_of(x), name, r->keeps_password)) == NULL)
+            break;
+        password = slice_of(said[i].data + 1, said[i].len - 1);
+        topo_password_word(password, word);
+        login_verifiers_add(d, slice_str(word), password);
+    }
+    return d;
+}
+
+/* Proposes them; answers OK when all nodes go by them. `said`: the rules that made them of the user's. */
 static void propose_rules(struct exec *x, struct slice name, const struct topo_user *u,
-                          const struct acl_rules *r)
+                          const struct acl_rules *r, const struct slice *said, uint32_t count)
 {
     struct buf text = {0}, command = {0};
     struct change *c;
@@ -101,6 +122,7 @@ static void propose_rules(struct exec *x, struct slice name, const struct topo_u
         reply_error(&x->r, "ERR the rules of this user are longer than 256 KiB");
     } else {
         c = change_new(x);
+        c->verifiers = verifiers_of(x, name, r, said, count);
         topo_cmd_user_rules(&command, name, u == NULL ? SLICE_NONE : u->rules, buf_slice(&text),
                             r->keeps_password);
         buf_put_lslice(&c->commands, buf_slice(&command));
@@ -116,9 +138,13 @@ static void propose_rules(struct exec *x, struct slice name, const struct topo_u
 static const char *change_rule(struct acl_rules *r, const struct topo_user *u, struct slice rule)
 {
     const char *wrong = acl_rules_change(r, rule);
+    struct topo_user hash_alone;
 
-    if (wrong != NULL && rule.data[0] == '<' && r->keeps_password &&
-        topo_user_password_ok(u, slice_of(rule.data + 1, rule.len - 1))) {
+    if (rule.len == 0 || rule.data[0] != '<' || !r->keeps_password)
+        return wrong;
+    hash_alone = *u;
+    hash_alone.rules = SLICE_NONE;
+    if (topo_user_password_ok(&hash_alone, slice_of(rule.data + 1, rule.len - 1))) {
         r->keeps_password = false;
         return NULL;
     }
@@ -183,7 +209,7 @@ void cmd_acl_setuser(struct exec *x)
                          (int)MIN_OF(rule.len, (size_t)128), (const char *)rule.data, wrong);
     }
     if (wrong == NULL)
-        propose_rules(x, name, u, &r);
+        propose_rules(x, name, u, &r, x->argv + 3, x->argc - 3);
     buf_fini(&rule);
     acl_rules_fini(&r);
 }
@@ -202,7 +228,7 @@ void acl_set_default_password(struct exec *x, struct slice password)
     buf_put_slice(&rule, password);
     (void)acl_rules_change(&r, SLICE_LIT("resetpass"));
     (void)acl_rules_change(&r, buf_slice(&rule));
-    propose_rules(x, name, u, &r);
+    propose_rules(x, name, u, &r, &(struct slice){rule.data, rule.len}, 1);
     buf_fini(&rule);
     acl_rules_fini(&r);
 }

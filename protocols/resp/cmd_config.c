@@ -156,7 +156,7 @@ static void get_dir(struct exec *x, char *text, size_t size)
 /* Whether a client from another machine is let in without a password. */
 static void get_protected(struct exec *x, char *text, size_t size)
 {
-    bool open = config_of(x) != NULL && config_of(x)->security_allow_unauthenticated;
+    bool open = config_of(x) != NULL && CONFIG_GET(config_of(x), security_allow_unauthenticated);
 
     snprintf(text, size, "%s", open ? "no" : "yes");
 }

@@ -17,6 +17,7 @@
 
 struct config;
 struct log_store;
+struct logins;
 struct replication;
 struct topology_store;
 struct partitions;
@@ -35,10 +36,7 @@ struct resp_options {
     uint16_t tcp_port;     /* shown by INFO and CLUSTER-aware clients; 0 until known: resp_front_set_port */
     resp_admin_submit *admin; /* GOMSG; NULL: unknown command */
     void *admin_arg;
-    /* Whether this is the user's password, on this connection: NULL, or why the login is refused. Any worker; must
-     * not block. NULL: only the user "default" can log in, and while it has no password. */
-    const char *(*login)(void *arg, const struct conn *c, struct slice user, struct slice password);
-    void *login_arg;
+    struct logins *logins; /* borrowed */
     /* Cluster mode (cluster_mode): clients are sent to the leaders that `topology` names. */
     bool cluster_mode;
     struct topology_store *topology; /* borrowed; NULL without cluster mode */

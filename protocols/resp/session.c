@@ -69,6 +69,10 @@ static int session_open(struct conn *c)
     struct resp_worker *w = &f->workers[worker_index(c->worker)];
     struct session *s = mem_zalloc(sizeof(*s));
 
+    if (login_begin(&s->login, f->o.logins, c, acl_lapsed) < 0) {
+        mem_free(s);
+        return ERR_LIMIT;
+    }
     s->c = c;
     s->w = w;
     s->proto = 2;
@@ -123,6 +127,7 @@ static void session_closed(struct conn *c, int reason)
     mem_free(s->lib_name);
     mem_free(s->lib_ver);
     mem_free(s->user);
+    login_fini(&s->login);
     c->session = NULL;
     __atomic_store_n(&w->connections_now, w->connections_now - 1, __ATOMIC_RELAXED);
     mem_free(s);
@@ -157,6 +162,9 @@ static void session_tick(struct conn *c, uint64_t now_us)
     int64_t timeout_ms = cfg == NULL ? 0 : CONFIG_GET(cfg, resp_idle_timeout_ms);
 
     count_traffic(s);
+    login_tick(&s->login, now_us);
+    if (s->login.expires_ms != 0 && worker_wall_ms(c->worker) >= s->login.expires_ms)
+        conn_abort(c, ERR_AUTH);
     if (timeout_ms > 0 && !s->waiting && !s->ctl && !session_is_subscribed(s) &&
         now_us > c->last_input_us + (uint64_t)timeout_ms * 1000)
         conn_close_soon(c, ERR_TIMEOUT);
@@ -223,7 +231,10 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
         int err;
 
         if (GM_UNLIKELY(conn_output_full(c))) {
-            if (!s->full) {
+            /* Input would be gathered meanwhile, which is too much memory for a stranger. */
+            if (s->login.pending != NULL) {
+                conn_abort(c, ERR_LIMIT);
+            } else if (!s->full) {
                 s->full = true;
                 conn_pause_full(c);
             }

@@ -16,6 +16,7 @@
 #include "base/list.h"
 #include "base/mutex.h"
 #include "base/rand.h"
+#include "cluster/login/login.h"
 #include "io/conn.h"
 #include "log/hold.h"
 #include "metrics/metrics.h"
@@ -100,6 +101,7 @@ struct session {
     bool full;            /* input paused until output drains */
     bool readonly;        /* READONLY: replicas may answer reads */
     uint8_t rdb;          /* RDB_…: what REPLCONF asked for, as a file from SYNC */
+    struct login login;
 };
 
 enum { RDB_FILE = 1, RDB_WITH_KEYS = 2, RDB_WITH_FUNCTIONS = 4 }; /* without the first it wants to be a replica */
@@ -191,7 +193,7 @@ void front_policy(const struct resp_front *f, char *text, size_t size);
 
 static inline bool session_is_trusted(const struct session *s)
 {
-    return s->ctl || conn_peer_is_loopback(s->c);
+    return login_is_local(&s->login);
 }
 /* Input is paused until session_unblock; the command's reply is written by whoever calls it. */
 void session_block(struct session *s);

@@ -203,34 +203,26 @@ struct check {
     const struct config *cfg;
     struct buf *errors;
     unsigned count;
-    bool said_reach;
 };
 
-static void check_listener(struct check *c, const char *full, const struct config_list *list)
+/* Clients of other machines log in. Nodes have only the secret: whoever knows it is trusted on the bus. */
+static void check_bus(struct check *c)
 {
+    const struct config_list *list = &c->cfg->cluster_listen;
     char where[4200];
 
-    where_of(c->cfg, full, where, sizeof(where));
+    if (c->cfg->cluster_secret[0] != '\0' || c->cfg->security_allow_unauthenticated != 0)
+        return;
+    where_of(c->cfg, "cluster.listen", where, sizeof(where));
     for (unsigned i = 0; i < list->count; i++) {
         struct address a;
 
         CHECK(address_parse(list->items[i], &a) == 0);
-        if (address_is_loopback(&a) || c->cfg->security_allow_unauthenticated != 0)
-            continue;
-        if (c->cfg->sources[option_find(full)].kind == SOURCE_SEEDS) {
-            if (!c->said_reach)
-                config_error(c->errors, &c->count, where,
-                             "cluster.seeds names other machines, so clients are served at %.*s too, and nobody has to log in: "
-                             "set security.allow_unauthenticated: true if the network is trusted",
-                             (int)(strrchr(list->items[i], ':') - list->items[i]), list->items[i]);
-            c->said_reach = true;
-        } else {
+        if (!address_is_loopback(&a))
             config_error(c->errors, &c->count, where,
-                         "%s %s can be reached from other machines, and nobody has to log in; use a loopback "
-                         "address, or set "
-                         "security.allow_unauthenticated: true if the network is trusted%s",
-                         full, list->items[i], strcmp(full, "cluster.listen") == 0 ? ", or give the nodes a cluster.secret" : "");
-        }
+                         "cluster.listen %s can be reached from other machines, and any of them could act as a node: "
+                         "give all nodes the same cluster.secret, long and random",
+                         list->items[i]);
     }
 }
 
@@ -299,13 +291,7 @@ static int config_check(const struct config *cfg, struct buf *errors)
     struct check c = {.cfg = cfg, .errors = errors};
     char where[4200];
 
-    check_listener(&c, "resp.listen", &cfg->resp_listen);
-    check_listener(&c, "kafka.listen", &cfg->kafka_listen);
-    check_listener(&c, "amqp.listen", &cfg->amqp_listen);
-    check_listener(&c, "http.listen", &cfg->http_listen);
-    /* Whoever knows the secret is trusted on the bus. */
-    if (cfg->cluster_secret[0] == '\0')
-        check_listener(&c, "cluster.listen", &cfg->cluster_listen);
+    check_bus(&c);
     check_twice(&c);
     check_order(&c, "cluster.health_check_interval", cfg->cluster_health_check_interval_ms, "cluster.lease",
                 cfg->cluster_lease_ms);

@@ -11,8 +11,10 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "cluster/login/verifiers.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/object.h"
+#include "protocols/resp/acl_rules.h"
 #include "protocols/resp/resp.h"
 #include "server/internal.h"
 
@@ -175,6 +177,22 @@ static bool add_permission_name(const struct topo_permission *p, void *arg)
     return true;
 }
 
+static json_t *scram_of(const struct topo_user *u)
+{
+    json_t *names = json_array();
+
+    for (enum sasl_mechanism m = SASL_SCRAM_SHA_256; m <= SASL_SCRAM_SHA_512; m++) {
+        struct reader r = reader_of(u->verifiers);
+        bool has = false;
+
+        for (struct topo_verifier v; topo_verifier_next(&r, &v);)
+            has = has || v.mechanism == m;
+        if (has)
+            json_array_append_new(names, json_string(sasl_name(m)));
+    }
+    return names;
+}
+
 static bool add_user_row(const struct topo_user *u, void *arg)
 {
     struct list_arg *a = arg;
@@ -182,8 +200,9 @@ static bool add_user_row(const struct topo_user *u, void *arg)
     a->user = u->name;
     a->names = json_array();
     topo_each_permission(a->view, add_permission_name, a);
-    json_array_append_new(a->rows, json_pack("{s:o, s:o, s:o}", "name", admin_json_slice(u->name), "tags",
-                                             admin_json_slice(u->tags), "vhosts", a->names));
+    json_array_append_new(a->rows, json_pack("{s:o, s:o, s:o, s:s, s:o}", "name", admin_json_slice(u->name), "tags",
+                                             admin_json_slice(u->tags), "vhosts", a->names, "state",
+                                             topo_user_has_rule(u, SLICE_LIT("off")) ? "disabled" : "enabled", "scram", scram_of(u)));
     return true;
 }
 
@@ -206,15 +225,30 @@ static bool check_password(struct slice password, struct buf *why)
     return password.len > 0;
 }
 
-/* Proposes the user with a new password or, data NULL, the one it has. */
+static int put_verifiers(struct server *s, const struct topo_user *u, struct slice password)
+{
+    struct login_verifiers *d = login_verifiers_new(topology_pin(s->topology), u->name, false);
+    struct topology_proposal p = {0};
+
+    topology_unpin(s->topology);
+    if (d == NULL)
+        return 0;
+    login_verifiers_add(d, slice_of(u->hash, sizeof(u->hash)), password);
+    login_verifiers_derive(d, &p.command);
+    return propose(s, &p);
+}
+
+/* Proposes the user with a new password, with none if that is empty or, data NULL, with the one it has. */
 static int put_user(struct server *s, struct slice name, struct slice password, struct slice tags)
 {
     struct topology_proposal p = {0};
     struct topo_user now = {.name = name, .tags = tags};
+    int err;
 
     if (password.data != NULL) {
         rand_secure(now.salt, sizeof(now.salt));
-        topo_password_hash(now.salt, password, now.hash);
+        if (password.len != 0)
+            topo_password_hash(now.salt, password, now.hash);
     } else {
         const struct topo_user *u = topo_user_find(topology_pin(s->topology), name);
 
@@ -227,7 +261,8 @@ static int put_user(struct server *s, struct slice name, struct slice password, 
             return ERR_NOT_FOUND;
     }
     topo_cmd_user_put(&p.command, &now);
-    return propose(s, &p);
+    err = propose(s, &p);
+    return err == 0 && password.len != 0 ? put_verifiers(s, &now, password) : err;
 }
 
 static int put_permission(struct server *s, struct slice user, struct slice vhost, const struct slice patterns[3])
@@ -248,26 +283,74 @@ static json_t *answer_user(int err, struct buf *why)
 
 static const struct slice everything[3] = {SLICE_LIT(".*"), SLICE_LIT(".*"), SLICE_LIT(".*")};
 
-json_t *admin_user_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+static json_t *add_user(struct server *s, struct slice name, struct slice password, struct slice tags, struct buf *why)
 {
     bool known;
     int err;
 
-    if (argv[0].len == 0 || argv[0].len > 255 || memchr(argv[0].data, 0, argv[0].len) != NULL) {
+    if (name.len == 0 || name.len > 255 || memchr(name.data, 0, name.len) != NULL) {
         buf_put_str(why, "a user's name has 1 to 255 bytes, none of them NUL");
         return NULL;
     }
-    if (!check_password(argv[1], why))
-        return NULL;
-    known = topo_user_find(topology_pin(s->topology), argv[0]) != NULL;
+    known = topo_user_find(topology_pin(s->topology), name) != NULL;
     topology_unpin(s->topology);
-    err = put_user(s, argv[0], argv[1], argc > 2 ? argv[2] : SLICE_NONE);
+    err = put_user(s, name, password, tags);
     if (err == 0 && !known) {
-        err = put_permission(s, argv[0], SLICE_LIT("/"), everything);
+        err = put_permission(s, name, SLICE_LIT("/"), everything);
         if (err == ERR_NOT_FOUND) /* the default virtual host was deleted */
             err = 0;
     }
     return answer_user(err, why);
+}
+
+json_t *admin_user_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    return check_password(argv[1], why) ? add_user(s, argv[0], argv[1], argc > 2 ? argv[2] : SLICE_NONE, why) : NULL;
+}
+
+json_t *admin_user_external(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    const struct topo_user *u = topo_user_find(topology_pin(s->topology), argv[0]);
+    char *tags = mem_strdup_slice(u == NULL ? SLICE_LIT("") : u->tags);
+    json_t *answer;
+
+    (void)argc;
+    topology_unpin(s->topology);
+    answer = add_user(s, argv[0], SLICE_LIT(""), slice_str(tags), why);
+    mem_free(tags);
+    return answer;
+}
+
+/* Whether a user is enabled is the first of its rules, as in Redis. */
+static json_t *switch_user(struct server *s, struct slice name, const char *rule, struct buf *why)
+{
+    const struct topo_user *u = topo_user_find(topology_pin(s->topology), name);
+    struct topology_proposal p = {0};
+    struct buf text = {0};
+    struct acl_rules r;
+
+    if (u != NULL) {
+        acl_rules_read(&r, u->rules.len != 0 ? u->rules : SLICE_LIT(ACL_OF_OTHERS));
+        (void)acl_rules_change(&r, slice_str(rule));
+        acl_rules_write(&r, &text);
+        topo_cmd_user_rules(&p.command, name, u->rules, buf_slice(&text), true);
+        acl_rules_fini(&r);
+        buf_fini(&text);
+    }
+    topology_unpin(s->topology);
+    return answer_user(u == NULL ? ERR_NOT_FOUND : propose(s, &p), why);
+}
+
+json_t *admin_user_enable(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    (void)argc;
+    return switch_user(s, argv[0], "on", why);
+}
+
+json_t *admin_user_disable(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    (void)argc;
+    return switch_user(s, argv[0], "off", why);
 }
 
 json_t *admin_user_password(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)

@@ -356,7 +356,7 @@ static void check_settings(struct server *s, json_t *out)
     check_shared(s, out);
     if (CONFIG_GET(s->config, log_fsync) == LOG_FSYNC_NEVER)
         find(out, "settings", WARN, "log.fsync: interval bounds what a power cut of all replicas loses", "log.fsync is never");
-    if (s->config->security_allow_unauthenticated)
+    if (CONFIG_GET(s->config, security_allow_unauthenticated))
         find(out, "settings", WARN, "keep the ports behind a firewall", "security.allow_unauthenticated lets other machines reach listeners that ask for no login");
     if (s->bus != NULL && s->config->cluster_secret[0] == '\0')
         find(out, "settings", WARN, "set cluster.secret, the same on every node", "nodes do not have to prove that they belong to this cluster");

@@ -38,8 +38,10 @@ void server_topology_changed(void *arg, const struct topology_change *c)
         break;
     case TOPO_USER_CHANGED:
         state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
-        if (state == SERVER_RECOVERING || state == SERVER_READY) /* the workers run */
+        if (state == SERVER_RECOVERING || state == SERVER_READY) { /* the workers run */
+            logins_users_changed(s->logins); /* heard when the next returns */
             resp_front_users_changed(s->resp, false);
+        }
         break;
     case TOPO_CONFIG_CHANGED:
         resp_front_settings_changed(s->resp);

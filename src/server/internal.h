@@ -6,11 +6,13 @@
 #include <stdbool.h>
 
 #include "cluster/bus/bus.h"
+#include "cluster/login/login.h"
 #include "cluster/topology/topology.h"
 #include "config/config.h"
 #include "io/listener.h"
 #include "log/log.h"
 #include "partition/partition.h"
+#include "protocols/http/http.h"
 #include "protocols/resp/admin.h"
 #include "stream/stream.h"
 
@@ -32,6 +34,7 @@ struct server {
     struct member *member;
     bool replicating, members_run; /* atomic: they were started */
     struct topology_store *topology;
+    struct logins *logins;
     struct log_store *logs;
     struct partitions *partitions;
     struct stream_table *streams;
@@ -91,6 +94,14 @@ void server_cluster_phase(void *arg, enum topology_phase phase, const char *text
 void server_cluster_published(void *arg);
 void server_cluster_applied(void *arg, const struct topology *state, int64_t wall_ms);
 void server_cluster_leading(void *arg, bool leading, uint64_t term);
+
+/* ---- security.c ---------------------------------------------------------------------------------------------------------- */
+int server_open_logins(struct server *s);     /* says what is wrong, as the next */
+int server_read_token_keys(struct server *s); /* on an error the keys stay as they were */
+void server_set_logins(struct server *s);     /* of the configuration; any thread */
+/* An http_options.may_monitor. */
+enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopback, struct slice user,
+                                    struct slice password);
 
 /* ---- shared.c: options that all nodes have alike ----------------------------------------------------------------------- */
 void server_follow_shared(struct server *s); /* on the control worker, when the view is a new one, before others look at it */
@@ -153,6 +164,9 @@ json_t *admin_vhost_delete(struct server *s, unsigned argc, const struct slice *
 json_t *admin_user_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_password(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_user_external(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_user_enable(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_user_disable(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_tags(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_permission_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_permission_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);

@@ -376,7 +376,7 @@ static bool render_ready(void *arg, struct buf *out)
 
 static int open_http(struct server *s)
 {
-    struct http_options o = {.metrics = render_metrics, .ready = render_ready, .arg = s};
+    struct http_options o = {.metrics = render_metrics, .may_monitor = server_may_monitor, .ready = render_ready, .arg = s};
     char *host;
     int err;
 
@@ -512,19 +512,10 @@ static struct amqp_limits amqp_limits_of(const struct server *s, const struct co
     };
 }
 
-/* A resp_options.login. */
-static const char *login(void *arg, const struct conn *c, struct slice user, struct slice password)
-{
-    struct server *s = arg;
-
-    return topo_login(topology_view(s->topology), user, password, conn_peer_is_loopback(c));
-}
-
 static int open_fronts(struct server *s)
 {
     struct resp_options resp = {
-        .login = login,
-        .login_arg = s,
+        .logins = s->logins,
         .workers = s->workers,
         .partitions = s->partitions,
         .config = s->config,
@@ -547,6 +538,7 @@ static int open_fronts(struct server *s)
         .partitions = s->partitions,
         .streams = s->streams,
         .topology = s->topology,
+        .logins = s->logins,
         .config = s->config,
         .logs = s->logs,
         .group_initial_rebalance_delay_ms = 250,
@@ -556,6 +548,7 @@ static int open_fronts(struct server *s)
         .workers = s->workers,
         .partitions = s->partitions,
         .topology = s->topology,
+        .logins = s->logins,
         .store = s->logs,
         .bus = s->bus,
         .data = s->bus != NULL ? workers_extra(s->workers, 1) : NULL,
@@ -591,6 +584,7 @@ static void apply_config(void *arg)
     if (s->partitions != NULL)
         partitions_set_snapshot_log_bytes(s->partitions, (uint64_t)CONFIG_GET(s->config, kv_snapshot_log_bytes));
     amqp_front_set_limits(s->amqp, &amqp);
+    server_set_logins(s);
     server_set_timing(s);
 }
 
@@ -706,6 +700,7 @@ static void reload(struct server *s, const char *file, int argc, char **argv)
             bus_set_secrets(s->bus, next->cluster_secret, next->cluster_former_secret);
         config_reload(s->config, next, &text);
         config_free(next);
+        (void)server_read_token_keys(s);
     }
     join_lines(&text);
     diag(err < 0 ? DIAG_ERROR : DIAG_INFO, err < 0 ? "the configuration was not reloaded" : "the configuration was reloaded",
@@ -776,6 +771,8 @@ static int start(struct server *s)
     if (err == 0)
         err = open_topology(s);
     if (err == 0)
+        err = server_open_logins(s);
+    if (err == 0)
         err = open_engines(s);
     if (err == 0)
         err = open_fronts(s);
@@ -825,6 +822,7 @@ static void stop(struct server *s)
     if (s->kafka != NULL)
         kafka_front_free(s->kafka);
     resp_front_free(s->resp);
+    logins_free(s->logins);
     if (s->streams != NULL)
         stream_table_free(s->streams);
     partitions_free(s->partitions);

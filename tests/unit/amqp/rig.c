@@ -24,6 +24,7 @@ struct rig {
     struct topology_store *topology;
     struct log_store *logs;
     struct partitions *partitions;
+    struct logins *logins;
     struct amqp_front *front;
     struct listener *listener;
     pthread_mutex_t lock;
@@ -123,6 +124,7 @@ struct rig *rig_start(const struct rig_options *options)
     ao.partitions = r->partitions;
     ao.topology = r->topology;
     ao.store = r->logs;
+    ao.logins = r->logins = logins_new(r->workers, r->topology);
     CHECK(amqp_front_new(&ao, &r->front) == 0);
     CHECK(workers_start(r->workers) == 0);
     partitions_recover(r->partitions, progress, recovered, r);
@@ -154,6 +156,7 @@ void rig_stop(struct rig *r)
     workers_stop(r->workers);
     topology_close(r->topology);
     amqp_front_free(r->front);
+    logins_free(r->logins);
     partitions_free(r->partitions);
     log_store_close(r->logs);
     workers_free(r->workers);

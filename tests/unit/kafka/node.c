@@ -112,6 +112,7 @@ void node_start(struct node *n, const char *dir, uint16_t port)
     fo.partitions = n->partitions;
     fo.streams = n->streams;
     fo.topology = n->topology;
+    fo.logins = n->logins = logins_new(n->workers, n->topology);
     n->front = kafka_front_new(&fo);
     snprintf(address, sizeof(address), "127.0.0.1:%u", port);
     lo.address = address;
@@ -129,6 +130,7 @@ void node_stop(struct node *n)
     stream_table_free(n->streams);
     partitions_free(n->partitions);
     kafka_front_free(n->front);
+    logins_free(n->logins);
     n->front = NULL;
     log_store_close(n->logs);
     workers_free(n->workers);

@@ -18,6 +18,7 @@ struct node {
     struct partitions *partitions;
     struct topology_store *topology;
     struct stream_table *streams;
+    struct logins *logins;
     struct kafka_front *front;
     struct listener *listener;
     uint16_t port;

@@ -4,5 +4,5 @@ unit_resp_SOURCES = %D%/acl_test.c %D%/answers_test.c %D%/aside_test.c %D%/dump_
 	%D%/request_test.c \
 	%D%/rig.c %D%/rig.h %D%/script_test.c %D%/table_test.c %D%/tracking_test.c
 unit_resp_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)
-unit_resp_LDADD = libresp.a libreplicate.a libtopology.a libraft.a libbus.a libstream.a libpartition.a libqueue.a libkv.a librdb.a liblog.a libio.a libmetrics.a libconfig.a libbase.a \
-	$(LOG_LIBS) $(EV_LIBS) $(YAML_LIBS) $(CRITERION_LIBS) $(HIREDIS_LIBS) $(LUA_LIBS) $(XXHASH_LIBS) $(JEMALLOC_LIBS) $(CRYPTO_LIBS) -lpthread -lm
+unit_resp_LDADD = libresp.a liblogin.a libsasl.a libreplicate.a libtopology.a libraft.a libbus.a libstream.a libpartition.a libqueue.a libkv.a librdb.a liblog.a libio.a libmetrics.a libconfig.a libbase.a \
+	$(LOG_LIBS) $(EV_LIBS) $(YAML_LIBS) $(CRITERION_LIBS) $(HIREDIS_LIBS) $(LUA_LIBS) $(XXHASH_LIBS) $(JEMALLOC_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) -lpthread -lm

@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "base/fileio.h"
-#include "cluster/topology/topology.h"
+#include "cluster/login/login.h"
 #include "io/conn.h"
 
 static void recovered(void *arg)
@@ -35,16 +35,10 @@ static void changed(void *arg, const struct topology_change *c)
 {
     struct rig *r = arg;
 
-    if (c->kind == TOPO_USER_CHANGED && r->fd > 0)
+    if (c->kind == TOPO_USER_CHANGED && r->fd > 0) {
+        logins_users_changed(r->ro.logins);
         resp_front_users_changed(r->front, false);
-}
-
-static const char *login(void *arg, const struct conn *c, struct slice user, struct slice password)
-{
-    struct rig *r = arg;
-
-    (void)c;
-    return topo_login(topology_view(r->ro.topology), user, password, true);
+    }
 }
 
 static void open_topology(struct rig *r)
@@ -58,8 +52,6 @@ static void open_topology(struct rig *r)
     char why[256];
 
     cr_assert_eq(topology_open(&o, why, sizeof(why), &r->ro.topology), 0, "%s", why);
-    r->ro.login = login;
-    r->ro.login_arg = r;
 }
 
 void rig_start(struct rig *r)
@@ -73,6 +65,7 @@ void rig_start(struct rig *r)
     cr_assert_eq(partitions_new(&r->po, &r->ro.partitions), 0);
     r->ro.workers = r->po.workers;
     r->ro.store = r->po.store;
+    r->ro.logins = logins_new(r->ro.workers, r->has_users ? r->ro.topology : NULL);
     cr_assert_eq(resp_front_new(&r->ro, &r->front), 0);
     cr_assert_eq(workers_start(r->po.workers), 0);
     if (r->has_users)
@@ -100,6 +93,7 @@ void rig_stop(struct rig *r)
     if (r->has_users)
         topology_close(r->ro.topology);
     resp_front_free(r->front);
+    logins_free(r->ro.logins);
     partitions_free(r->ro.partitions);
     log_store_close(r->po.store);
     workers_free(r->po.workers);

@@ -43,6 +43,8 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_USER_PUT: topo_cmd_user_put(b, &user); break;
     case TOPO_CMD_USER_DELETE: topo_cmd_user_delete(b, SLICE_LIT("guest")); break;
     case TOPO_CMD_USER_RULES: topo_cmd_user_rules(b, SLICE_LIT("guest"), SLICE_NONE, SLICE_LIT("on ~* &* +@all"), true); break;
+    case TOPO_CMD_USER_VERIFIERS: topo_cmd_user_verifiers(b, SLICE_LIT("guest"), SLICE_LIT("\1\1a\1b")); break;
+    case TOPO_CMD_USER_CREDENTIAL: topo_cmd_user_credential(b, s, 1, s); break;
     case TOPO_CMD_PERMISSION_PUT: topo_cmd_permission_put(b, &(struct topo_permission){.user = s, .vhost = slash, .configure = s, .write = s, .read = s}); break;
     case TOPO_CMD_PERMISSION_DELETE:
         topo_cmd_permission_delete(b, SLICE_LIT("guest"), slash);

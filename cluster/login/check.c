@@ -1,0 +1,149 @@
+/* Whether a claim holds. A client is given advice only where that tells nothing of the users. */
+#include <openssl/crypto.h>
+
+#include "cluster/login/private.h"
+
+enum { PASSWORD_MAX = 4096 }; /* that is held against Kafka's verifiers */
+
+#define MAKE_A_USER "gomsgctl user add NAME makes a user to log in as"
+
+static const char guest_advice[] = "guest is for clients on the server's machine; " MAKE_A_USER;
+static const char default_advice[] =
+    "the user default has no password, so it is for clients on the server's machine; " MAKE_A_USER;
+
+static bool next_verifier(struct reader *r, struct scram_verifier *ret, bool *ret_given)
+{
+    for (struct topo_verifier kept; topo_verifier_next(r, &kept);) {
+        *ret_given = kept.of.len == 0;
+        if (scram_verifier_read(ret, (enum sasl_mechanism)kept.mechanism, kept.bytes))
+            return true;
+    }
+    return false;
+}
+
+static const char *check_scram(const struct topo_user *u, const struct scram_exchange *x,
+                               struct scram_verifier *ret)
+{
+    const char *why = "the user has no verifier for this mechanism: set its password again";
+    struct reader r = reader_of(u->verifiers);
+    bool given;
+
+    while (next_verifier(&r, ret, &given)) {
+        if (ret->mechanism != x->mechanism)
+            continue;
+        if (scram_proves(x, ret))
+            return NULL;
+        why = "the password is wrong";
+    }
+    return why;
+}
+
+/* The password may have been changed while it was looked at. */
+static bool still_has(const struct topo_user *u, const struct scram_verifier *matched)
+{
+    struct reader r = reader_of(u->verifiers);
+    struct scram_verifier v;
+    bool given;
+
+    while (next_verifier(&r, &v, &given))
+        if (v.mechanism == matched->mechanism &&
+            CRYPTO_memcmp(v.stored_key, matched->stored_key, scram_key_size(v.mechanism)) == 0)
+            return true;
+    return false;
+}
+
+static bool name_is(struct login_finding *ret, struct slice name)
+{
+    if (name.len == 0 || name.len > LOGIN_USER_MAX || memchr(name.data, 0, name.len) != NULL)
+        return false;
+    memcpy(ret->user, name.data, name.len);
+    ret->user[name.len] = '\0';
+    return true;
+}
+
+static const char *check_token(struct logins *all, const struct topology *v, const struct login_claim *c,
+                               struct login_finding *ret)
+{
+    struct buf user = {0};
+    const char *why = logins_check_token(all, c->secret, &user, &ret->expires_ms);
+
+    if (why == NULL && c->user.len != 0 && !slice_eq(c->user, buf_slice(&user)))
+        why = "the token is another user's";
+    if (why == NULL && (v == NULL || !name_is(ret, buf_slice(&user))))
+        why = "there is no such user";
+    buf_fini(&user);
+    return why != NULL ? why : topo_user_barred(v, slice_str(ret->user), c->local);
+}
+
+/* The user "default" without a password is anybody, on whatever protocol. */
+static bool is_anybody(const struct topo_user *u, const struct login_claim *c)
+{
+    if (c->proof != LOGIN_BY_PASSWORD || !slice_eq(c->user, SLICE_LIT("default")))
+        return false;
+    if (u == NULL || u->rules.len == 0)
+        return c->redis;
+    return topo_user_has_rule(u, SLICE_LIT("nopass")) && !topo_user_has_rule(u, SLICE_LIT("off"));
+}
+
+static const char *check_named(struct logins *all, const struct topology *v, const struct login_claim *c,
+                               struct login_finding *ret)
+{
+    const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, c->user);
+    const char *why;
+
+    if (!name_is(ret, c->user))
+        return "there is no such user";
+    if (is_anybody(u, c)) {
+        ret->standing = LOGIN_SKIPPED;
+        if (!c->local && !LOGIN_SETTING(all, allow_unauthenticated))
+            ret->advice = default_advice;
+        return ret->advice;
+    }
+    if (!c->local && slice_eq(c->user, SLICE_LIT("guest")))
+        ret->advice = guest_advice;
+    if (u == NULL)
+        return "there is no such user";
+    why = topo_user_barred(v, c->user, c->local);
+    if (why != NULL || c->proof == LOGIN_BY_CERTIFICATE)
+        return why;
+    if (c->proof == LOGIN_BY_SCRAM)
+        return check_scram(u, c->scram, &ret->verifier);
+    if (c->matched != NULL && still_has(u, c->matched))
+        return NULL;
+    return topo_login(v, c->user, c->secret, c->local);
+}
+
+void login_check(struct logins *all, const struct topology *v, const struct login_claim *c,
+                 struct login_finding *ret)
+{
+    *ret = (struct login_finding){.standing = LOGIN_PROVED};
+    if (c->proof != LOGIN_BY_TOKEN)
+        ret->why = check_named(all, v, c, ret);
+    /* Redis, RabbitMQ and HTTP have tokens in the place of the password. */
+    if (c->proof == LOGIN_BY_TOKEN || (ret->why != NULL && c->proof == LOGIN_BY_PASSWORD &&
+                                       token_has_form(c->secret) && logins_take_tokens(all))) {
+        *ret = (struct login_finding){.standing = LOGIN_PROVED};
+        ret->why = check_token(all, v, c, ret);
+    }
+}
+
+void login_given_of(const struct topology *v, const struct login_claim *c, struct login_given *ret)
+{
+    const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, c->user);
+    struct reader r = reader_of(u == NULL ? SLICE_NONE : u->verifiers);
+    bool given;
+
+    ret->count = 0;
+    if (c->proof != LOGIN_BY_PASSWORD || c->secret.len == 0 || c->secret.len > PASSWORD_MAX)
+        return;
+    while (ret->count < ARRAY_LEN(ret->verifiers) && next_verifier(&r, &ret->verifiers[ret->count], &given))
+        ret->count += given;
+}
+
+const struct scram_verifier *login_given_match(const struct login_given *g, struct slice password)
+{
+    for (unsigned i = 0; i < g->count; i++)
+        if (scram_password_ok(&g->verifiers[i], password))
+            return &g->verifiers[i];
+    return NULL;
+}

@@ -1,0 +1,298 @@
+/* What the logins of a node share: settings, keys of tokens, counts of failures and of connections. */
+#include <arpa/inet.h>
+#include <stdio.h>
+
+#include "base/address.h"
+#include "base/clock.h"
+#include "base/diag.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "cluster/login/private.h"
+#include "metrics/metrics.h"
+
+enum {
+    BURST_US = 2000000,    /* the failures of so long a time may come at once */
+    NAMES_OF_ADDRESS = 10, /* an address may fail as often as so many names together */
+};
+
+struct logins *logins_new(struct workers *workers, struct topology_store *topology)
+{
+    struct logins *all = mem_zalloc(sizeof(*all));
+
+    all->workers = workers;
+    all->topology = topology;
+    all->of_worker = mem_calloc(workers_count(workers), sizeof(*all->of_worker));
+    for (unsigned i = 0; i < workers_count(workers); i++)
+        list_init(&all->of_worker[i]);
+    mutex_init(&all->mutex);
+    mutex_lock(&all->mutex);
+    for (unsigned i = 0; i < LOGIN_BUCKETS; i++)
+        list_init(&all->users[i]);
+    mutex_unlock(&all->mutex);
+    return all;
+}
+
+void logins_free(struct logins *all)
+{
+    if (all == NULL)
+        return;
+    logins_set_tokens(all, NULL, &(struct token_rules){0});
+    mutex_fini(&all->mutex);
+    mem_free(all->of_worker);
+    mem_free(all);
+}
+
+void logins_set(struct logins *all, const struct login_settings *settings)
+{
+#define TAKE(field) __atomic_store_n(&all->settings.field, settings->field, __ATOMIC_RELAXED)
+    TAKE(allow_unauthenticated);
+    TAKE(distrust_loopback);
+    TAKE(timeout_ms);
+    TAKE(pending_max);
+    TAKE(failures_per_s);
+    TAKE(user_connections_max);
+#undef TAKE
+}
+
+/* ---- verdicts ---- */
+
+/* For an operator who looks for guessed passwords: at most one line a second and protocol. */
+static void say_refused(const struct login_event *e)
+{
+    static const char *const protocols[] = {"resp", "kafka", "amqp", "http"};
+    static struct diag_limit limits[ARRAY_LEN(protocols) + 1];
+    char name[64 + 1];
+    size_t n = MIN_OF(e->user.len, sizeof(name) - 1), which = 0;
+    uint64_t left_out;
+
+    while (which < ARRAY_LEN(protocols) && strcmp(protocols[which], e->protocol) != 0)
+        which++;
+    if (!diag_limit_pass(&limits[which], &left_out))
+        return;
+    for (size_t i = 0; i < n; i++) {
+        uint8_t c = e->user.data[i];
+
+        name[i] = (char)(c == '"' || c == '\\' || c < ' ' ? '?' : c);
+    }
+    name[n] = '\0';
+    diag_warn("login refused", "protocol=%s peer=%s user=\"%s\" why=\"%s\" mechanism=%s left_out=%llu",
+              e->protocol, e->peer, name, e->why, e->mechanism, (unsigned long long)left_out);
+}
+
+void logins_tell(struct logins *all, const struct login_event *e)
+{
+    (void)all;
+    metrics_add(e->why == NULL ? METRIC_LOGINS : METRIC_LOGINS_REFUSED, 1);
+    if (e->why != NULL)
+        say_refused(e);
+}
+
+/* ---- limits by address ---- */
+
+/* Without the port; of IPv6 the network alone, since a machine has all addresses of its /64. */
+static uint64_t address_hash(const char *peer)
+{
+    struct in6_addr v6;
+    struct address a;
+
+    if (address_parse(peer, &a) < 0 || a.is_unix)
+        return 0;
+    if (inet_pton(AF_INET6, a.host, &v6) == 1 && !IN6_IS_ADDR_V4MAPPED(&v6))
+        return hash_bytes(&v6, 8);
+    return hash_bytes(a.host, strlen(a.host));
+}
+
+uint32_t *logins_pending_of(struct logins *all, const char *peer)
+{
+    return &all->pending[address_hash(peer) % LOGIN_BUCKETS];
+}
+
+struct login_source logins_source(const char *peer, struct slice user)
+{
+    uint64_t address = address_hash(peer);
+    uint64_t name = user.len == 0 ? 0 : hash_bytes(user.data, MIN_OF(user.len, (size_t)LOGIN_USER_MAX));
+
+    return (struct login_source){{address % LOGIN_BUCKETS, (address ^ name) % LOGIN_BUCKETS}};
+}
+
+uint64_t logins_wait_us(struct logins *all, struct login_source from)
+{
+    uint64_t free_us = clock_mono_us() + BURST_US, paid_us;
+
+    if (LOGIN_SETTING(all, failures_per_s) == 0)
+        return 0;
+    mutex_lock(&all->mutex);
+    paid_us = MAX_OF(all->paid_us[0][from.buckets[0]], all->paid_us[1][from.buckets[1]]);
+    mutex_unlock(&all->mutex);
+    return paid_us > free_us ? paid_us - free_us : 0;
+}
+
+void logins_charge(struct logins *all, struct login_source from, bool refund)
+{
+    uint64_t rate = LOGIN_SETTING(all, failures_per_s), now_us = clock_mono_us();
+
+    if (rate == 0)
+        return;
+    mutex_lock(&all->mutex);
+    for (unsigned i = 0; i < 2; i++) {
+        uint64_t cost_us = 1000000 / (i == 0 ? rate * NAMES_OF_ADDRESS : rate);
+        uint64_t *paid_us = &all->paid_us[i][from.buckets[i]];
+
+        *paid_us = refund ? *paid_us - MIN_OF(*paid_us, cost_us) : MAX_OF(*paid_us, now_us) + cost_us;
+    }
+    mutex_unlock(&all->mutex);
+}
+
+/* ---- connections by user ---- */
+
+struct login_user *logins_enter(struct logins *all, struct slice name)
+{
+    uint32_t max = LOGIN_SETTING(all, user_connections_max);
+    size_t bucket = hash_bytes(name.data, name.len) % LOGIN_BUCKETS;
+    struct login_user *u = NULL;
+
+    mutex_lock(&all->mutex);
+    LIST_FOREACH (n, &all->users[bucket]) {
+        if (slice_eq(LIST_ENTRY(n, struct login_user, node)->name, name))
+            u = LIST_ENTRY(n, struct login_user, node);
+    }
+    if (u == NULL) {
+        u = mem_zalloc(sizeof(*u) + name.len);
+        u->name = slice_of(memcpy(u + 1, name.data, name.len), name.len);
+        list_push_back(&all->users[bucket], &u->node);
+    }
+    if (max != 0 && u->connections >= max)
+        u = NULL;
+    else
+        u->connections++;
+    mutex_unlock(&all->mutex);
+    return u;
+}
+
+void logins_leave(struct logins *all, struct login_user *u)
+{
+    if (u == NULL)
+        return;
+    mutex_lock(&all->mutex);
+    if (--u->connections == 0) {
+        list_remove(&u->node);
+        mem_free(u);
+    }
+    mutex_unlock(&all->mutex);
+}
+
+struct news {
+    struct mail mail;
+    struct logins *all;
+};
+
+static void hear(struct worker *w, struct mail *mail)
+{
+    struct news *news = CONTAINER_OF(mail, struct news, mail);
+
+    LIST_FOREACH (n, &news->all->of_worker[worker_index(w)])
+        login_look_again(LIST_ENTRY(n, struct login, node));
+    mem_free(news);
+}
+
+void logins_users_changed(struct logins *all)
+{
+    for (unsigned i = 0; i < workers_client_count(all->workers); i++) {
+        struct news *news = mem_alloc(sizeof(*news));
+
+        *news = (struct news){.mail.deliver = hear, .all = all};
+        worker_post(workers_get(all->workers, i), &news->mail);
+    }
+}
+
+/* ---- tokens ---- */
+
+void logins_set_tokens(struct logins *all, struct token_keys *keys, const struct token_rules *rules)
+{
+    struct token_keys *old;
+
+    mutex_lock(&all->mutex);
+    old = all->keys;
+    all->keys = keys;
+    all->token_rules = *rules;
+    mutex_unlock(&all->mutex);
+    token_keys_unref(old);
+}
+
+bool logins_take_tokens(struct logins *all)
+{
+    bool has_keys;
+
+    mutex_lock(&all->mutex);
+    has_keys = all->keys != NULL;
+    mutex_unlock(&all->mutex);
+    return has_keys;
+}
+
+const char *logins_check_token(struct logins *all, struct slice token, struct buf *ret_user,
+                               int64_t *ret_expires_ms)
+{
+    const char *why = "tokens need security.token_keys";
+    struct token_keys *keys;
+    struct token_rules rules;
+
+    mutex_lock(&all->mutex);
+    keys = token_keys_ref(all->keys);
+    rules = all->token_rules;
+    mutex_unlock(&all->mutex);
+    if (keys != NULL)
+        why = token_check(keys, &rules, token, clock_wall_ms(), ret_user, ret_expires_ms);
+    token_keys_unref(keys);
+    return why;
+}
+
+/* ---- requests with their own credentials ---- */
+
+/* Each look pins the view for itself: deriving a key takes too long for that. */
+static const char *look(struct logins *all, const struct login_claim *c, struct login_given *ret_given,
+                        enum topo_rights *ret_rights)
+{
+    const struct topology *v = topology_pin(all->topology);
+    struct login_finding found;
+
+    login_check(all, v, c, &found);
+    if (found.why == NULL)
+        *ret_rights = topo_user_rights(topo_user_find(v, slice_str(found.user)));
+    else if (ret_given != NULL)
+        login_given_of(v, c, ret_given);
+    topology_unpin(all->topology);
+    return found.why;
+}
+
+enum login_verdict logins_check(struct logins *all, const char *peer, bool from_loopback, struct slice user,
+                                struct slice password, enum topo_rights *ret_rights)
+{
+    struct login_claim c = {.proof = LOGIN_BY_PASSWORD, .user = user, .secret = password};
+    struct login_event e = {.protocol = "http", .peer = peer, .mechanism = "basic", .user = user};
+    struct login_source from = logins_source(peer, user);
+    struct login_given given;
+
+    c.local = from_loopback && !LOGIN_SETTING(all, distrust_loopback);
+    *ret_rights = TOPO_MONITORS;
+    if (c.local || LOGIN_SETTING(all, allow_unauthenticated))
+        return LOGIN_OK;
+    if (user.data == NULL) /* clients ask so first, to hear what is wanted */
+        return LOGIN_REFUSED;
+    if (logins_wait_us(all, from) != 0) {
+        e.why = "too many logins from this address have failed";
+        logins_tell(all, &e);
+        return LOGIN_WAIT;
+    }
+    e.why = look(all, &c, &given, ret_rights);
+    if (e.why != NULL) {
+        if (given.count == 0) /* so that a refusal takes as long for every name */
+            login_salt_of(NULL, user, SASL_SCRAM_SHA_256, &given.verifiers[given.count++]);
+        c.matched = login_given_match(&given, password);
+        if (c.matched != NULL)
+            e.why = look(all, &c, NULL, ret_rights);
+    }
+    if (e.why != NULL)
+        logins_charge(all, from, false);
+    logins_tell(all, &e);
+    return e.why == NULL ? LOGIN_OK : LOGIN_REFUSED;
+}

@@ -1,0 +1,61 @@
+/* The server's side of SCRAM (RFC 5802) with SHA-256 (RFC 7677) and SHA-512, without channel binding.
+ * Names and passwords are taken as their bytes, without SASLprep, as Kafka and its clients do.
+ *
+ *   scram_read_first -> scram_write_first -> scram_read_final -> scram_proves -> scram_write_final
+ *
+ * Pure; any thread. */
+#ifndef GM_SASL_SCRAM_H
+#define GM_SASL_SCRAM_H
+
+#include "sasl/sasl.h"
+
+enum {
+    SCRAM_KEY_MAX = 64,
+    SCRAM_SALT_MAX = 128,
+    SCRAM_ITERATIONS_MIN = 4096, /* RFC 7677, 4; both bounds are Kafka's */
+    SCRAM_ITERATIONS_MAX = 16384,
+};
+
+/* What the server keeps of a password. It proves a client, and is not enough to be one. */
+struct scram_verifier {
+    enum sasl_mechanism mechanism;
+    uint32_t iterations;
+    size_t salt_len;
+    uint8_t salt[SCRAM_SALT_MAX];
+    uint8_t stored_key[SCRAM_KEY_MAX], server_key[SCRAM_KEY_MAX];
+};
+
+size_t scram_key_size(enum sasl_mechanism m);
+/* These two fill in the keys. The first takes milliseconds, on purpose: not on a worker. */
+void scram_derive(struct scram_verifier *v, struct slice password);
+void scram_derive_salted(struct scram_verifier *v, const uint8_t *salted_password);
+bool scram_password_ok(const struct scram_verifier *v, struct slice password); /* as slow */
+
+/* As bytes: be32 iterations, lslice salt, stored key, server key. */
+void scram_verifier_put(struct buf *out, const struct scram_verifier *v);
+bool scram_verifier_read(struct scram_verifier *ret, enum sasl_mechanism m, struct slice bytes);
+
+/* Zeroed, with the mechanism, at the start. All is owned. */
+struct scram_exchange {
+    enum sasl_mechanism mechanism;
+    struct buf user;
+    struct buf header;      /* the client's first words, which it repeats at the end */
+    struct buf nonce;       /* the client's, then ours */
+    size_t client_nonce_len;
+    struct buf said;        /* AuthMessage */
+    struct buf proof;
+};
+void scram_exchange_fini(struct scram_exchange *x);
+
+/* False: malformed, or the client wants to act as another user. */
+bool scram_read_first(struct scram_exchange *x, struct slice message);
+/* Tells the salt and iterations of `v`. `nonce`: printable, without a comma, and never used before. */
+void scram_write_first(struct scram_exchange *x, const struct scram_verifier *v, struct slice nonce,
+                       struct buf *out);
+/* False: malformed, or of another exchange. */
+bool scram_read_final(struct scram_exchange *x, struct slice message);
+/* Whether the client knows the password of `v`; in constant time. */
+bool scram_proves(const struct scram_exchange *x, const struct scram_verifier *v);
+void scram_write_final(const struct scram_exchange *x, const struct scram_verifier *v, struct buf *out);
+
+#endif

@@ -1,0 +1,74 @@
+/* The options of the section security, as the logins go by them. */
+#include "base/diag.h"
+#include "base/err.h"
+#include "base/fileio.h"
+#include "server/internal.h"
+
+enum { KEYS_FILE_MAX = 1 << 20 };
+
+void server_set_logins(struct server *s)
+{
+    const struct config *c = s->config;
+
+    logins_set(s->logins, &(struct login_settings){
+                              .allow_unauthenticated = CONFIG_GET(c, security_allow_unauthenticated) != 0,
+                              .distrust_loopback = CONFIG_GET(c, security_trust_loopback) == 0,
+                              .timeout_ms = (uint32_t)CONFIG_GET(c, security_login_timeout_ms),
+                              .pending_max = (uint32_t)CONFIG_GET(c, security_max_pending_logins),
+                              .failures_per_s = (uint32_t)CONFIG_GET(c, security_login_failure_rate),
+                              .user_connections_max = (uint32_t)CONFIG_GET(c, security_max_user_connections),
+                          });
+}
+
+int server_read_token_keys(struct server *s)
+{
+    const struct config *c = s->config;
+    const struct token_rules rules = {c->security_token_issuer, c->security_token_audience,
+                                      c->security_token_user_claim};
+    struct token_keys *keys = NULL;
+    struct buf text = {0};
+    const char *wrong;
+    int err;
+
+    if (c->security_token_keys[0] == '\0')
+        return 0;
+    err = file_read(c->security_token_keys, KEYS_FILE_MAX, &text);
+    wrong = err < 0 ? err_text(err) : token_keys_read(buf_slice(&text), &keys);
+    buf_fini(&text);
+    if (wrong != NULL) {
+        diag_error("the keys of tokens cannot be read", "file=%s option=security.token_keys why=\"%s\"",
+                   c->security_token_keys, wrong);
+        return ERR_INVALID;
+    }
+    logins_set_tokens(s->logins, keys, &rules);
+    return 0;
+}
+
+int server_open_logins(struct server *s)
+{
+    s->logins = logins_new(s->workers, s->topology);
+    server_set_logins(s);
+    return server_read_token_keys(s);
+}
+
+enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopback, struct slice user,
+                                    struct slice password)
+{
+    struct server *s = arg;
+    enum topo_rights rights;
+
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_STARTING) { /* there are no users yet */
+        bool open = CONFIG_GET(s->config, security_allow_unauthenticated) != 0 ||
+                    (from_loopback && CONFIG_GET(s->config, security_trust_loopback) != 0);
+
+        return open ? HTTP_ALLOWED : HTTP_NOT_YET;
+    }
+    switch (logins_check(s->logins, peer, from_loopback, user, password, &rights)) {
+    case LOGIN_OK:
+        return rights >= TOPO_MONITORS ? HTTP_ALLOWED : HTTP_FORBIDDEN;
+    case LOGIN_WAIT:
+        return HTTP_TOO_MANY;
+    default:
+        return HTTP_LOG_IN;
+    }
+}
