@@ -96,6 +96,9 @@ GM_NEED([YAML],[yaml-0.1],[libyaml-dev],[the configuration file])
 GM_NEED([JANSSON],[jansson],[libjansson-dev],[JSON answers])
 GM_NEED([SMARTCOLS],[smartcols],[libsmartcols-dev],[the tables of gomsgctl])
 GM_NEED([CRYPTO],[libcrypto >= 3],[libssl-dev],[password hashes and node identities])
+GM_NEED([SSL],[libssl >= 3 libcrypto],[libssl-dev],[TLS])
+dnl Every connection may have TLS, so nearly every program needs it.
+LIBS="$SSL_LIBS $LIBS"
 GM_NEED([MICROHTTPD],[libmicrohttpd >= 0.9.70],[libmicrohttpd-dev],[/metrics and the health checks])
 GM_NEED_HEADER([EV_LIBS],[ev.h],[ev_run],[ev],[libev-dev],[the event loop])
 GM_NEED_HEADER([SNAPPY_LIBS],[snappy-c.h],[snappy_compress],[snappy],[libsnappy-dev],[snappy record batches])

@@ -25,6 +25,10 @@ resp:
   listen: ["127.0.0.1:6379"]
   # Address told to clients; empty: the one they connected to. In a cluster
   advertise: ''
+  # Addresses of the Redis protocol over TLS, such as :6380
+  tls_listen: []
+  # Address told to clients that came by TLS; empty: the host that others are told, with the TLS port. In a cluster
+  tls_advertise: ''
   # Connections at most; more are told so and closed
   max_connections: 10000
   # Longest string a client may send. Reloadable, the same on all nodes
@@ -48,6 +52,10 @@ kafka:
   listen: ["127.0.0.1:9092"]
   # Address told to clients; empty: the one they connected to
   advertise: ''
+  # Addresses of the Kafka protocol over TLS, such as :9093
+  tls_listen: []
+  # Address told to clients that came by TLS; empty: the host that others are told, with the TLS port
+  tls_advertise: ''
   # Connections at most
   max_connections: 10000
   # Longest request
@@ -65,6 +73,8 @@ amqp:
   listen: ["127.0.0.1:5672"]
   # Address told to clients; empty: the one they connected to. In a cluster
   advertise: ''
+  # Addresses of the AMQP 0-9-1 protocol over TLS, such as :5671
+  tls_listen: []
   # Connections at most
   max_connections: 10000
   # Heartbeat offered to clients; 0: none. Reloadable
@@ -86,6 +96,31 @@ http:
   listen: ["127.0.0.1:15672"]
   # Address told to others; empty: the listener's. In a cluster
   advertise: ''
+  # Address of the same over TLS, such as :15671
+  tls_listen: []
+
+# Certificates and settings of every listener with TLS; gomsgctl tls init makes the first.
+tls:
+  # This node's certificate and its chain, in PEM; SIGHUP reads all files of this section again
+  certificate: ''
+  # Its private key, without a password; empty: in the certificate's file
+  key: ''
+  # Certificates of the authorities that vouch for clients and for other nodes
+  ca: ''
+  # Revocation lists, one for each of those authorities; empty: none is asked
+  crl: ''
+  # Directory of further certificates, NAME.crt with NAME.key, for clients that ask for a host that one of them names
+  sni_dir: ''
+  # Whether clients show a certificate: none, optional, required
+  client_certificates: none
+  # Oldest version of TLS that clients may use: 1.2, 1.3
+  min_version: 1.2
+  # OpenSSL's names of ciphers with colons between them; empty: AES-GCM and ChaCha20 with forward secrecy
+  ciphers: ''
+  # A handshake must be done within this time
+  handshake_timeout: 10s
+  # Let the kernel encrypt where it can (kTLS), so that files are sent without a copy
+  kernel: true
 
 # Keys and values.
 kv:
@@ -134,6 +169,8 @@ cluster:
   secret: ''
   # Secret that is taken, too, while cluster.secret is being changed on one node after the other. In a cluster
   former_secret: ''
+  # TLS between nodes: off, optional (with the nodes that have it, while one after the other is changed), required. In a cluster
+  tls: off
   # Partitions of the cluster, fixed when it is formed
   total_partitions: 32
   # Copies of each partition, at most one a node. In a cluster, the same on all nodes

@@ -332,25 +332,25 @@ static void go_up(struct link *l)
 struct move {
     struct mail mail;
     struct link *link;
-    int fd;
+    struct conn_socket socket;
 };
 
 static void arrive(struct worker *w, struct mail *m)
 {
     struct move *v = CONTAINER_OF(m, struct move, mail);
     struct link *l = v->link;
-    int fd = v->fd;
+    struct conn_socket socket = v->socket;
 
     mem_free(v);
     if (l->bus->closing) {
-        close(fd);
+        conn_socket_close(socket);
         l->state = LINK_GONE;
         link_unref(l);
         return;
     }
     link_ref(l);
     list_push_back(&l->bus->links[BUS_DATA], &l->node);
-    if (conn_adopt(w, fd, &moved_ops, l, NULL) < 0 && l->state != LINK_GONE)
+    if (conn_adopt_socket(w, socket, &moved_ops, l) < 0 && l->state != LINK_GONE)
         leave(l); /* the worker stops: nobody would look after it */
     link_unref(l);
 }
@@ -359,9 +359,9 @@ static void move_to_data(struct link *l)
 {
     struct conn *c = l->conn;
     struct move *v;
-    int fd = conn_take_socket(c);
+    struct conn_socket socket = conn_take_socket(c);
 
-    if (fd < 0) {
+    if (socket.fd < 0) {
         link_end(l, BUS_DOWN_CLOSED, "");
         return;
     }
@@ -373,7 +373,7 @@ static void move_to_data(struct link *l)
     l->channel = BUS_DATA;
     l->worker = l->bus->workers[BUS_DATA];
     v = mem_alloc(sizeof(*v));
-    *v = (struct move){{NULL, arrive}, l, fd};
+    *v = (struct move){{NULL, arrive}, l, socket};
     worker_post(l->worker, &v->mail);
 }
 

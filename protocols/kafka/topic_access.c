@@ -116,7 +116,9 @@ static bool split(const char *text, struct kafka_endpoint *ret)
  * advertised host without a port has this connection's. */
 void kafka_endpoint_of(const struct kafka_session *s, struct kafka_endpoint *ret)
 {
-    const char *advertise = s->front->options.config->kafka_advertise;
+    const struct config *config = s->front->options.config;
+    bool tls = conn_is_tls(s->conn), borrowed = tls && config->kafka_tls_advertise[0] == '\0'; /* the host of the plain listener */
+    const char *advertise = tls && !borrowed ? config->kafka_tls_advertise : config->kafka_advertise;
     char local[128];
     bool here;
 
@@ -129,6 +131,7 @@ void kafka_endpoint_of(const struct kafka_session *s, struct kafka_endpoint *ret
         struct kafka_endpoint told;
 
         if (split(advertise, &told)) {
+            told.port = borrowed ? ret->port : told.port;
             *ret = told;
         } else {
             size_t n = strlen(advertise);

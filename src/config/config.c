@@ -237,9 +237,11 @@ static void check_listener(struct check *c, const char *full, const struct confi
 static void check_twice(struct check *c)
 {
     const struct config_list *lists[] = {&c->cfg->resp_listen, &c->cfg->kafka_listen, &c->cfg->amqp_listen,
-                                         &c->cfg->http_listen, &c->cfg->cluster_listen};
+                                         &c->cfg->http_listen, &c->cfg->cluster_listen, &c->cfg->resp_tls_listen,
+                                         &c->cfg->kafka_tls_listen, &c->cfg->amqp_tls_listen, &c->cfg->http_tls_listen};
     static const char *const names[] = {"resp.listen", "kafka.listen", "amqp.listen", "http.listen",
-                                        "cluster.listen"};
+                                        "cluster.listen", "resp.tls_listen", "kafka.tls_listen", "amqp.tls_listen",
+                                        "http.tls_listen"};
     char where[4200];
 
     for (unsigned a = 0; a < ARRAY_LEN(lists); a++) {
@@ -293,6 +295,33 @@ static void check_seeds(struct check *c)
         config_error(c->errors, &c->count, where, "cluster.seeds is set, so cluster.listen must not be empty");
 }
 
+static void check_needs(struct check *c, const char *full, const char *needed)
+{
+    char where[4200];
+
+    if (config_is_default(c->cfg, (unsigned)option_find(full)) || !config_is_default(c->cfg, (unsigned)option_find(needed)))
+        return;
+    where_of(c->cfg, full, where, sizeof(where));
+    config_error(c->errors, &c->count, where, "%s needs %s; gomsgctl tls init makes certificates", full, needed);
+}
+
+static void check_tls(struct check *c)
+{
+    const struct config_list *lists[] = {&c->cfg->resp_tls_listen, &c->cfg->kafka_tls_listen, &c->cfg->amqp_tls_listen, &c->cfg->http_tls_listen};
+    static const char *const names[] = {"resp.tls_listen", "kafka.tls_listen", "amqp.tls_listen", "http.tls_listen"};
+
+    for (unsigned i = 0; i < ARRAY_LEN(lists); i++) {
+        check_needs(c, names[i], "tls.certificate");
+        /* A certificate that is required is a login. */
+        if (c->cfg->tls_client_certificates != CONFIG_CLIENT_CERTIFICATES_REQUIRED)
+            check_listener(c, names[i], lists[i]);
+    }
+    check_needs(c, "cluster.tls", "tls.certificate");
+    check_needs(c, "cluster.tls", "tls.ca");
+    check_needs(c, "tls.client_certificates", "tls.ca");
+    check_needs(c, "tls.crl", "tls.ca");
+}
+
 /* What no single option can know: listeners and trust, limits against each other. */
 static int config_check(const struct config *cfg, struct buf *errors)
 {
@@ -307,6 +336,7 @@ static int config_check(const struct config *cfg, struct buf *errors)
     if (cfg->cluster_secret[0] == '\0')
         check_listener(&c, "cluster.listen", &cfg->cluster_listen);
     check_twice(&c);
+    check_tls(&c);
     check_order(&c, "cluster.health_check_interval", cfg->cluster_health_check_interval_ms, "cluster.lease",
                 cfg->cluster_lease_ms);
     check_order(&c, "cluster.lease", cfg->cluster_lease_ms, "cluster.failure_timeout",

@@ -25,6 +25,9 @@ struct config_list {
 enum config_debug_command { CONFIG_DEBUG_NO, CONFIG_DEBUG_LOCAL, CONFIG_DEBUG_YES };
 enum config_kv_ack { CONFIG_ACK_NONE, CONFIG_ACK_LEADER, CONFIG_ACK_QUORUM };
 enum config_log_fsync { CONFIG_FSYNC_INTERVAL, CONFIG_FSYNC_ALWAYS, CONFIG_FSYNC_NEVER };
+enum config_client_certificates { CONFIG_CLIENT_CERTIFICATES_NONE, CONFIG_CLIENT_CERTIFICATES_OPTIONAL, CONFIG_CLIENT_CERTIFICATES_REQUIRED };
+enum config_tls_version { CONFIG_TLS_1_2, CONFIG_TLS_1_3 };
+enum config_bus_tls { CONFIG_BUS_TLS_OFF, CONFIG_BUS_TLS_OPTIONAL, CONFIG_BUS_TLS_REQUIRED };
 
 #define CONFIG_FIELD_BOOL(s, n) int64_t s##_##n;
 #define CONFIG_FIELD_INT(s, n) int64_t s##_##n;

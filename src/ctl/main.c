@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
+#include "ctl/authority.h"
 #include "ctl/client.h"
 #include "ctl/dev.h"
 #include "ctl/export.h"
@@ -256,6 +257,8 @@ static int run(const struct ctl_line *l)
         code = help_usage(c.verb);
     } else if (is(c.verb, "log dump")) {
         code = logdump_main(c.argc - 2, c.argv + 2, l->options.json);
+    } else if (strncmp(c.verb->words, "tls ", 4) == 0) {
+        code = authority_main(c.argc - 1, c.argv + 1);
     } else if (is(c.verb, "import rdb")) {
         code = import_rdb_main(c.options, c.argc - 2, c.argv + 2);
     } else if (is(c.verb, "import redis")) {

@@ -135,6 +135,8 @@ static void start_reading(struct conn_impl *c)
     if (c->read_stopped && !c->eof && !c->dead) {
         c->read_stopped = false;
         ev_io_start(c->pub.worker->loop, &c->rio);
+        if (c->tls != NULL)
+            tls_read_on(c);
     }
 }
 
@@ -569,11 +571,16 @@ static uint64_t next_conn_id(void)
     return atomic_fetch_add_explicit(&last, 1, memory_order_relaxed) + 1;
 }
 
-int conn_open(struct worker *w, int fd, const struct conn_ops *ops, struct listener *l, void *arg,
-              const struct sockaddr_storage *peer, struct conn **ret)
+void conn_watch_as_usual(struct conn_impl *c)
+{
+    ev_set_cb(&c->rio, readable);
+    ev_set_cb(&c->wio, writable);
+}
+
+static struct conn_impl *conn_new(struct worker *w, int fd, const struct conn_ops *ops, struct listener *l, void *arg,
+                                  const struct sockaddr_storage *peer)
 {
     struct conn_impl *c;
-    int err;
 
     CHECK(worker_is_here(w) && ops->input != NULL);
     c = mem_zalloc(sizeof(*c));
@@ -586,6 +593,8 @@ int conn_open(struct worker *w, int fd, const struct conn_ops *ops, struct liste
     c->listener = l;
     c->counted = l != NULL;
     c->arg = arg;
+    if (l == NULL) /* a listener counts when it chooses the worker */
+        atomic_fetch_add_explicit(&w->conn_count[ops->protocol], 1, memory_order_relaxed);
     store_peer(c, peer);
     ev_io_init(&c->rio, readable, fd, EV_READ);
     ev_io_init(&c->wio, writable, fd, EV_WRITE);
@@ -596,7 +605,14 @@ int conn_open(struct worker *w, int fd, const struct conn_ops *ops, struct liste
     stat_add(&w->stats.opened, 1);
     if (!ev_is_active(&w->wheel_timer))
         ev_timer_again(w->loop, &w->wheel_timer);
-    err = w->stopping ? ERR_CANCELLED : ops->open == NULL ? 0 : ops->open(&c->pub);
+    return c;
+}
+
+int conn_begin(struct conn_impl *c)
+{
+    struct worker *w = c->pub.worker;
+    int err = w->stopping ? ERR_CANCELLED : c->pub.ops->open == NULL ? 0 : c->pub.ops->open(&c->pub);
+
     if (err < 0) {
         conn_abort(&c->pub, err);
         return err;
@@ -604,15 +620,50 @@ int conn_open(struct worker *w, int fd, const struct conn_ops *ops, struct liste
     c->opened = true;
     if (!c->dead)
         ev_io_start(w->loop, &c->rio);
-    if (ret != NULL)
-        *ret = &c->pub;
     return 0;
+}
+
+void conn_accept(struct worker *w, int fd, struct listener *l, const struct listener_options *o, const struct sockaddr_storage *peer)
+{
+    struct conn_impl *c = conn_new(w, fd, o->ops, l, o->arg, peer);
+
+    if (o->tls != NULL && !w->stopping)
+        tls_accept(c, o->tls, o->tls_use);
+    else
+        conn_begin(c);
 }
 
 int conn_adopt(struct worker *w, int fd, const struct conn_ops *ops, void *arg, struct conn **ret)
 {
-    atomic_fetch_add_explicit(&w->conn_count[ops->protocol], 1, memory_order_relaxed);
-    return conn_open(w, fd, ops, NULL, arg, NULL, ret);
+    struct conn_impl *c = conn_new(w, fd, ops, NULL, arg, NULL);
+    int err = conn_begin(c);
+
+    if (err == 0 && ret != NULL)
+        *ret = &c->pub;
+    return err;
+}
+
+void conn_adopt_dialled(struct worker *w, int fd, const struct conn_ops *ops, void *arg, struct tls *tls, const char *host)
+{
+    struct conn_impl *c = conn_new(w, fd, ops, NULL, arg, NULL);
+
+    if (conn_begin(c) == 0 && tls != NULL && !c->dead)
+        tls_dial(c, tls, host);
+}
+
+int conn_adopt_socket(struct worker *w, struct conn_socket taken, const struct conn_ops *ops, void *arg)
+{
+    struct conn_impl *c = conn_new(w, taken.fd, ops, NULL, arg, NULL);
+
+    if (taken.tls != NULL)
+        tls_attach(c, taken.tls);
+    return conn_begin(c);
+}
+
+void conn_socket_close(struct conn_socket taken)
+{
+    tls_conn_free(taken.tls);
+    close(taken.fd);
 }
 
 void conn_close_soon(struct conn *conn, int reason)
@@ -685,17 +736,17 @@ static void poll_set_forget(struct ev_loop *loop, int fd)
     ev_loop_destroy(outer);
 }
 
-int conn_take_socket(struct conn *conn)
+struct conn_socket conn_take_socket(struct conn *conn)
 {
     struct conn_impl *c = conn_impl(conn);
     int fd = fcntl(c->fd, F_DUPFD_CLOEXEC, 0);
 
     CHECK(worker_is_here(conn->worker));
     if (fd < 0)
-        return -1;
+        return (struct conn_socket){.fd = -1};
     conn_abort(conn, ERR_CANCELLED); /* closes its descriptor, not the socket */
     poll_set_forget(conn->worker->loop, c->fd);
-    return fd;
+    return (struct conn_socket){fd, c->tls == NULL ? NULL : tls_detach(c, fd)};
 }
 
 bool conn_closing(const struct conn *conn)
@@ -730,6 +781,10 @@ void conn_finish_dead(struct worker *w)
         map_remove(&w->map, c);
         list_remove(&c->all);
         list_remove(&c->wheel);
+        if (c->tls != NULL) {
+            tls_say_end(c);
+            tls_conn_free(c->tls);
+        }
         close(c->fd);
         if (c->counted)
             listener_conn_closed(c->listener);
@@ -762,6 +817,8 @@ static void look_at(struct conn_impl *c, uint64_t now)
             conn_abort(&c->pub, c->reason);
         return;
     }
+    if (c->tls != NULL && tls_look_at_handshake(c, now))
+        return;
     if (c->pauses > 0 && c->read_stopped && !c->eof) {
         /* Nobody watches this socket: has the peer died? */
         struct pollfd p = {.fd = c->fd, .events = 0};

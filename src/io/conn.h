@@ -1,7 +1,7 @@
 /* A connection: one non-blocking socket on one worker.
  *
  * Life cycle
- *   1. accepted (listener.h) or adopted; `open` runs on the connection's worker.
+ *   1. accepted (listener.h) or adopted; `open` runs on the connection's worker, on a TLS listener after the handshake.
  *   2. `input` is called with every byte not consumed yet, at most once a readiness; it returns how many it
  *      consumed. Bytes left over are kept (only then does the connection own an input buffer) and come first
  *      next time.
@@ -26,6 +26,7 @@
 #include "io/worker.h"
 
 struct conn;
+struct tls_conn;
 
 enum conn_protocol { CONN_RESP, CONN_KAFKA, CONN_AMQP, CONN_CTL, CONN_BUS, CONN_PROTOCOLS };
 
@@ -75,8 +76,16 @@ struct conn {
 /* Makes a connected socket a connection of this worker and runs `open`. Takes fd, closed on failure too;
  * conn_listener_arg gives `arg`. 0 or what `open` returned. ret may be NULL. */
 int conn_adopt(struct worker *w, int fd, const struct conn_ops *ops, void *arg, struct conn **ret);
-/* On its worker: ends the connection but not its socket, which another worker may adopt: a descriptor of it, or -1 (errno) and nothing was done. */
-int conn_take_socket(struct conn *c);
+
+/* A socket between two workers, with its TLS session if it has one. Both are owned. */
+struct conn_socket {
+    int fd;
+    struct tls_conn *tls;
+};
+/* On its worker: ends the connection but not its socket, which another worker may adopt. fd is -1 (errno) when nothing was done. */
+struct conn_socket conn_take_socket(struct conn *c);
+int conn_adopt_socket(struct worker *w, struct conn_socket taken, const struct conn_ops *ops, void *arg); /* as conn_adopt */
+void conn_socket_close(struct conn_socket taken);
 
 /* ---- output
  * --------------------------------------------------------------------------------------------------- */
@@ -154,6 +163,11 @@ void conn_peer_text(const struct conn *c, char *text, size_t size);
 void conn_local_text(const struct conn *c, char *text, size_t size);
 bool conn_peer_is_loopback(const struct conn *c); /* unix sockets count as loopback */
 int conn_fd(const struct conn *c);
+bool conn_is_tls(const struct conn *c);
+/* The common name of the certificate that the peer showed and tls.ca vouches for. False: there is none, or it does not fit. From `open` on. */
+bool conn_peer_certificate_name(const struct conn *c, char *text, size_t size);
+/* Why TLS ended the connection, for `closed`; NULL: it did not. Borrowed. */
+const char *conn_tls_failure(const struct conn *c);
 /* A line in the diagnostics for an operator who looks for guessed passwords: at most one a second and protocol. */
 void conn_login_refused(const struct conn *c, struct slice user, const char *why);
 

@@ -75,13 +75,15 @@ static void succeed(struct connecting *c)
     struct worker *w = c->worker;
     const struct conn_ops *ops = c->options.ops;
     void *arg = c->options.arg;
+    struct tls *tls = c->options.tls;
+    struct address address = c->address;
     int fd = c->fd;
 
     ev_io_stop(w->loop, &c->ready);
     c->fd = -1;
     let_go(c);
     connecting_free(c);
-    conn_adopt(w, fd, ops, arg, NULL);
+    conn_adopt_dialled(w, fd, ops, arg, tls, address.host);
 }
 
 static void set_options(int fd, uint32_t user_timeout_ms)

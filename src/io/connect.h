@@ -10,6 +10,7 @@
 #include "io/conn.h"
 
 struct connecting;
+struct tls;
 
 struct connect_options {
     const char *address;       /* "HOST:PORT", copied */
@@ -17,6 +18,7 @@ struct connect_options {
     uint32_t user_timeout_ms;  /* TCP_USER_TIMEOUT of the socket; 0: the system's */
     const struct conn_ops *ops; /* of the connection; `open` tells that it is there, and conn_listener_arg gives `arg` */
     void *arg;
+    struct tls *tls; /* borrowed; NULL: plain. As TLS_FOR_NODES, and the peer's certificate must name HOST; `open` comes before the handshake */
     /* It came to nothing: an errno (ECONNREFUSED only when every address refused, ETIMEDOUT, ENOENT: the name is unknown …). */
     void (*failed)(void *arg, int sys_errno);
 };

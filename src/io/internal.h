@@ -89,6 +89,7 @@ struct conn_impl {
     uint32_t pauses;
     int reason;
     int lost; /* kept, and this would have ended it; 0: nothing */
+    struct tls_conn *tls; /* owned; NULL: plain */
     struct conn_impl *dirty_next;
     /* output */
     struct seg *head, *tail;
@@ -172,6 +173,9 @@ struct worker {
     struct buf sink; /* output of the dead goes here */
     struct seg *pool_mem, *pool_plain;
     unsigned pool_mem_count, pool_plain_count;
+    struct list handshakes; /* of TLS, under way; the oldest first */
+    unsigned handshake_count, handshake_steps;
+    uint64_t handshake_turn; /* in which those steps were made */
 
     /* written by the owner, read by any thread */
     struct worker_stats stats;
@@ -198,13 +202,29 @@ struct workers {
     struct bg *bg;       /* owned */
 };
 
+/* tls_handshake.c */
+void tls_accept(struct conn_impl *c, struct tls *tls, enum tls_use use); /* conn_begin follows the handshake */
+void tls_dial(struct conn_impl *c, struct tls *tls, const char *host);
+bool tls_look_at_handshake(struct conn_impl *c, uint64_t now); /* once a second; false: it is over */
+
+/* tls_record.c; all of a connection that has TLS */
+ssize_t tls_read(struct conn_impl *c, void *data, size_t n, bool peek);
+ssize_t tls_write(struct conn_impl *c, struct iovec *iov, int count, int file, uint64_t pos, bool more);
+void tls_read_on(struct conn_impl *c); /* the read watcher was started: it will not tell of what OpenSSL holds */
+void tls_say_end(struct conn_impl *c); /* close_notify, once */
+struct tls_conn *tls_detach(struct conn_impl *c, int fd); /* the session goes on with this descriptor of the socket */
+void tls_attach(struct conn_impl *c, struct tls_conn *t);
+void tls_conn_free(struct tls_conn *t); /* NULL is fine */
+
 /* ---- the socket ----
- * Every byte of a connection goes through sock_read and sock_write: one with TLS will differ there and nowhere else.
+ * Every byte of a connection goes through sock_read and sock_write: TLS costs a plain connection one branch in each.
  *
  * glibc's recv and send are cancellation points, which costs two atomic operations a call in a process with threads;
  * nobody here is ever cancelled. Sanitizers see the calls through glibc's names. */
-static inline ssize_t sock_read(const struct conn_impl *c, void *data, size_t n, int flags)
+static inline ssize_t sock_read(struct conn_impl *c, void *data, size_t n, int flags)
 {
+    if (GM_UNLIKELY(c->tls != NULL))
+        return tls_read(c, data, n, flags == MSG_PEEK);
 #ifdef GM_SANITIZE
     return recv(c->fd, data, n, flags | MSG_DONTWAIT);
 #else
@@ -212,7 +232,7 @@ static inline ssize_t sock_read(const struct conn_impl *c, void *data, size_t n,
 #endif
 }
 /* The bytes of `count` pieces of memory, or, without any, of `iov_len` bytes of `file` from pos. `more`: others follow at once. */
-static inline ssize_t sock_write(const struct conn_impl *c, struct iovec *iov, int count, int file, uint64_t pos, bool more)
+static inline ssize_t sock_write_plain(const struct conn_impl *c, struct iovec *iov, int count, int file, uint64_t pos, bool more)
 {
     int flags = MSG_NOSIGNAL | MSG_DONTWAIT | (more ? MSG_MORE : 0);
 
@@ -225,6 +245,13 @@ static inline ssize_t sock_write(const struct conn_impl *c, struct iovec *iov, i
     if (count == 0)
         return sendfile(c->fd, file, &(off_t){(off_t)pos}, iov[0].iov_len);
     return sendmsg(c->fd, &(struct msghdr){.msg_iov = iov, .msg_iovlen = (size_t)count}, flags);
+}
+
+static inline ssize_t sock_write(struct conn_impl *c, struct iovec *iov, int count, int file, uint64_t pos, bool more)
+{
+    if (GM_UNLIKELY(c->tls != NULL))
+        return tls_write(c, iov, count, file, pos, more);
+    return sock_write_plain(c, iov, count, file, pos, more);
 }
 
 /* A counter that its owner alone writes and others read. */
@@ -244,8 +271,10 @@ void bg_stop(struct bg *bg); /* runs what is queued and joins */
 void bg_free(struct bg *bg);
 
 /* conn.c */
-int conn_open(struct worker *w, int fd, const struct conn_ops *ops, struct listener *l, void *arg,
-              const struct sockaddr_storage *peer, struct conn **ret);
+void conn_accept(struct worker *w, int fd, struct listener *l, const struct listener_options *o, const struct sockaddr_storage *peer);
+void conn_adopt_dialled(struct worker *w, int fd, const struct conn_ops *ops, void *arg, struct tls *tls, const char *host);
+int conn_begin(struct conn_impl *c);           /* runs `open` and begins to read; what `open` returned */
+void conn_watch_as_usual(struct conn_impl *c); /* the watchers lead to reading and writing */
 void conn_wheel_tick(struct worker *w);
 void conn_run_ahead(struct worker *w); /* gives what was read ahead */
 void conn_run_resumes(struct worker *w);

@@ -92,7 +92,7 @@ static void deliver_handover(struct worker *w, struct mail *m)
 {
     struct handover *h = CONTAINER_OF(m, struct handover, mail);
 
-    conn_open(w, h->fd, h->listener->options.ops, h->listener, h->listener->options.arg, &h->peer, NULL);
+    conn_accept(w, h->fd, h->listener, &h->listener->options, &h->peer);
     mem_free(h);
 }
 
@@ -105,7 +105,7 @@ static void hand_out(struct listener *l, int fd, const struct sockaddr_storage *
     atomic_fetch_add_explicit(&l->refs, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&to->conn_count[l->options.ops->protocol], 1, memory_order_relaxed);
     if (to == l->worker) {
-        conn_open(to, fd, l->options.ops, l, l->options.arg, peer, NULL);
+        conn_accept(to, fd, l, &l->options, peer);
     } else {
         struct handover *h = mem_alloc(sizeof(*h));
 
@@ -122,7 +122,7 @@ static void refuse(struct listener *l, int fd, const char *why, uint32_t max)
     char rest[1024];
 
     atomic_fetch_add_explicit(&l->refused, 1, memory_order_relaxed);
-    if (l->options.refuse != NULL) {
+    if (l->options.refuse != NULL && l->options.tls == NULL) {
         if (send(fd, l->options.refuse, strlen(l->options.refuse), MSG_NOSIGNAL | MSG_DONTWAIT) > 0) {
             shutdown(fd, SHUT_WR);
             /* What it sent already must not turn the close into a reset that eats the text. */

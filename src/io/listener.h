@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "io/conn.h"
+#include "io/tls.h"
 
 struct listener;
 
@@ -18,6 +19,8 @@ struct listener_options {
     struct worker *worker;    /* accepts and serves all of them itself (the bus); NULL: worker 0 accepts and hands out */
     uint32_t max_connections; /* 0 = unlimited; beyond, `refuse` bytes are sent and the socket is closed */
     const char *refuse;       /* borrowed, e.g. "-ERR max number of clients reached\r\n"; may be NULL */
+    struct tls *tls;          /* borrowed; NULL: plain */
+    enum tls_use tls_use;
 };
 
 /* ERR_ADDR_IN_USE, ERR_ACCESS, ERR_INVALID (malformed address), ERR_NOT_FOUND (unknown host), ERR_NOFILE. */

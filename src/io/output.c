@@ -548,12 +548,16 @@ static void flush_and_follow_up(struct conn_impl *c)
         }
         /* Say that nothing more comes, and wait a moment for the peer to hang up: to close a socket with
          * unread input would reset it, and the peer could lose the last reply. */
+        if (c->tls != NULL)
+            tls_say_end(c);
         shutdown(c->fd, SHUT_WR);
         c->shut = true;
         c->deadline_us = w->now_us + LINGER_US;
         if (c->read_stopped) {
             c->read_stopped = false;
             ev_io_start(w->loop, &c->rio);
+            if (c->tls != NULL)
+                tls_read_on(c);
         }
     }
 }

@@ -72,21 +72,10 @@ enum speech speech_of(const uint8_t *data, size_t len)
     return is_resp(data, len) ? SPEECH_RESP : SPEECH_UNKNOWN;
 }
 
-bool conn_refuse_stranger(struct conn *c, const uint8_t *data, size_t len)
+static void answer_and_close(struct conn *c, enum speech theirs, const char *text)
 {
-    enum speech ours = served_by(c), theirs = speech_of(data, len);
-    char text[128], answer[320], peer[128];
+    char answer[320];
 
-    if (theirs == SPEECH_UNKNOWN || theirs == ours)
-        return false;
-    conn_peer_text(c, peer, sizeof(peer));
-    DIAG_EVERY(DIAG_WARN, "a client of another protocol", "port=\"%s\" speaks=\"%s\" client=%s",
-               speeches[ours].name, speeches[theirs].name, peer);
-    if (theirs == SPEECH_TLS)
-        snprintf(text, sizeof(text), "this port speaks %s without TLS", speeches[ours].name);
-    else
-        snprintf(text, sizeof(text), "this port speaks %s, not %s; see %s", speeches[ours].name,
-                 speeches[theirs].name, speeches[theirs].option);
     switch (theirs) {
     case SPEECH_KAFKA:
     case SPEECH_AMQP:
@@ -106,5 +95,38 @@ bool conn_refuse_stranger(struct conn *c, const uint8_t *data, size_t len)
         conn_write(c, answer, strlen(answer));
     }
     conn_close_soon(c, ERR_MALFORMED);
+}
+
+bool conn_refuse_stranger(struct conn *c, const uint8_t *data, size_t len)
+{
+    enum speech ours = served_by(c), theirs = speech_of(data, len);
+    char text[128], peer[128];
+
+    if (theirs == SPEECH_UNKNOWN || theirs == ours)
+        return false;
+    conn_peer_text(c, peer, sizeof(peer));
+    DIAG_EVERY(DIAG_WARN, "a client of another protocol", "port=\"%s\" speaks=\"%s\" client=%s%s",
+               speeches[ours].name, speeches[theirs].name, peer,
+               theirs == SPEECH_TLS ? " advice=\"this port has no TLS; those of tls_listen have\"" : "");
+    if (theirs == SPEECH_TLS)
+        snprintf(text, sizeof(text), "this port speaks %s without TLS", speeches[ours].name);
+    else
+        snprintf(text, sizeof(text), "this port speaks %s, not %s; see %s", speeches[ours].name,
+                 speeches[theirs].name, speeches[theirs].option);
+    answer_and_close(c, theirs, text);
     return true;
+}
+
+void conn_refuse_plain(struct conn *c, const uint8_t *data, size_t len)
+{
+    enum speech theirs = speech_of(data, len);
+    char peer[128];
+
+    conn_peer_text(c, peer, sizeof(peer));
+    DIAG_EVERY(DIAG_WARN, "a client without TLS on a TLS port", "protocol=%s speaks=\"%s\" client=%s", c->ops->name,
+               speeches[theirs].name, peer);
+    if (theirs == SPEECH_UNKNOWN && served_by(c) != SPEECH_RESP)
+        conn_close_soon(c, ERR_MALFORMED);
+    else
+        answer_and_close(c, theirs, "this port speaks TLS, and the client began without it");
 }

@@ -14,5 +14,7 @@ enum speech speech_of(const uint8_t *data, size_t len);
 /* From `input`, with the first bytes of a connection. True: they are of another protocol than the
  * connection's, it was answered, and the connection ends. */
 bool conn_refuse_stranger(struct conn *c, const uint8_t *data, size_t len);
+/* The same for a client that begins without TLS on a port with it. The connection ends whatever it speaks. */
+void conn_refuse_plain(struct conn *c, const uint8_t *data, size_t len);
 
 #endif

@@ -315,6 +315,7 @@ static int worker_init(struct worker *w, struct workers *ws, unsigned index, siz
     list_init(&w->conns);
     list_init(&w->resumes);
     list_init(&w->dead);
+    list_init(&w->handshakes);
     for (unsigned i = 0; i < WHEEL_SLOTS; i++)
         list_init(&w->wheel[i]);
     w->loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);

@@ -141,7 +141,7 @@ int server_open_bus(struct server *s)
     err = bus_open(&o, &s->bus);
     mem_free(advertise);
     if (err < 0) {
-        server_listen_failed("cluster", o.listen, err);
+        server_listen_failed("cluster", false, o.listen, err);
         return err;
     }
     diag_info("listening", "protocol=cluster address=%.*s:%u", (int)(strrchr(o.listen, ':') - o.listen), o.listen, bus_port(s->bus));
@@ -155,7 +155,7 @@ static uint16_t port_of(struct server *s, const char *protocol, const struct con
     struct address a;
 
     for (unsigned i = 0; i < s->listener_count; i++) {
-        if (strcmp(s->listeners[i].protocol, protocol) == 0)
+        if (strcmp(s->listeners[i].protocol, protocol) == 0 && !s->listeners[i].tls)
             return listener_port(s->listeners[i].listener);
     }
     return listen->count > 0 && address_parse(listen->items[0], &a) == 0 && !a.is_unix ? a.port : 0;

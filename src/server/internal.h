@@ -14,7 +14,7 @@
 #include "protocols/resp/admin.h"
 #include "stream/stream.h"
 
-#define SERVER_LISTENERS_MAX 64
+#define SERVER_LISTENERS_MAX 128
 
 enum server_state { SERVER_STARTING, SERVER_RECOVERING, SERVER_READY, SERVER_STOPPING };
 
@@ -22,6 +22,7 @@ enum server_state { SERVER_STARTING, SERVER_RECOVERING, SERVER_READY, SERVER_STO
 struct server_listener {
     struct listener *listener; /* owned */
     const char *protocol;      /* "resp", "kafka", "amqp", "ctl" */
+    bool tls;
 };
 
 struct server {
@@ -36,6 +37,7 @@ struct server {
     struct partitions *partitions;
     struct stream_table *streams;
     struct http *http;
+    struct tls *tls; /* NULL: the node has no certificate */
     struct kv_forms forms; /* CONFIG SET changes them */
     uint32_t heeded;       /* atomic: RESP connections that are told of changes */
     struct resp_front *resp;
@@ -176,7 +178,11 @@ void server_open_expiring_queues(struct server *s);
 void server_leads(struct server *s, uint32_t partition);
 
 /* Says so, with who has the port where that can be told. */
-void server_listen_failed(const char *protocol, const char *address, int err);
+void server_listen_failed(const char *protocol, bool tls, const char *address, int err);
+
+/* ---- tls.c ---------------------------------------------------------------------------------------------------------------- */
+int server_open_tls(struct server *s);
+void server_reload_tls(struct server *s);
 
 /* ---- gauges.c ------------------------------------------------------------------------------------------------------------- */
 void server_register_gauges(struct server *s);

@@ -124,7 +124,7 @@ static char *own_host_name(void)
 
 /* ---- listeners ------------------------------------------------------------------------------------------------------- */
 
-void server_listen_failed(const char *protocol, const char *address, int err)
+void server_listen_failed(const char *protocol, bool tls, const char *address, int err)
 {
     const char *colon = strncmp(address, "unix:", 5) == 0 ? NULL : strrchr(address, ':');
     int port = colon == NULL ? 0 : atoi(colon + 1);
@@ -136,35 +136,36 @@ void server_listen_failed(const char *protocol, const char *address, int err)
         more = mem_strdup(" advice=\"ports below 1024 are root's: take another\"");
     else if (err == ERR_NOT_FOUND && colon != NULL)
         more = mem_strdup(" advice=\"no interface of this machine has this address, or its name is unknown\"");
-    diag_error("a listener cannot be opened", "protocol=%s address=%s option=%s.listen err=\"%s\"%s", protocol, address, protocol, err_text(err), more == NULL ? "" : more);
+    diag_error("a listener cannot be opened", "protocol=%s address=%s option=%s.%slisten err=\"%s\"%s", protocol, address, protocol, tls ? "tls_" : "", err_text(err), more == NULL ? "" : more);
     mem_free(more);
     mem_free(holder);
 }
 
-static int open_listener(struct server *s, const char *protocol, const char *address, const struct conn_ops *ops, void *arg,
+static int open_listener(struct server *s, const char *protocol, bool tls, const char *address, const struct conn_ops *ops, void *arg,
                          uint32_t max, const char *refuse)
 {
-    struct listener_options o = {.address = address, .ops = ops, .arg = arg, .max_connections = max, .refuse = refuse};
+    struct listener_options o = {.address = address, .ops = ops, .arg = arg, .max_connections = max, .refuse = refuse, .tls = tls ? s->tls : NULL};
     struct listener *l;
     int err;
 
     CHECK(s->listener_count < SERVER_LISTENERS_MAX);
     err = listener_open(s->workers, &o, &l);
     if (err < 0) {
-        server_listen_failed(protocol, address, err);
+        server_listen_failed(protocol, tls, address, err);
         return err;
     }
-    s->listeners[s->listener_count] = (struct server_listener){l, protocol};
+    s->listeners[s->listener_count] = (struct server_listener){l, protocol, tls};
     __atomic_store_n(&s->listener_count, s->listener_count + 1, __ATOMIC_RELEASE);
-    diag_info("listening", "protocol=%s address=%s", protocol, listener_address(l));
+    diag_info("listening", "protocol=%s%s address=%s", protocol, tls ? "_tls" : "", listener_address(l));
     return 0;
 }
 
-static int open_listeners(struct server *s, const char *protocol, const struct config_list *list, const struct conn_ops *ops,
-                          void *arg, uint32_t max, const char *refuse)
+static int open_listeners(struct server *s, const char *protocol, const struct config_list *plain, const struct config_list *secure,
+                          const struct conn_ops *ops, void *arg, uint32_t max, const char *refuse)
 {
-    for (unsigned i = 0; i < list->count; i++) {
-        int err = open_listener(s, protocol, list->items[i], ops, arg, max, refuse);
+    for (unsigned i = 0; i < plain->count + secure->count; i++) {
+        bool tls = i >= plain->count;
+        int err = open_listener(s, protocol, tls, tls ? secure->items[i - plain->count] : plain->items[i], ops, arg, max, refuse);
 
         if (err < 0)
             return err;
@@ -187,12 +188,12 @@ static char *control_address(struct server *s)
 static int open_resp(struct server *s)
 {
     char *ctl = control_address(s);
-    int err = open_listener(s, "ctl", ctl, resp_front_ctl_ops(s->resp), s->resp, 256, resp_refuse_text);
+    int err = open_listener(s, "ctl", false, ctl, resp_front_ctl_ops(s->resp), s->resp, 256, resp_refuse_text);
 
     mem_free(ctl);
     if (err < 0)
         return err;
-    err = open_listeners(s, "resp", &s->config->resp_listen, resp_front_ops(s->resp), s->resp,
+    err = open_listeners(s, "resp", &s->config->resp_listen, &s->config->resp_tls_listen, resp_front_ops(s->resp), s->resp,
                          (uint32_t)s->config->resp_max_connections, resp_refuse_text);
     if (err == 0 && s->listener_count > 1)
         resp_front_set_port(s->resp, listener_port(s->listeners[1].listener));
@@ -201,12 +202,12 @@ static int open_resp(struct server *s)
 
 static int open_kafka_and_amqp(struct server *s)
 {
-    int err = open_listeners(s, "kafka", &s->config->kafka_listen, kafka_front_ops(s->kafka), s->kafka,
+    int err = open_listeners(s, "kafka", &s->config->kafka_listen, &s->config->kafka_tls_listen, kafka_front_ops(s->kafka), s->kafka,
                              (uint32_t)s->config->kafka_max_connections, NULL);
 
     if (err < 0)
         return err;
-    return open_listeners(s, "amqp", &s->config->amqp_listen, amqp_front_ops(s->amqp), s->amqp,
+    return open_listeners(s, "amqp", &s->config->amqp_listen, &s->config->amqp_tls_listen, amqp_front_ops(s->amqp), s->amqp,
                           (uint32_t)s->config->amqp_max_connections, NULL);
 }
 
@@ -385,7 +386,7 @@ static int open_http(struct server *s)
     o.address = s->config->http_listen.items[0];
     err = http_start(&o, &s->http);
     if (err < 0) {
-        server_listen_failed("http", o.address, err);
+        server_listen_failed("http", false, o.address, err);
         return err;
     }
     host = mem_strdup_slice(slice_of(o.address, (size_t)(strrchr(o.address, ':') - o.address)));
@@ -700,6 +701,7 @@ static void reload(struct server *s, const char *file, int argc, char **argv)
     int err;
 
     notify_send("RELOADING=1\nMONOTONIC_USEC=%llu", (unsigned long long)clock_mono_us());
+    server_reload_tls(s);
     err = config_load(file, argc, argv, &next, &text);
     if (err == 0) {
         if (s->bus != NULL)
@@ -768,6 +770,8 @@ static int start(struct server *s)
     int err = lock_data_dir(s);
 
     if (err == 0)
+        err = server_open_tls(s);
+    if (err == 0)
         err = open_workers(s);
     if (err == 0)
         err = open_http(s);
@@ -831,6 +835,7 @@ static void stop(struct server *s)
     if (s->logs != NULL)
         log_store_close(s->logs);
     workers_free(s->workers);
+    tls_free(s->tls);
     if (s->lock_fd >= 0)
         close(s->lock_fd);
 }

@@ -10,8 +10,8 @@ from node import PATIENCE
 
 
 class Stream:
-    def __init__(self, port, host="127.0.0.1", timeout=20 * PATIENCE):
-        """`port`: a number, or the path of a unix socket."""
+    def __init__(self, port, host="127.0.0.1", timeout=20 * PATIENCE, tls=None, name=None):
+        """`port`: a number, or the path of a unix socket. `tls`: an SSLContext; the certificate must be for `name`, else for `host`."""
         if isinstance(port, str):
             self.sock = socket.socket(socket.AF_UNIX)
             self.sock.settimeout(timeout)
@@ -19,6 +19,8 @@ class Stream:
         else:
             self.sock = socket.create_connection((host, port), timeout)
             self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls is not None:
+            self.sock = tls.wrap_socket(self.sock, server_hostname=name or host)
         self.buffer = b""
 
     def send(self, data):

@@ -704,7 +704,7 @@ static void take_it(struct conn *c, void *arg)
 
     if (c == NULL)
         return;
-    t->fd = conn_take_socket(c);
+    t->fd = conn_take_socket(c).fd;
     t->done = 1;
 }
 

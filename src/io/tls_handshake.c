@@ -1,0 +1,241 @@
+/* The handshake. While it lasts both watchers of the connection lead here.
+ *
+ *   accepted   1. the first bytes are looked at: a client without TLS is told so in its protocol
+ *              2. OpenSSL, step by step; the protocol knows nothing of the connection yet
+ *              3. `open`, which can ask for the peer's certificate
+ *   dialled    `open` comes first, and output waits as behind a full socket
+ *
+ * What a stranger can cost: no session before its first byte, tls.handshake_timeout, a share of
+ * each turn, and one of a worker's places for handshakes, which it keeps only briefly when others
+ * wait. */
+#include <errno.h>
+#include <openssl/x509v3.h>
+
+#include "base/diag.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "io/stranger.h"
+#include "io/tls_private.h"
+
+enum {
+    STEPS_A_TURN = 16, /* each up to a millisecond; the others stay ready for the next turn */
+    UNDER_WAY_MAX = 512,
+    PLACE_KEPT_US = 2000000,
+    RECORD_HANDSHAKE = 22,
+};
+
+void tls_handshake_leave(struct tls_conn *t)
+{
+    if (!list_linked(&t->shaking))
+        return;
+    list_remove(&t->shaking);
+    t->conn->pub.worker->handshake_count--;
+}
+
+static void watch(struct conn_impl *c, bool reading, bool writing)
+{
+    struct ev_loop *loop = c->pub.worker->loop;
+
+    (reading ? ev_io_start : ev_io_stop)(loop, &c->rio);
+    (writing ? ev_io_start : ev_io_stop)(loop, &c->wio);
+}
+
+static void say_failed(struct conn_impl *c, const char *why)
+{
+    char peer[128];
+
+    atomic_fetch_add_explicit(&c->tls->tls->failed, 1, memory_order_relaxed);
+    conn_peer_text(&c->pub, peer, sizeof(peer));
+    DIAG_EVERY(DIAG_WARN, "a TLS handshake failed", "protocol=%s peer=%s why=\"%s\"", c->pub.ops->name, peer,
+               why);
+}
+
+/* Of an accepted connection, which has no output yet. */
+static void go_plain(struct conn_impl *c)
+{
+    tls_conn_free(c->tls);
+    c->tls = NULL;
+    conn_watch_as_usual(c);
+    watch(c, true, false);
+}
+
+static void fail(struct conn_impl *c, int ssl_error)
+{
+    struct tls_conn *t = c->tls;
+
+    tls_note_failure(t, ssl_error);
+    if (t->dialled) { /* whoever dialled tells of it, and tries again */
+        conn_abort(&c->pub, ERR_AUTH);
+        return;
+    }
+    say_failed(c, t->failure != NULL ? t->failure : "the peer hung up");
+    /* Closing at once would reset the connection, and the peer might not read the alert. */
+    go_plain(c);
+    conn_close_soon(&c->pub, ERR_AUTH);
+}
+
+/* A ticket is renewed with each use, and must not outlive the certificate that it stands for. */
+static bool resumed_too_late(const SSL *ssl)
+{
+    const X509 *peer = SSL_get0_peer_certificate(ssl);
+
+    return SSL_session_reused(ssl) && peer != NULL && X509_cmp_current_time(X509_get0_notAfter(peer)) <= 0;
+}
+
+static void succeed(struct conn_impl *c)
+{
+    struct tls_conn *t = c->tls;
+
+    if (resumed_too_late(t->ssl)) {
+        say_failed(c, "the certificate of the resumed session has expired");
+        conn_abort(&c->pub, ERR_AUTH);
+        return;
+    }
+    tls_handshake_leave(t);
+    t->established = true;
+    t->kernel_sends = BIO_get_ktls_send(SSL_get_wbio(t->ssl));
+    atomic_fetch_add_explicit(SSL_session_reused(t->ssl) ? &t->tls->resumed : &t->tls->full, 1,
+                              memory_order_relaxed);
+    atomic_fetch_add_explicit(&t->tls->in_kernel, t->kernel_sends, memory_order_relaxed);
+    conn_watch_as_usual(c);
+    watch(c, true, false);
+    tls_read_on(c);
+    if (t->dialled)
+        output_ready(c);
+    else
+        conn_begin(c);
+}
+
+/* False: the connection waits, unwatched, until the wheel comes by. */
+static bool take_place(struct conn_impl *c)
+{
+    struct worker *w = c->pub.worker;
+
+    if (w->handshake_count >= UNDER_WAY_MAX) {
+        struct tls_conn *oldest = LIST_ENTRY(w->handshakes.next, struct tls_conn, shaking);
+
+        if (w->now_us - oldest->conn->pub.last_input_us < PLACE_KEPT_US) {
+            watch(c, false, false);
+            return false;
+        }
+        say_failed(oldest->conn, "it is slow, and many others wait");
+        tls_handshake_leave(oldest);
+        conn_abort(&oldest->conn->pub, ERR_LIMIT);
+    }
+    c->pub.last_input_us = w->now_us;
+    list_push_back(&w->handshakes, &c->tls->shaking);
+    w->handshake_count++;
+    return true;
+}
+
+/* True: a hello begins, and OpenSSL is ready for it. */
+static bool look_at_first_bytes(struct conn_impl *c)
+{
+    struct tls_conn *t = c->tls;
+    uint8_t first[512];
+    ssize_t n = recv(c->fd, first, sizeof(first), MSG_PEEK | MSG_DONTWAIT);
+
+    if (n <= 0) { /* probes connect and hang up: that is worth no line */
+        if (n == 0 || (errno != EAGAIN && errno != EINTR))
+            conn_abort(&c->pub, ERR_CLOSED);
+        return false;
+    }
+    if (first[0] != RECORD_HANDSHAKE && t->use == TLS_FOR_NODES_OR_PLAIN) {
+        go_plain(c);
+        conn_begin(c);
+        return false;
+    }
+    if (first[0] != RECORD_HANDSHAKE) {
+        atomic_fetch_add_explicit(&t->tls->failed, 1, memory_order_relaxed);
+        go_plain(c);
+        conn_refuse_plain(&c->pub, first, (size_t)n);
+        return false;
+    }
+    if (!take_place(c))
+        return false;
+    if (!tls_session_begin(t)) {
+        fail(c, SSL_ERROR_SSL);
+        return false;
+    }
+    SSL_set_accept_state(t->ssl);
+    return true;
+}
+
+static bool may_step(struct worker *w)
+{
+    if (w->handshake_turn != w->stats.turns) {
+        w->handshake_turn = w->stats.turns;
+        w->handshake_steps = 0;
+    }
+    return w->handshake_steps++ < STEPS_A_TURN;
+}
+
+static void step(struct ev_loop *loop, ev_io *watcher, int revents)
+{
+    struct conn_impl *c = watcher->data;
+    int result;
+
+    (void)loop;
+    (void)revents;
+    if (c->closing)
+        conn_abort(&c->pub, c->reason);
+    if (c->dead || !may_step(c->pub.worker))
+        return;
+    ERR_clear_error();
+    if (c->tls->ssl == NULL && !look_at_first_bytes(c))
+        return;
+    errno = 0;
+    result = SSL_get_error(c->tls->ssl, SSL_do_handshake(c->tls->ssl));
+    if (result == SSL_ERROR_NONE)
+        succeed(c);
+    else if (result == SSL_ERROR_WANT_READ || result == SSL_ERROR_WANT_WRITE)
+        watch(c, result == SSL_ERROR_WANT_READ, result == SSL_ERROR_WANT_WRITE);
+    else
+        fail(c, result);
+}
+
+static void begin(struct conn_impl *c, struct tls *tls, enum tls_use use)
+{
+    tls_attach(c, tls_conn_new(tls, use));
+    ev_set_cb(&c->rio, step);
+    ev_set_cb(&c->wio, step);
+}
+
+void tls_accept(struct conn_impl *c, struct tls *tls, enum tls_use use)
+{
+    begin(c, tls, use);
+    watch(c, true, false);
+}
+
+void tls_dial(struct conn_impl *c, struct tls *tls, const char *host)
+{
+    struct tls_conn *t;
+
+    begin(c, tls, TLS_FOR_NODES);
+    t = c->tls;
+    t->dialled = true;
+    c->write_blocked = true;
+    c->blocked_us = c->pub.worker->now_us;
+    if (!tls_session_begin(t) || (X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(t->ssl), host) != 1 &&
+                                  SSL_set1_host(t->ssl, host) != 1)) {
+        fail(c, SSL_ERROR_SSL);
+        return;
+    }
+    SSL_set_connect_state(t->ssl);
+    watch(c, false, true);
+}
+
+bool tls_look_at_handshake(struct conn_impl *c, uint64_t now)
+{
+    struct tls_conn *t = c->tls;
+
+    if (t->established)
+        return false;
+    if (now - c->pub.opened_us > t->tls->options.handshake_timeout_ms * 1000ull) {
+        say_failed(c, "it was not done within tls.handshake_timeout");
+        conn_abort(&c->pub, ERR_TIMEOUT);
+    } else if (t->ssl == NULL) {
+        watch(c, true, false); /* it may have waited for a place */
+    }
+    return true;
+}

@@ -1,0 +1,276 @@
+/* Reading and writing under TLS, with the results and errno of recv and send, so that conn.c and
+ * output.c know no difference.
+ *
+ * Reading. OpenSSL takes more from the socket than it is asked for, and no poll tells of that. A
+ * read that leaves something there is followed by another at the end of the turn.
+ *
+ * Writing. A record that the socket took in part is not counted as sent. Its bytes stay at the head
+ * of the output, so the next write begins with the same ones and has at least as many, which is
+ * what OpenSSL demands. Where the kernel encrypts, output goes the plain way, sendfile included. */
+#include <errno.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "io/tls_private.h"
+
+enum { RECORD_MAX = 16384 };
+
+/* ---- life ---- */
+
+static void read_again(struct worker *w, struct worker_hook *h)
+{
+    struct tls_conn *t = CONTAINER_OF(h, struct tls_conn, again);
+    struct conn_impl *c = t->conn;
+
+    if (!ev_is_active(&c->rio))
+        return; /* whoever starts it comes back by tls_read_on */
+    ev_invoke(w->loop, &c->rio, EV_READ);
+    conn_run_ahead(w);
+}
+
+struct tls_conn *tls_conn_new(struct tls *tls, enum tls_use use)
+{
+    struct tls_conn *t = mem_zalloc(sizeof(*t));
+
+    t->tls = tls;
+    t->use = use;
+    t->again.run = read_again;
+    return t;
+}
+
+void tls_conn_free(struct tls_conn *t)
+{
+    if (t == NULL)
+        return;
+    tls_handshake_leave(t);
+    list_remove(&t->again.node);
+    SSL_free(t->ssl);
+    tls_set_unref(t->set);
+    mem_free(t->failure);
+    mem_free(t);
+}
+
+struct tls_conn *tls_detach(struct conn_impl *c, int fd)
+{
+    struct tls_conn *t = c->tls;
+
+    CHECK(t->established && !t->write_begun);
+    list_remove(&t->again.node);
+    BIO_set_fd(SSL_get_rbio(t->ssl), fd, BIO_NOCLOSE);
+    t->conn = NULL;
+    c->tls = NULL;
+    return t;
+}
+
+void tls_attach(struct conn_impl *c, struct tls_conn *t)
+{
+    c->tls = t;
+    t->conn = c;
+    tls_read_on(c);
+}
+
+void tls_say_end(struct conn_impl *c)
+{
+    struct tls_conn *t = c->tls;
+
+    if (!t->established || t->error != 0 || t->write_begun ||
+        (SSL_get_shutdown(t->ssl) & SSL_SENT_SHUTDOWN) != 0)
+        return;
+    SSL_shutdown(t->ssl); /* into a full socket it is lost, and the FIN has to do */
+    tls_forget_errors();
+}
+
+void tls_note_failure(struct tls_conn *t, int ssl_error)
+{
+    long verdict = t->ssl == NULL ? X509_V_OK : SSL_get_verify_result(t->ssl);
+    const char *words;
+
+    t->error = ssl_error == SSL_ERROR_SSL                     ? EPROTO
+               : ssl_error == SSL_ERROR_SYSCALL && errno != 0 ? errno
+                                                              : ECONNRESET;
+    if (t->error != EPROTO) {
+        ERR_clear_error();
+        return;
+    }
+    words = tls_last_error();
+    mem_free(t->failure);
+    t->failure = verdict == X509_V_OK ? mem_strdup(words)
+                                      : mem_printf("%s: %s", words, X509_verify_cert_error_string(verdict));
+}
+
+/* ---- reading ---- */
+
+void tls_read_on(struct conn_impl *c)
+{
+    struct tls_conn *t = c->tls;
+
+    if (t->established && (t->ended || t->error != 0 || SSL_has_pending(t->ssl)))
+        worker_hook_once(c->pub.worker, &t->again);
+}
+
+/* A read gave nothing. True: for now, and the socket will tell when that changes. */
+static bool read_must_wait(struct conn_impl *c)
+{
+    struct tls_conn *t = c->tls;
+    int why = SSL_get_error(t->ssl, 0);
+
+    if (why == SSL_ERROR_WANT_WRITE && t->write_begun) {
+        /* Our answer to a key update is stuck. The socket stays readable, which would spin. */
+        t->read_waits = true;
+        ev_io_stop(c->pub.worker->loop, &c->rio);
+    } else if (why == SSL_ERROR_ZERO_RETURN) {
+        t->ended = true;
+    } else if (why != SSL_ERROR_WANT_READ) {
+        tls_note_failure(t, why);
+    }
+    return !t->ended && t->error == 0;
+}
+
+ssize_t tls_read(struct conn_impl *c, void *data, size_t n, bool peek)
+{
+    struct tls_conn *t = c->tls;
+    size_t got = 0, part;
+    bool waits = false;
+
+    tls_forget_errors();
+    while (got < n && !t->ended && t->error == 0) {
+        if (!(peek ? SSL_peek_ex : SSL_read_ex)(t->ssl, (uint8_t *)data + got, n - got, &part)) {
+            waits = read_must_wait(c);
+            break;
+        }
+        got += part;
+        /* Behind a short record the socket is most likely empty: that call is saved. */
+        if (peek || (part < RECORD_MAX && !SSL_has_pending(t->ssl)))
+            break;
+    }
+    if (got > 0) {
+        if (!waits)
+            tls_read_on(c);
+        return (ssize_t)got;
+    }
+    errno = t->error != 0 ? t->error : EAGAIN;
+    return t->ended ? 0 : -1;
+}
+
+/* ---- writing ---- */
+
+static bool write_record(struct conn_impl *c, const void *data, size_t n)
+{
+    struct tls_conn *t = c->tls;
+    size_t written;
+    int why;
+
+    t->write_begun = !SSL_write_ex(t->ssl, data, n, &written);
+    if (!t->write_begun)
+        return true;
+    why = SSL_get_error(t->ssl, 0);
+    if (why != SSL_ERROR_WANT_WRITE)
+        tls_note_failure(t, why);
+    errno = t->error != 0 ? t->error : EAGAIN;
+    return false;
+}
+
+static ssize_t write_file(struct conn_impl *c, int file, uint64_t pos, size_t len)
+{
+    uint8_t record[RECORD_MAX];
+    size_t done = 0;
+
+    while (done < len) {
+        ssize_t n = pread(file, record, MIN_OF(len - done, sizeof(record)), (off_t)(pos + done));
+
+        if (n <= 0 || !write_record(c, record, (size_t)n))
+            return done > 0 ? (ssize_t)done : n == 0 ? 0 : -1;
+        done += (size_t)n;
+    }
+    return (ssize_t)done;
+}
+
+/* Short pieces are joined: a record costs a system call. */
+static ssize_t write_memory(struct conn_impl *c, const struct iovec *iov, int count)
+{
+    uint8_t record[RECORD_MAX];
+    size_t done = 0, at = 0; /* `at` in iov[i] */
+
+    for (int i = 0; i < count;) {
+        bool in_place = iov[i].iov_len - at >= RECORD_MAX || i == count - 1;
+        const uint8_t *from = in_place ? (const uint8_t *)iov[i].iov_base + at : record;
+        size_t len = 0;
+
+        while (i < count && len < RECORD_MAX) {
+            size_t part = MIN_OF(iov[i].iov_len - at, RECORD_MAX - len);
+
+            if (!in_place)
+                memcpy(record + len, (const uint8_t *)iov[i].iov_base + at, part);
+            len += part;
+            at += part;
+            if (at == iov[i].iov_len) {
+                i++;
+                at = 0;
+            }
+        }
+        if (!write_record(c, from, len))
+            return done > 0 ? (ssize_t)done : -1;
+        done += len;
+    }
+    return (ssize_t)done;
+}
+
+ssize_t tls_write(struct conn_impl *c, struct iovec *iov, int count, int file, uint64_t pos, bool more)
+{
+    struct tls_conn *t = c->tls;
+
+    if (!t->established || t->error != 0) {
+        errno = t->error != 0 ? t->error : ENOTCONN;
+        return -1;
+    }
+    if (t->kernel_sends)
+        return sock_write_plain(c, iov, count, file, pos, more);
+    if (t->read_waits) {
+        t->read_waits = false;
+        if (!c->read_stopped)
+            ev_io_start(c->pub.worker->loop, &c->rio);
+        tls_read_on(c);
+    }
+    tls_forget_errors();
+    return count == 0 ? write_file(c, file, pos, iov[0].iov_len) : write_memory(c, iov, count);
+}
+
+/* ---- who it is ---- */
+
+bool conn_is_tls(const struct conn *conn)
+{
+    return conn_impl(conn)->tls != NULL;
+}
+
+const char *conn_tls_failure(const struct conn *conn)
+{
+    const struct tls_conn *t = conn_impl(conn)->tls;
+
+    return t == NULL ? NULL : t->failure;
+}
+
+bool conn_peer_certificate_name(const struct conn *conn, char *text, size_t size)
+{
+    const struct tls_conn *t = conn_impl(conn)->tls;
+    X509 *peer = t == NULL || !t->established ? NULL : SSL_get0_peer_certificate(t->ssl);
+    const X509_NAME *subject;
+    unsigned char *name = NULL;
+    int at, len;
+    bool ok;
+
+    if (peer == NULL || SSL_get_verify_result(t->ssl) != X509_V_OK)
+        return false;
+    subject = X509_get_subject_name(peer);
+    at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
+    /* Of two names the CA may have checked the other. */
+    if (at < 0 || X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0)
+        return false;
+    len = ASN1_STRING_to_UTF8(&name, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+    ok = len > 0 && (size_t)len < size && memchr(name, '\0', (size_t)len) == NULL;
+    if (ok) {
+        memcpy(text, name, (size_t)len);
+        text[len] = '\0';
+    }
+    OPENSSL_free(name);
+    return ok;
+}

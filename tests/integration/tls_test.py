@@ -1,0 +1,347 @@
+#!/usr/bin/env python3
+"""TLS on the listeners of one node."""
+
+import os
+import re
+import shutil
+import socket
+import ssl
+import stat
+import struct
+import subprocess
+
+from node import Node, StartError, eventually, run_tests
+from secure import Authority, gomsgctl, reload, secure_node
+from wire import Amqp, Kafka, Resp, RespError, Stream, batch, batch_values
+
+
+def refused(port, context, **kwargs):
+    """The alert that a client gets; under TLS 1.3 it comes behind the client's handshake."""
+    try:
+        Resp(port, tls=context, **kwargs).call("PING")
+    except ssl.SSLError as e:
+        return str(e)
+    raise AssertionError("it was served")
+
+
+def openssl(*words):
+    subprocess.run(["openssl", *words], check=True, capture_output=True)
+
+
+def sign(ca, name, subject, days, extensions=""):
+    """A certificate that gomsgctl would not make."""
+    key, request = ca.file(name + ".key"), ca.file(name + ".csr")
+    with open(ca.file("extensions"), "w") as f:
+        f.write(extensions)
+    curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
+    openssl("req", "-new", *curve, "-nodes", "-subj", subject, "-keyout", key, "-out", request)
+    issuer = ["-CA", ca.file("ca.crt"), "-CAkey", ca.file("ca.key")]
+    rest = ["-days", str(days), "-extfile", ca.file("extensions"), "-out", ca.file(name + ".crt")]
+    openssl("x509", "-req", "-in", request, *issuer, *rest)
+
+
+def serial(port, context, **kwargs):
+    return Stream(port, tls=context, **kwargs).sock.getpeercert()["serialNumber"]
+
+
+def three_protocols_beside_their_plain_ports():
+    with Authority() as ca, secure_node(ca) as node:
+        node.start()
+        tls, big = ca.context(), os.urandom(5 << 20)
+        r = Resp(node.ports["resp_tls"], tls=tls)
+        r.call("SET", "big", big)
+        assert Resp(node.ports["resp"]).call("GET", "big") == big
+        assert r.pipeline([("GET", "big"), ("PING",), ("GET", "big")]) == [big, b"PONG", big]
+
+        k = Kafka(node.ports["kafka_tls"], tls=tls)
+        assert k.create_topic("t", 1) == 0
+        values = [os.urandom(1000) for _ in range(100)]
+        data = batch(values)
+        for i in range(30):  # each answer waits behind a hold
+            assert k.produce("t", 0, data) == (0, i * 100)
+        fetched = k.fetch("t", 0, 0)[2]  # a range of a file
+        assert [v for _, v in batch_values(fetched)] == values * 30
+
+        a = Amqp(node.ports["amqp_tls"], tls=tls)
+        a.declare("q")
+        a.confirm_select()
+        for i in range(20):
+            a.publish("q", big[i : i + 100000])
+        a.consume("q", no_ack=True)
+        assert [a.delivery()[2] for _ in range(20)] == [big[i : i + 100000] for i in range(20)]
+
+
+class ByHand:
+    """A client that decides how its records go into the socket."""
+
+    def __init__(self, port, context):
+        self.sock = socket.create_connection(("127.0.0.1", port), 20)
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.into, self.out = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self.tls = context.wrap_bio(self.into, self.out, server_hostname="localhost")
+
+    def drive(self, step, piece=1 << 20):
+        while True:
+            try:
+                return step()
+            except ssl.SSLWantReadError:
+                self.flush(piece)
+                more = self.sock.recv(1 << 16)
+                assert more, "the node hung up without close_notify"
+                self.into.write(more)
+
+    def flush(self, piece=1 << 20):
+        while self.out.pending:
+            self.sock.sendall(self.out.read(piece))
+
+    def read(self, n):
+        data = b""
+        try:
+            while len(data) < n and (more := self.drive(lambda: self.tls.read(n - len(data)))):
+                data += more
+        except ssl.SSLZeroReturnError:
+            pass
+        return data
+
+    def say_end(self):
+        try:
+            self.tls.unwrap()
+        except ssl.SSLWantReadError:
+            pass
+
+
+def what_openssl_holds_is_read_without_more_from_the_socket():
+    with Authority() as ca, secure_node(ca) as node:
+        node.start()
+        c = ByHand(node.ports["resp_tls"], ca.context())
+        c.drive(c.tls.do_handshake, piece=7)
+        c.tls.write(b"PING\r\n")  # in one packet with the end of the handshake
+        assert c.read(7) == b"+PONG\r\n"
+        # Four reads a turn take 256 KiB; the rest is inside OpenSSL by then.
+        for size in range(250000, 290000, 2500):
+            c.tls.write(Resp.encode(None, "SET", "k", b"x" * size))
+            assert c.read(5) == b"+OK\r\n"
+
+        # A paused connection looks at one byte, which draws the whole record out of the socket.
+        other = Resp(node.ports["resp"])
+        c.tls.write(b"BLPOP list 0\r\n")
+        c.flush()
+        eventually(lambda: b"blocked_clients:1" in other.call("INFO", "clients"))
+        c.tls.write(b"PING\r\n")
+        c.flush()
+        for _ in range(20):
+            other.call("PING")
+        other.call("RPUSH", "list", "v")
+        assert c.read(28) == b"*2\r\n$4\r\nlist\r\n$1\r\nv\r\n+PONG\r\n"
+
+
+def a_client_that_ends_its_side_gets_its_replies():
+    with Authority() as ca, secure_node(ca) as node:
+        node.start()
+        other, big = Resp(node.ports["resp"]), os.urandom(6 << 20)
+        other.call("SET", "big", big)
+        for end in (ByHand.say_end, lambda c: (c.flush(), c.sock.shutdown(socket.SHUT_WR))):
+            c = ByHand(node.ports["resp_tls"], ca.context())
+            c.drive(c.tls.do_handshake)
+            c.tls.write(b"GET big\r\n")
+            end(c)
+            assert c.read(7 << 20) == b"$%d\r\n%s\r\n" % (len(big), big)
+
+        c = ByHand(node.ports["resp_tls"], ca.context())
+        c.drive(c.tls.do_handshake)
+        c.tls.write(b"BLPOP list 0\r\n")
+        c.flush()
+        eventually(lambda: b"blocked_clients:1" in other.call("INFO", "clients"))
+        c.say_end()
+        c.flush()
+        eventually(lambda: b"blocked_clients:0" in other.call("INFO", "clients"))
+
+
+def a_slow_reader_gets_every_byte():
+    with Authority() as ca, secure_node(ca) as node:
+        node.start()
+        r = Resp(node.ports["resp_tls"], tls=ca.context())
+        r.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+        values = [os.urandom(n) for n in (1, 300, 16383, 16384, 16385, 70000, 400000)]
+        r.pipeline([("SET", i, v) for i, v in enumerate(values)])
+        r.send(b"".join(r.encode("GET", i % 7) for i in range(350)))
+        assert Resp(node.ports["resp_tls"], tls=ca.context()).call("PING") == b"PONG"
+        assert all(r.reply() == values[i % 7] for i in range(350))
+
+
+def the_wrong_kind_of_client_is_told_so():
+    with Authority() as ca, secure_node(ca, "--tls.handshake_timeout=1s") as node:
+        node.start()
+        silent, stuck = Stream(node.ports["kafka_tls"]), Stream(node.ports["amqp_tls"])
+        stuck.send(b"\x16\x03\x01\x02\x00\x01")
+        plain = Resp(node.ports["resp_tls"])
+        error = plain.pipeline([("PING",)])[0]
+        assert isinstance(error, RespError) and "this port speaks TLS" in str(error), error
+        assert plain.at_end()
+        assert 'msg="a client without TLS on a TLS port" protocol=resp' in node.log()
+        assert "WRONG_VERSION_NUMBER" in refused(node.ports["resp"], ca.context())
+        assert "this port has no TLS" in node.log()
+        assert silent.at_end() and stuck.at_end()
+        assert "not done within tls.handshake_timeout" in node.log()
+
+        c = ByHand(node.ports["resp_tls"], ca.context())
+        c.drive(c.tls.do_handshake)
+        c.tls.write(b"SET forged 1\r\n")
+        records = c.out.read()
+        c.sock.sendall(records[:-1] + bytes([records[-1] ^ 1]))
+        while c.sock.recv(4096):
+            pass
+        assert Resp(node.ports["resp"]).call("GET", "forged") is None
+
+
+def client_certificates_are_judged():
+    with Authority() as ca, Authority() as foreign:
+        stranger = ca.context()
+        stranger.load_cert_chain(foreign.file("client.crt"), foreign.file("client.key"))
+        sign(ca, "expired", "/CN=expired", -1)
+        with secure_node(ca, "--tls.client_certificates=optional") as node:
+            port = node.start().ports["resp_tls"]
+            assert Resp(port, tls=ca.context()).call("PING") == b"PONG"
+            assert "UNKNOWN_CA" in refused(port, stranger)
+            eventually(lambda: "unable to get local issuer certificate" in node.log())
+        with secure_node(ca, "--tls.client_certificates=required") as node:
+            port = node.start().ports["resp_tls"]
+            Stream(port, tls=ca.context("client")).send(b"PING\r\n")
+            assert "CERTIFICATE_REQUIRED" in refused(port, ca.context())
+            assert "UNKNOWN_CA" in refused(port, stranger)
+            assert "CERTIFICATE_EXPIRED" in refused(port, ca.context("expired"))
+
+
+def talk(port, context, session=None):
+    """One connection that is served; its session, and whether that was resumed."""
+    plain = socket.create_connection(("127.0.0.1", port), 20)
+    with context.wrap_socket(plain, server_hostname="localhost", session=session) as s:
+        s.sendall(b"PING\r\n")
+        assert s.recv(100)
+        return s.session, s.session_reused
+
+
+def a_revoked_certificate_is_refused_also_with_a_ticket():
+    with Authority() as ca:
+        with open(ca.file("ca.conf"), "w") as f:
+            f.write(f"[ca]\ndefault_ca=d\n[d]\ndatabase={ca.file('index')}\ndefault_md=sha256\n")
+        open(ca.file("index"), "w").close()
+        keys = ["-cert", ca.file("ca.crt"), "-keyfile", ca.file("ca.key")]
+        by = ["ca", "-config", ca.file("ca.conf"), *keys]
+        publish = [*by, "-gencrl", "-crldays", "90", "-out", ca.file("crl")]
+        openssl(*publish)
+        ca.make("client", "ada")
+        options = ["--tls.client_certificates=required", "--tls.crl=" + ca.file("crl")]
+        with secure_node(ca, *options) as node:
+            port, ada = node.start().ports["resp_tls"], ca.context("ada")
+            session, _ = talk(port, ada)
+            assert talk(port, ada, session)[1]
+            openssl(*by, "-revoke", ca.file("ada.crt"))
+            openssl(*publish)
+            reload(node)
+            talk(port, ca.context("client"))
+            try:
+                talk(port, ada, session)
+                raise AssertionError("it was served")
+            except ssl.SSLError as e:
+                assert "REVOKED" in str(e), e
+
+
+def versions_ciphers_and_resumption():
+    with Authority() as ca:
+        old = ca.context()
+        old.maximum_version = ssl.TLSVersion.TLSv1_2
+        ciphers = "ECDHE-ECDSA-CHACHA20-POLY1305", "TLS_AES_256_GCM_SHA384"
+        with secure_node(ca, "--tls.ciphers=" + ":".join(ciphers)) as node:
+            port = node.start().ports["resp_tls"]
+            for context, cipher in zip((old, ca.context()), ciphers):
+                assert Stream(port, tls=context).sock.cipher()[0] == cipher
+                session, resumed = talk(port, context)
+                assert not resumed and talk(port, context, session)[1]
+        with secure_node(ca, "--tls.min_version=1.3") as node:
+            assert "PROTOCOL_VERSION" in refused(node.start().ports["resp_tls"], old)
+
+
+def the_host_that_is_asked_for_chooses_the_certificate():
+    with Authority() as ca:
+        os.mkdir(ca.file("more"))
+        sign(ca, "more/a", "/CN=a", 90, "subjectAltName=DNS:a.example")
+        with secure_node(ca, "--tls.sni_dir=" + ca.file("more")) as node:
+            port, tls = node.start().ports["resp_tls"], ca.context()
+            assert serial(port, tls, name="a.example") != serial(port, tls, name="localhost")
+            assert "mismatch" in refused(port, tls, name="x.b.example")
+            sign(ca, "more/b", "/CN=b", 90, "subjectAltName=DNS:*.b.example")
+            reload(node)
+            assert Resp(port, tls=tls, name="x.b.example").call("PING") == b"PONG"
+
+
+def sighup_takes_new_certificates_and_no_bad_ones():
+    with Authority() as ca, secure_node(ca) as node:
+        port, tls = node.start().ports["resp_tls"], ca.context()
+        stays, first = Resp(port, tls=tls), serial(port, tls)
+        ca.make("node", "node")
+        reload(node)
+        second = serial(port, tls)
+        assert second != first
+        shutil.copy(ca.file("client.key"), ca.file("node.key"))
+        reload(node)
+        assert re.search("the former stay in use.*node.key: the key is not that", node.log())
+        os.truncate(ca.file("node.crt"), 300)
+        reload(node)
+        assert re.search("the former stay in use.*node.crt: .*cut short", node.log())
+        assert serial(port, tls) == second
+        assert stays.call("PING") == b"PONG"
+
+
+def a_start_with_bad_settings_says_what_is_wrong():
+    with Authority() as ca:
+        good = ca.options()
+        for options, words in (
+            (["--resp.tls_listen=127.0.0.1:0"], "resp.tls_listen needs tls.certificate"),
+            ([*good[:2], "--tls.client_certificates=required"], "needs tls.ca"),
+            ([*good, "--tls.key=" + ca.file("none")], "none: No such file"),
+            ([*good, "--tls.ca=" + ca.file("ca.key")], "holds no certificate"),
+            ([*good, "--tls.ciphers=ROT13"], "tls.ciphers ROT13"),
+        ):
+            with Node(*options) as node:
+                try:
+                    node.start()
+                    raise AssertionError(f"it started with {options}")
+                except StartError as e:
+                    assert words in str(e), e
+
+
+def the_authority_keeps_what_it_has():
+    with Authority("db.example", "192.0.2.7") as ca:
+        for host in (["-verify_hostname", "db.example"], ["-verify_ip", "192.0.2.7"]):
+            strictly = ["-x509_strict", "-CAfile", ca.file("ca.crt")]
+            openssl("verify", *strictly, *host, ca.file("node.crt"))
+        assert stat.S_IMODE(os.stat(ca.file("ca.key")).st_mode) == 0o600
+        for verb, *words in (
+            ["init"],
+            ["client", "ca"],
+            ["client", "node"],
+            ["client", "sub/x"],
+            ["node", "n", "host:6379"],
+        ):
+            done = gomsgctl("tls", verb, ca.dir, *words)
+            assert done.returncode == 1 and done.stderr, (verb, words)
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            three_protocols_beside_their_plain_ports,
+            what_openssl_holds_is_read_without_more_from_the_socket,
+            a_client_that_ends_its_side_gets_its_replies,
+            a_slow_reader_gets_every_byte,
+            the_wrong_kind_of_client_is_told_so,
+            client_certificates_are_judged,
+            a_revoked_certificate_is_refused_also_with_a_ticket,
+            versions_ciphers_and_resumption,
+            the_host_that_is_asked_for_chooses_the_certificate,
+            sighup_takes_new_certificates_and_no_bad_ones,
+            a_start_with_bad_settings_says_what_is_wrong,
+            the_authority_keeps_what_it_has,
+        ]
+    )
