@@ -450,10 +450,10 @@ static enum login_verdict by_bearer(struct login *l, struct slice message)
     return verdict;
 }
 
-static struct slice certified(const struct login *l)
+/* The name in the client's certificate, in `space`; empty: it has none. */
+static struct slice certified(const struct login *l, char space[LOGIN_USER_MAX + 1])
 {
-    (void)l;
-    return SLICE_NONE;
+    return conn_peer_certificate_name(l->conn, space, LOGIN_USER_MAX + 1) ? slice_str(space) : SLICE_NONE;
 }
 
 /* Nothing can be guessed here, so nothing waits. */
@@ -461,8 +461,9 @@ bool login_by_certificate(struct login *l)
 {
     struct login_claim c = {.proof = LOGIN_BY_CERTIFICATE, .mechanism = sasl_name(SASL_EXTERNAL)};
     struct login_finding found;
+    char name[LOGIN_USER_MAX + 1];
 
-    c.user = certified(l);
+    c.user = certified(l, name);
     c.local = login_is_local(l);
     if (c.user.len == 0)
         return false;
@@ -474,9 +475,11 @@ bool login_by_certificate(struct login *l)
 
 bool login_offers(const struct login *l, enum sasl_mechanism m)
 {
+    char name[LOGIN_USER_MAX + 1];
+
     if (m == SASL_OAUTHBEARER)
         return logins_take_tokens(l->all);
-    return m == SASL_EXTERNAL ? certified(l).len != 0 : m < SASL_MECHANISMS;
+    return m == SASL_EXTERNAL ? certified(l, name).len != 0 : m < SASL_MECHANISMS;
 }
 
 enum login_verdict login_sasl(struct login *l, enum sasl_mechanism m, struct slice message,

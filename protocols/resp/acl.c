@@ -109,25 +109,26 @@ static bool settle(struct session *s)
     return true;
 }
 
-void acl_begin(struct session *s)
-{
-    mem_free(s->user);
-    s->user = NULL;
-    s->authenticated = false;
-    login_forget(&s->login);
-    CHECK(settle(s));
-}
-
-/* The session has become the user of its login. */
+/* The session has become the user of its login, or nobody. */
 static void take_login(struct session *s)
 {
+    struct slice name = s->login.user;
+
     mem_free(s->user);
-    s->user = slice_eq(s->login.user, SLICE_LIT("default")) ? NULL : mem_strdup_slice(s->login.user);
-    s->authenticated = true;
-    if (!settle(s)) { /* deleted this very moment */
-        acl_begin(s);
-        conn_abort(s->c, ERR_CLOSED);
+    s->user = name.len == 0 || slice_eq(name, SLICE_LIT("default")) ? NULL : mem_strdup_slice(name);
+    s->authenticated = name.len != 0;
+    if (!settle(s)) { /* deleted this very moment, which ends the connection with the next mail */
+        s->acl = NULL;
+        s->authenticated = false;
+        s->restricted = true;
     }
+}
+
+void acl_begin(struct session *s)
+{
+    login_forget(&s->login);
+    (void)login_by_certificate(&s->login);
+    take_login(s);
 }
 
 bool acl_login(struct exec *x, struct slice user, struct slice password)
@@ -310,7 +311,7 @@ static void follow(struct conn *c, void *arg)
     if (s == NULL)
         return;
     /* Who came while the users were not known has to come again where a login is asked for. */
-    gone = !settle(s) || (m->known && !s->ctl && !is_open(m->w));
+    gone = !settle(s) || (m->known && !s->ctl && (!is_open(m->w) || !s->authenticated));
     if (!gone && (s->acl == NULL || pubsub_all(s, may_hear, (void *)s->acl)))
         return;
     if (gone) {

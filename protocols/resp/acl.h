@@ -13,7 +13,8 @@
 struct acl *acl_new(bool known); /* of a worker; `known`: the view has the users from the start */
 void acl_free(struct acl *a);
 
-/* A connection is new, or as new: it is the user "default", logged in when that one needs no password. */
+/* A connection is new, or as new: it is the user that its certificate names; else the user "default", logged
+ * in when that one needs no password and the client no login. */
 void acl_begin(struct session *s);
 /* The session's login has lapsed (login.h). */
 void acl_lapsed(struct login *l, const char *why);

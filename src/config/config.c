@@ -299,15 +299,10 @@ static void check_needs(struct check *c, const char *full, const char *needed)
 
 static void check_tls(struct check *c)
 {
-    const struct config_list *lists[] = {&c->cfg->resp_tls_listen, &c->cfg->kafka_tls_listen, &c->cfg->amqp_tls_listen, &c->cfg->http_tls_listen};
     static const char *const names[] = {"resp.tls_listen", "kafka.tls_listen", "amqp.tls_listen", "http.tls_listen"};
 
-    for (unsigned i = 0; i < ARRAY_LEN(lists); i++) {
+    for (unsigned i = 0; i < ARRAY_LEN(names); i++)
         check_needs(c, names[i], "tls.certificate");
-        /* A certificate that is required is a login. */
-        if (c->cfg->tls_client_certificates != CONFIG_CLIENT_CERTIFICATES_REQUIRED)
-            check_listener(c, names[i], lists[i]);
-    }
     check_needs(c, "cluster.tls", "tls.certificate");
     check_needs(c, "cluster.tls", "tls.ca");
     check_needs(c, "tls.client_certificates", "tls.ca");

@@ -915,22 +915,6 @@ bool conn_peer_is_loopback(const struct conn *conn)
     return IN6_IS_ADDR_LOOPBACK(&v6);
 }
 
-void conn_login_refused(const struct conn *c, struct slice user, const char *why)
-{
-    static struct diag_limit limits[CONN_PROTOCOLS];
-    char peer[128], name[64 + 1];
-    size_t n = MIN_OF(user.len, sizeof(name) - 1);
-    uint64_t left_out;
-
-    if (!diag_limit_pass(&limits[c->ops->protocol], &left_out))
-        return;
-    for (size_t i = 0; i < n; i++)
-        name[i] = user.data[i] == '"' || user.data[i] == '\\' ? '?' : (char)user.data[i];
-    name[n] = '\0';
-    conn_peer_text(c, peer, sizeof(peer));
-    diag_warn("login refused", "protocol=%s peer=%s user=\"%s\" why=\"%s\" left_out=%llu", c->ops->name, peer, name, why, (unsigned long long)left_out);
-}
-
 int conn_fd(const struct conn *conn)
 {
     return conn_impl(conn)->fd;

@@ -168,7 +168,5 @@ bool conn_is_tls(const struct conn *c);
 bool conn_peer_certificate_name(const struct conn *c, char *text, size_t size);
 /* Why TLS ended the connection, for `closed`; NULL: it did not. Borrowed. */
 const char *conn_tls_failure(const struct conn *c);
-/* A line in the diagnostics for an operator who looks for guessed passwords: at most one a second and protocol. */
-void conn_login_refused(const struct conn *c, struct slice user, const char *why);
 
 #endif
