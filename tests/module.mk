@@ -3,6 +3,7 @@ if HAVE_CRITERION
 include tests/unit/base/module.mk
 include tests/unit/config/module.mk
 include tests/unit/metrics/module.mk
+include tests/unit/sasl/module.mk
 include tests/unit/io/module.mk
 include tests/unit/log/module.mk
 include tests/unit/rdb/module.mk

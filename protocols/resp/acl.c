@@ -155,6 +155,14 @@ bool acl_login(struct exec *x, struct slice user, struct slice password)
     return false;
 }
 
+bool acl_administers(const struct session *s)
+{
+    const struct topo_user *u =
+        s->user == NULL ? NULL : topo_user_find(topology_view(s->w->front->o.topology), slice_str(s->user));
+
+    return session_is_trusted(s) || (u != NULL && topo_user_rights(u) == TOPO_ADMINISTERS);
+}
+
 /* Who deletes or disables itself still gets the answer. */
 static void send_away(struct session *s)
 {

@@ -24,6 +24,8 @@ static inline const char *acl_name(const struct session *s)
 {
     return s->user != NULL ? s->user : "default";
 }
+/* Whether it may change who has to log in, which concerns all protocols: as with GOMSG config set. */
+bool acl_administers(const struct session *s);
 /* The rules of a user, until the next turn; NULL: there is none of this name. */
 const struct acl_rules *acl_find(struct resp_worker *w, struct slice name);
 

@@ -647,6 +647,10 @@ static bool set_one(struct exec *x, struct slice name, struct slice value, bool 
     const struct parameter *p = parameter_find(name);
     const char *wrong;
 
+    if (name.len > 9 && slice_ieq(slice_of(name.data, 9), "security.") && !acl_administers(x->s)) {
+        cannot_set(x, name, SLICE_LIT("log in as a user with the tag administrator"));
+        return false;
+    }
     if (p == NULL)
         return set_own(x, name, value, apply);
     wrong = set_parameter(x, p, value, apply);

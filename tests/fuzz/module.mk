@@ -89,6 +89,17 @@ fuzz_ledger_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
 fuzz_ledger_LDADD = liblog.a libbase.a $(LOG_LIBS) $(JEMALLOC_LIBS)
 EXTRA_DIST += %D%/corpus/ledger/delete %D%/corpus/ledger/log %D%/corpus/ledger/marks %D%/corpus/ledger/segments
 
+check_PROGRAMS += fuzz-sasl
+if !FUZZ
+TESTS += fuzz-sasl
+endif
+fuzz_sasl_SOURCES = %D%/fuzz_sasl.c $(FUZZ_MAIN)
+fuzz_sasl_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"sasl\"
+fuzz_sasl_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_sasl_LDADD = libsasl.a libbase.a $(JANSSON_LIBS) $(CRYPTO_LIBS) $(JEMALLOC_LIBS)
+EXTRA_DIST += \
+	%D%/corpus/sasl/base64 %D%/corpus/sasl/bearer %D%/corpus/sasl/keys %D%/corpus/sasl/plain %D%/corpus/sasl/scram %D%/corpus/sasl/token
+
 check_PROGRAMS += fuzz-kafka_request
 if !FUZZ
 TESTS += fuzz-kafka_request

@@ -578,7 +578,7 @@ def a_non_loopback_bus_needs_a_secret_or_the_word():
             node.start(wait="resp")
             raise AssertionError("it started")
         except StartError as e:
-            assert "cluster.secret" in str(e) and "allow_unauthenticated" in str(e), str(e)
+            assert "cluster.secret" in str(e), str(e)
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ integration_tests = \
 	%D%/startup_test.py \
 	%D%/service_test.py \
 	%D%/recipe_test.py \
+	%D%/login_test.py \
 	%D%/reload_test.py \
 	%D%/tls_test.py \
 	%D%/cluster_form_test.py \
@@ -35,4 +36,4 @@ integration_tests = \
 	%D%/redis_data_test.py \
 	%D%/resp_test.py
 TESTS += $(integration_tests)
-EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
+EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py

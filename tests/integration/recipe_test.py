@@ -12,6 +12,9 @@ sys.path.insert(0, os.path.join(HERE, "..", "fault"))
 from netns import Network, kernel_lacks, probe
 from node import BUILD, eventually, run_tests
 
+SASL = ["-Xsecurity.protocol=sasl_plaintext", "-Xsasl.mechanism=SCRAM-SHA-512"]
+SASL += ["-Xsasl.username=app", "-Xsasl.password=s3cret"]
+
 
 def recipe(subnet):
     """The YAML of the README with this network's addresses, and the README's addresses for clients."""
@@ -40,21 +43,29 @@ def three_machines_form_a_cluster_and_serve_each_other():
                     processes.append(subprocess.Popen(argv, cwd="%s/n%d" % (d, i), stdout=log, stderr=log))
             ctl = [*net.inside(1), BUILD + "/gomsgctl", "-d", d + "/n1/data"]
             eventually(lambda: "yes" in said([*ctl, "cluster", "health"]).splitlines()[0], timeout=30)
-            # From another machine, through any node, to every partition.
+            # Other machines get nothing without a login.
+            assert "gomsgctl user add" in said(["redis-cli", "-h", net.address(2), "GET", "k"])
+            assert said(["kcat", "-L", "-m", "1", "-b", net.address(2) + ":9092"]).startswith("exit 1")
+            assert "gomsgctl user add" in said(["amqp-get", "-u", "amqp://guest:guest@" + net.address(2), "-q", "q"])
+            assert said([*net.inside(2), "redis-cli", "PING"]) == "PONG"
+            assert said([*ctl, "user", "add", "app"], input="s3cret\n") == ""
+            # With one, through any node, to every partition.
             for i in range(40):
-                at = ["redis-cli", "-c", "-h", net.address(1 + i % 3)]
+                at = ["redis-cli", "-c", "-h", net.address(1 + i % 3), "--user", "app", "--pass", "s3cret"]
                 assert said([*at, "SET", "key:%d" % i, "x"]) == "OK"
             for i in (1, 2, 3):
-                broker = net.address(i) + ":9092"
-                assert said(["kcat", "-q", "-b", broker, "-P", "-t", "t%d" % i], input="hello") == ""
-                assert said(["kcat", "-q", "-b", broker, "-C", "-t", "t%d" % i, "-e", "-o", "beginning"]) == "hello"
-                url = "amqp://nobody:x@%s" % net.address(i)  # guest is for loopback; this is an answer, too
+                kcat = ["kcat", "-q", "-b", net.address(i) + ":9092", "-t", "t%d" % i, *SASL]
+                assert said([*kcat, "-P"], input="hello") == ""
+                assert said([*kcat, "-C", "-e", "-o", "beginning"]) == "hello"
+                assert said(["amqp-declare-queue", "-u", "amqp://app:s3cret@" + net.address(i), "-q", "q"]) == "q"
+                url = "amqp://nobody:x@%s" % net.address(i)
                 assert "login" in said(["amqp-get", "-u", url, "-q", "q"]).lower()
             with open(d + "/n1/log") as f:
                 assert 'user="nobody" why="there is no such user"' in f.read()
             # Administration from another machine wants a login; the port need not be said.
             far = [*net.inside(2), "env", "GOMSG_PASSWORD=s3cret", BUILD + "/gomsgctl", "-s", net.address(1)]
             assert "log in" in said([*far, "topics"])
+            assert "tag monitoring" in said([*far, "topics", "-u", "app"])
             assert said([*ctl, "user", "add", "ada", "s3cret", "administrator"]) == ""
             assert "t1" in said([*far, "topics", "-u", "ada"])
             assert said([*far, "-u", "ada", "vhost", "add", "team"]) == ""
@@ -75,9 +86,9 @@ def the_first_error_names_the_one_setting():
     with Network(1) as net, tempfile.TemporaryDirectory() as d:
         config = os.path.join(d, "gomsg.yaml")
         with open(config, "w") as f:
-            f.write(recipe(net.subnet).split("security:")[0])
+            f.write(re.sub(" *secret:.*\n", "", recipe(net.subnet)))
         text = said([*net.inside(1), BUILD + "/gomsgd", "--check-config", "--config", config])
-        assert text.count("allow_unauthenticated") == 1 and net.address(1) in text, text
+        assert text.count("cluster.secret") == 1 and net.address(1) in text, text
 
 
 why = probe()

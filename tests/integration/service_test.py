@@ -86,6 +86,12 @@ def the_installed_unit_names_what_is_there():
         )
 
 
+def systemd_rates_the_exposure_below_2():
+    command = ["systemd-analyze", "security", "--offline=true", "--threshold=19", os.path.join(BUILD, UNIT)]
+    said = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert said.returncode == 0 and "Overall exposure" in said.stdout, said
+
+
 def the_daemon_lives_with_the_units_filter():
     """Any call that the unit denies ends the process here; the unit itself answers EPERM."""
     assert "ProcSubset" not in dict(settings(os.path.join(BUILD, UNIT))), "/proc/sys/kernel/random/boot_id is hidden"
@@ -111,4 +117,4 @@ def the_daemon_lives_with_the_units_filter():
 
 if sys.argv[1:2] == ["--confined"]:
     run_confined(sys.argv[2:])
-run_tests([the_installed_unit_names_what_is_there, the_daemon_lives_with_the_units_filter])
+run_tests([the_installed_unit_names_what_is_there, systemd_rates_the_exposure_below_2, the_daemon_lives_with_the_units_filter])

@@ -133,8 +133,8 @@ def configuration_errors_have_a_place_and_a_hint():
             assert r.returncode == 0 and ("can read cluster.secret" in r.stdout) == noted, r
     r = subprocess.run([GOMSGD, "--resp.lsiten=x"], capture_output=True, text=True)
     assert r.returncode == 2 and "resp.listen" in r.stderr, r
-    r = subprocess.run([GOMSGD, "--resp.listen=0.0.0.0:0", "--check-config"], capture_output=True, text=True)
-    assert r.returncode == 2 and "allow_unauthenticated" in r.stderr, r
+    r = subprocess.run([GOMSGD, "--cluster.listen=0.0.0.0:0", "--check-config"], capture_output=True, text=True)
+    assert r.returncode == 2 and "cluster.secret" in r.stderr, r
     r = subprocess.run([GOMSGD, "--print-config", "--log.fsync=always"], capture_output=True, text=True)
     assert r.returncode == 0 and "fsync: always" in r.stdout, r
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as f:

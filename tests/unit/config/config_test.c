@@ -195,21 +195,13 @@ Test(config, all_mistakes_are_told_at_once_up_to_a_limit)
     buf_fini(&text);
 }
 
-Test(config, an_open_listener_needs_the_word_that_allows_it)
+Test(config, only_an_open_bus_needs_a_secret_or_the_word_that_allows_it)
 {
-    static const char *const open[] = {"resp", "kafka", "amqp", "http", "cluster"};
-
-    for (unsigned i = 0; i < 5; i++) {
-        char text[200];
-
-        snprintf(text, sizeof(text), "%s:\n  listen: 0.0.0.0:1234\n", open[i]);
-        refused(text, "security.allow_unauthenticated: true");
-        snprintf(text, sizeof(text), "%s:\n  listen: :1234\n", open[i]);
-        refused(text, "t.yaml:2: ");
-        snprintf(text, sizeof(text),
-                 "%s:\n  listen: 0.0.0.0:1234\nsecurity:\n  allow_unauthenticated: true\n", open[i]);
-        config_free(load(text));
-    }
+    config_free(load("resp:\n  listen: :1\nkafka:\n  listen: :2\namqp:\n  listen: :3\nhttp:\n  listen: :4\n"));
+    refused("cluster:\n  listen: 0.0.0.0:1234\n", "cluster.secret");
+    refused("cluster:\n  listen: :1234\n", "t.yaml:2: ");
+    config_free(load("cluster:\n  listen: :1234\n  secret: x\n"));
+    config_free(load("cluster:\n  listen: :1234\nsecurity:\n  allow_unauthenticated: true\n"));
     config_free(
         load("resp:\n  listen: 127.9.9.9:1\nkafka:\n  listen: localhost:2\namqp:\n  listen: '[::1]:3'\n"));
 }

@@ -257,6 +257,61 @@ Test(state, rules_of_redis_are_kept_beside_the_password, .init = setup, .fini = 
     cr_assert_not(topo_user_password_ok(topo_user_find(&s.v, ada), slice_str("second")), "forgotten");
 }
 
+static void add_verifier(struct slice user, struct slice of)
+{
+    struct buf one = {0};
+
+    topo_verifier_put(&one, &(struct topo_verifier){1, of, slice_str("keys")});
+    topo_cmd_user_verifiers(&b, user, buf_slice(&one));
+    buf_fini(&one);
+    cr_assert_eq(apply(), 0);
+}
+
+static unsigned verifiers_of(const struct topo_state *state, struct slice user)
+{
+    struct reader r = reader_of(topo_user_find(&state->v, user)->verifiers);
+    unsigned n = 0;
+
+    for (struct topo_verifier v; topo_verifier_next(&r, &v);)
+        n++;
+    return n;
+}
+
+Test(state, a_verifier_lasts_while_its_password_does, .init = setup, .fini = teardown)
+{
+    const struct slice ada = slice_str("ada"), rules = slice_str("on " HASH_OF_X " +@all");
+    struct topo_user u = {.name = ada, .salt = "abc"};
+    struct topo_state copy = {0};
+    struct buf bytes = {0};
+
+    s.v.level = 3;
+    topo_password_hash(u.salt, slice_str("first"), u.hash);
+    topo_cmd_user_put(&b, &u);
+    cr_assert_eq(apply(), 0);
+    add_verifier(ada, slice_str(HASH_OF_X));
+    cr_assert_eq(verifiers_of(&s, ada), 0, "it came late: the password was removed meanwhile");
+    topo_cmd_user_rules(&b, ada, SLICE_NONE, rules, true);
+    cr_assert_eq(apply(), 0);
+    add_verifier(ada, slice_str(HASH_OF_X));
+    add_verifier(ada, slice_str(HASH_OF_X));
+    add_verifier(ada, slice_of(u.hash, sizeof(u.hash)));
+    topo_state_encode(&s.v, &bytes);
+    cr_assert_eq(topo_state_decode(&copy, buf_slice(&bytes)), 0);
+    cr_assert_eq(verifiers_of(&copy, ada), 2);
+    topo_state_free(&copy);
+    buf_fini(&bytes);
+    topo_cmd_user_rules(&b, ada, rules, rules, false);
+    cr_assert_eq(apply(), 0);
+    cr_assert_eq(verifiers_of(&s, ada), 1);
+    topo_cmd_user_credential(&b, ada, 2, slice_str("Kafka's"));
+    cr_assert_eq(apply(), 0);
+    cr_assert_eq(verifiers_of(&s, ada), 1);
+    cr_assert_not_null(topo_login(&s.v, ada, slice_str("x"), false));
+    topo_cmd_user_put(&b, &u);
+    cr_assert_eq(apply(), 0);
+    cr_assert_eq(verifiers_of(&s, ada), 0);
+}
+
 Test(state, truncated_and_unknown_commands_are_refused, .init = setup, .fini = teardown)
 {
     struct buf whole = {0};
