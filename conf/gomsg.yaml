@@ -163,6 +163,14 @@ security:
   # Allow listeners that other machines can reach although nobody has to log in
   allow_unauthenticated: false
 
+# The audit stream: who did what from where, and with which verdict.
+audit:
+  # File that gets logins, refusals, changes and admin verbs as lines of JSON; opened again on
+  # SIGHUP; empty: none
+  file: ""
+  # Write those lines to the topic __gomsg_audit
+  topic: false
+
 # Diagnostics, one line an event on stderr.
 diag:
   # Least level of diagnostics written to stderr. Reloadable

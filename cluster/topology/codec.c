@@ -3,7 +3,7 @@
  *   be32 level, be64 index, 16 cluster id, be32 partitions, be64 next id, be64 next producer id, then objects: a letter and its fields, ended by 'E'.
  *
  * From level 2 on (rule 10: written only when the topology is there): 'n' instead of 'N', 'S' the cluster's settings, 'R' a partition's record. From level 3 on 'u': a
- * user with rules. */
+ * user with rules; 'A': a rule of the table (rule.h). */
 #include "base/err.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/partition.h"
@@ -62,6 +62,10 @@ EACH(permissions, topo_permission, {
     buf_put_lslice(b, o->configure);
     buf_put_lslice(b, o->write);
     buf_put_lslice(b, o->read);
+})
+EACH(rules, topo_rule, {
+    buf_put_u8(b, 'A');
+    rule_put(b, o);
 })
 EACH(exchanges, topo_exchange, {
     buf_put_u8(b, 'X');
@@ -146,6 +150,7 @@ void topo_state_encode(const struct topology *v, struct buf *out)
     pmap_each_prefix(&v->vhosts, SLICE_NONE, encode_vhosts, out);
     pmap_each_prefix(&v->users, SLICE_NONE, encode_users, out);
     pmap_each_prefix(&v->permissions, SLICE_NONE, encode_permissions, out);
+    pmap_each_prefix(&v->rules, SLICE_NONE, encode_rules, out);
     pmap_each_prefix(&v->exchanges, SLICE_NONE, encode_exchanges, out);
     pmap_each_prefix(&v->queues, SLICE_NONE, encode_queues, out);
     pmap_each_prefix(&v->bindings, SLICE_NONE, encode_bindings, out);
@@ -304,6 +309,17 @@ static int decode_permission(struct topo_state *s, struct reader *r)
     return 0;
 }
 
+static int decode_rule(struct topo_state *s, struct reader *r)
+{
+    struct topo_rule o;
+
+    rule_read(r, &o);
+    if (r->bad || rule_check(&o) != NULL)
+        return ERR_CORRUPT;
+    topo_insert_rule(s, &o);
+    return 0;
+}
+
 static int decode_exchange(struct topo_state *s, struct reader *r)
 {
     struct topo_exchange o = {.id = reader_be64(r)};
@@ -390,6 +406,7 @@ static int decode_config(struct topo_state *s, struct reader *r)
 
 /* By the letter in front of the fields. */
 static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
+    ['A'] = decode_rule,
     ['N'] = decode_node_of_level_1, ['n'] = decode_node,       ['R'] = decode_partition, ['S'] = decode_settings,
     ['V'] = decode_vhost,           ['U'] = decode_user,       ['P'] = decode_permission, ['X'] = decode_exchange,
     ['Q'] = decode_queue,           ['B'] = decode_binding,    ['T'] = decode_topic,      ['C'] = decode_config,
@@ -404,7 +421,7 @@ int topo_state_read(struct topo_state *s, struct reader *r)
     s->v.level = reader_be32(r);
     if (s->v.level > EFFECT_LEVEL_MAX)
         return ERR_LEVEL;
-    s->v.index = reader_be64(r);
+    s->v.index = s->v.rights_index = reader_be64(r);
     memcpy(s->v.cluster_id, fixed(r, 16), 16);
     s->v.total_partitions = reader_be32(r);
     s->v.next_id = reader_be64(r);

@@ -267,7 +267,7 @@ static int load_snapshot(struct topology_store *t, uint64_t index, uint64_t term
     topo_each_topic(&old.v, find_topic, arg);
     topo_add_change(&fresh, TOPO_USER_CHANGED, SLICE_NONE);
     t->state = fresh;
-    t->state.v.index = index;
+    t->state.v.index = t->state.v.rights_index = index;
     t->applied = index;
     t->starts_changed = true;
     t->applied_term = term;

@@ -21,6 +21,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "cluster/topology/audit.h"
 #include "cluster/topology/private.h"
 
 enum {
@@ -102,6 +103,7 @@ static void answer_mail(struct worker *w, struct mail *m)
 
 static void answer(struct topology_proposal *p)
 {
+    audit_answered(p);
     if (p->worker == NULL) {
         p->done(p);
         return;
@@ -639,6 +641,7 @@ void proposals_drop(struct topology_store *t)
             next = p->next;
             if (lists[i] != &t->applied_list)
                 p->err = lists[i] == &t->sent ? ERR_TIMEOUT : ERR_CLOSED;
+            audit_answered(p);
             if (p->worker == NULL)
                 p->done(p);
         }

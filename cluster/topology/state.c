@@ -207,10 +207,13 @@ static int apply_command(struct topo_state *s, struct reader *r, struct topo_res
 int topo_state_apply(struct topo_state *s, struct slice command, struct topo_result *ret)
 {
     struct reader r = reader_of(command);
+    const struct pmap_node *users = s->v.users.root, *permissions = s->v.permissions.root, *rules = s->v.rules.root;
 
     *ret = (struct topo_result){0};
     ret->err = apply_command(s, &r, ret);
     s->v.index++;
+    if (users != s->v.users.root || permissions != s->v.permissions.root || rules != s->v.rules.root)
+        s->v.rights_index = s->v.index;
     return ret->err == ERR_CORRUPT || ret->err == ERR_LEVEL ? ret->err : 0;
 }
 
@@ -237,7 +240,7 @@ void topo_state_free(struct topo_state *s)
 {
     struct topology *v = &s->v;
     struct pmap *owners[] = {&v->nodes,  &v->vhosts,   &v->users,  &v->permissions, &v->exchanges,
-                             &v->queues, &v->bindings, &v->topics, &v->configs};
+                             &v->queues, &v->bindings, &v->topics, &v->configs,     &v->rules};
     struct pmap *indexes[] = {&v->exchanges_by_id, &v->queues_by_id, &v->bindings_by_destination, &v->topics_by_id};
 
     for (size_t i = 0; i < ARRAY_LEN(owners); i++) {

@@ -23,6 +23,10 @@ int topo_add_vhost(struct topo_state *s, struct slice name, uint64_t *ret_id);
 void topo_remove_queues(struct topo_state *s, bool (*gone)(const struct topo_queue *q, const void *arg), const void *arg);
 void topo_remove_transient_exchanges(struct topo_state *s);
 
+/* state_rule.c */
+/* The rules that go with a user or, user.data NULL, with a virtual host. */
+void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost);
+
 /* state_node.c */
 /* The fields of NODE_ENTER but its last; ERR_CORRUPT, ERR_INVALID. Strings are borrowed. */
 int topo_read_node(struct reader *r, struct topo_node *n);

@@ -218,6 +218,7 @@ int topo_apply_vhost_delete(struct topo_state *s, struct reader *r, struct topo_
     for (size_t i = 0; i < g.count; i++)
         remove_permission(s, g.items[i]);
     mem_free(g.items);
+    topo_remove_rules_of(s, SLICE_NONE, name);
     topo_add_change(s, TOPO_VHOST_DELETED, name)->id = o->id;
     topo_map_remove(s, &s->v.vhosts, o->name);
     topo_retire_object(s, (void *)o);
@@ -301,6 +302,7 @@ int topo_apply_user_delete(struct topo_state *s, struct reader *r, struct topo_r
     for (size_t i = 0; i < g.count; i++)
         remove_permission(s, g.items[i]);
     mem_free(g.items);
+    topo_remove_rules_of(s, name, SLICE_NONE);
     topo_add_change(s, TOPO_USER_CHANGED, name);
     topo_map_remove(s, &s->v.users, o->name);
     topo_retire_object(s, (void *)o);

@@ -187,6 +187,8 @@ struct topology {
     uint32_t replication_factor, min_insync; /* as the cluster keeps them; 0: the defaults, 3 and rule 12's */
     struct pmap nodes, vhosts, users, permissions, exchanges, exchanges_by_id, queues, queues_by_id, bindings, bindings_by_destination, topics,
         topics_by_id, configs;
+    struct pmap rules;     /* rule.h */
+    uint64_t rights_index; /* is another whenever users, permissions or rules are; not stored */
 };
 
 struct topology_store;
@@ -277,6 +279,7 @@ struct topology_proposal {
     uint64_t id;             /* of what was created, or found equal */
     int64_t producer_id;     /* ALLOCATE_PRODUCER_IDS: first of the block */
     uint64_t seq, term, deadline_us; /* private */
+    struct buf audit;        /* private: audit_proposal */
     bool answered;           /* private: of topology_propose_wait */
     bool unsure;             /* private: it was sent, and whether it arrived is not known */
 };

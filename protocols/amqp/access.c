@@ -1,8 +1,7 @@
 /* Who may do what: login, permissions as regular expressions over names (RabbitMQ's access control), names in
  * error texts. */
-#include <regex.h>
-
 #include "base/mem.h"
+#include "cluster/topology/audit.h"
 #include "protocols/amqp/session.h"
 
 /* ---- login --------------------------------------------------------------------------------------------- */
@@ -55,85 +54,107 @@ bool amqp_authenticate(struct amqp_session *s, struct slice mechanism, struct sl
 
 /* ---- permissions --------------------------------------------------------------------------------------- */
 
-#define REGEX_CACHE 16
+static const char *const words[] = {"configure", "write", "read"};
+static const uint32_t operations[] = {MAY_CONFIGURE, MAY_WRITE, MAY_READ};
 
-/* Compiled patterns of a worker; ".*" and "" need none. */
-struct regex_cache {
-    unsigned next; /* replaced in turn */
-    struct {
-        struct slice pattern; /* owned; data NULL: free */
-        regex_t compiled;
-        bool valid;
-    } slots[REGEX_CACHE];
-};
-
-void amqp_regexes_free(struct regex_cache *c)
+static bool decide(struct amqp_session *s, struct access_question *q)
 {
-    if (c == NULL)
-        return;
-    for (size_t i = 0; i < REGEX_CACHE; i++) {
-        if (c->slots[i].valid)
-            regfree(&c->slots[i].compiled);
-        mem_free((void *)c->slots[i].pattern.data);
-    }
-    mem_free(c);
+    const struct topology *v = amqp_session_view(s);
+    const struct access_rights *rights = access_cache_get(&s->aw->rights, v, s->user);
+    struct access_question entry = {.kind = RULE_VHOST, .operations = MAY_USE, .name = q->vhost, .host = s->host};
+
+    q->host = s->host;
+    return (q->kind == RULE_VHOST || access_decide(rights, v, &entry).allowed) && access_decide(rights, v, q).allowed;
 }
 
-static bool pattern_matches(struct amqp_worker *aw, struct slice pattern, struct slice name)
+static bool ask(struct amqp_session *s, struct access_question *q)
 {
-    regmatch_t whole = {0, (regoff_t)name.len};
-    struct regex_cache *c;
-    unsigned i;
+    bool allowed = decide(s, q);
 
-    if (pattern.len == 0)
-        return false;
-    if (slice_eq(pattern, SLICE_LIT(".*")))
-        return true;
-    if (aw->regexes == NULL)
-        aw->regexes = mem_zalloc(sizeof(*aw->regexes));
-    c = aw->regexes;
-    for (i = 0; i < REGEX_CACHE; i++) {
-        if (c->slots[i].pattern.data != NULL && slice_eq(c->slots[i].pattern, pattern))
-            break;
-    }
-    if (i == REGEX_CACHE) {
-        char *copy = mem_strdup_slice(pattern);
-
-        i = c->next++ % REGEX_CACHE;
-        if (c->slots[i].valid)
-            regfree(&c->slots[i].compiled);
-        mem_free((void *)c->slots[i].pattern.data);
-        c->slots[i].pattern = slice_of(copy, pattern.len);
-        c->slots[i].valid = regcomp(&c->slots[i].compiled, copy, REG_EXTENDED | REG_NOSUB) == 0;
-    }
-    /* Whatever bytes the name has, a zero included. */
-    return c->slots[i].valid && regexec(&c->slots[i].compiled, name.len == 0 ? "" : (const char *)name.data, 0, &whole, REG_STARTEND) == 0;
+    if (!allowed)
+        audit_refusal(s->conn, s->user, q);
+    return allowed;
 }
 
-bool amqp_allowed(struct amqp_session *s, enum amqp_permission p, struct slice name)
+static struct access_question question(const struct amqp_session *s, enum amqp_permission p, enum amqp_kind kind,
+                                       struct slice name)
 {
-    const struct topo_permission *permission = topo_permission_find(amqp_session_view(s), s->user, s->vhost);
+    return (struct access_question){.kind = kind == AMQP_QUEUE ? RULE_QUEUE : RULE_EXCHANGE,
+                                    .operations = operations[p],
+                                    .name = name,
+                                    .vhost = s->vhost};
+}
 
-    if (permission == NULL)
-        return false;
-    return pattern_matches(s->aw,
-                           p == AMQP_CONFIGURE ? permission->configure
-                           : p == AMQP_WRITE   ? permission->write
-                                               : permission->read,
-                           name);
+bool amqp_may_enter(struct amqp_session *s, struct slice vhost)
+{
+    conn_peer_ip(s->conn, s->host);
+    return ask(s, &(struct access_question){.kind = RULE_VHOST, .operations = MAY_USE, .name = vhost});
 }
 
 bool amqp_permitted(struct amqp_channel *ch, enum amqp_permission p, enum amqp_kind kind, struct slice name)
 {
-    static const char *const words[] = {"configure", "write", "read"};
     struct amqp_session *s = ch->session;
+    struct access_question q;
     char text[AMQP_RS_MAX];
 
     if (kind == AMQP_EXCHANGE && name.len == 0)
         name = SLICE_LIT("amq.default");
-    if (amqp_allowed(s, p, name))
+    q = question(s, p, kind, name);
+    if (ask(s, &q))
         return true;
     amqp_fail(ch, AMQP_ACCESS_REFUSED, "%s access to %s refused for user '%.*s'", words[p],
               amqp_rs(text, kind, name, s->vhost), SLICE_FMT(s->user));
+    return false;
+}
+
+bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct slice name)
+{
+    struct amqp_session *s = ch->session;
+    char text[AMQP_RS_MAX];
+
+    for (enum amqp_permission p = AMQP_CONFIGURE; p <= AMQP_READ; p++) {
+        struct access_question q = question(s, p, kind, name);
+
+        if (p == AMQP_READ ? ask(s, &q) : decide(s, &q))
+            return true;
+    }
+    amqp_fail(ch, AMQP_ACCESS_REFUSED, "access to %s refused for user '%.*s'", amqp_rs(text, kind, name, s->vhost),
+              SLICE_FMT(s->user));
+    return false;
+}
+
+/* False: q->name is the key that is refused. */
+static bool copies_allowed(struct amqp_session *s, struct access_question *q, struct slice headers, const char *header)
+{
+    struct amqp_value list, key;
+    struct amqp_table_iter it;
+    struct slice none;
+
+    if (headers.len == 0 || !amqp_table_find(headers, header, &list) || list.type != 'A')
+        return true;
+    amqp_array_iter_init(&it, list.bytes);
+    while (amqp_table_next(&it, &none, &key)) {
+        q->name = key.bytes;
+        if (key.type == 'S' && !ask(s, q))
+            return false;
+    }
+    return true;
+}
+
+bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
+                          struct slice routing_key, struct slice headers)
+{
+    struct amqp_session *s = ch->session;
+    const struct topology *v = amqp_session_view(s);
+    const struct topo_exchange *x = v->rules.count == 0 ? NULL : topo_exchange_find(v, s->vhost, exchange);
+    struct access_question q = {.kind = RULE_ROUTING_KEY, .operations = operations[p], .name = routing_key,
+                                .vhost = s->vhost, .exchange = exchange};
+    char text[AMQP_RS_MAX];
+
+    if (x == NULL || x->type != TOPO_TOPIC ||
+        (ask(s, &q) && copies_allowed(s, &q, headers, "CC") && copies_allowed(s, &q, headers, "BCC")))
+        return true;
+    amqp_fail(ch, AMQP_ACCESS_REFUSED, "%s access to topic '%.*s' in %s refused for user '%.*s'", words[p],
+              SLICE_FMT(q.name), amqp_rs(text, AMQP_EXCHANGE, exchange, s->vhost), SLICE_FMT(s->user));
     return false;
 }

@@ -164,7 +164,7 @@ static bool vhost_allowed(struct amqp_session *s, struct slice vhost)
         amqp_connection_fail(s, AMQP_NOT_ALLOWED, "vhost %.*s not found", SLICE_FMT(vhost));
         return false;
     }
-    if (topo_permission_find(v, s->user, vhost) == NULL) {
+    if (!amqp_may_enter(s, vhost)) {
         amqp_connection_fail(s, AMQP_NOT_ALLOWED, "access to vhost '%.*s' refused for user '%.*s'",
                              SLICE_FMT(vhost), SLICE_FMT(s->user));
         return false;

@@ -62,10 +62,8 @@ static int declare_passive(struct amqp_channel *ch, const struct amqp_exchange_d
     if (m->exchange.len == 0)
         return default_exchange(ch);
     amqp_rs(text, AMQP_EXCHANGE, m->exchange, s->vhost);
-    if (!amqp_allowed(s, AMQP_CONFIGURE, m->exchange) && !amqp_allowed(s, AMQP_WRITE, m->exchange) &&
-        !amqp_allowed(s, AMQP_READ, m->exchange))
-        return amqp_fail(ch, AMQP_ACCESS_REFUSED, "access to %s refused for user '%.*s'", text,
-                         SLICE_FMT(s->user));
+    if (!amqp_any_permitted(ch, AMQP_EXCHANGE, m->exchange))
+        return 0;
     if (topo_exchange_find(amqp_session_view(s), s->vhost, m->exchange) == NULL)
         return amqp_fail(ch, AMQP_NOT_FOUND, "no %s", text);
     return declare_ok(ch, m->nowait);

@@ -118,7 +118,7 @@ void amqp_front_free(struct amqp_front *f)
     for (unsigned i = 0; i < workers_count(f->o.workers); i++) {
         amqp_remote_fini(&f->workers[i]);
         amqp_batch_free(f->workers[i].spare);
-        amqp_regexes_free(f->workers[i].regexes);
+        access_cache_fini(&f->workers[i].rights);
         buf_fini(&f->workers[i].scratch);
     }
     mem_free(f->workers);

@@ -50,7 +50,8 @@ static const struct amqp_route *route_find(struct amqp_channel *ch, const struct
     if (GM_LIKELY(route != NULL && route->index == v->index && !special &&
                   slice_eq_short(route->routing_key, c->routing_key) && slice_eq(route->exchange, c->exchange)))
         return route;
-    if (!amqp_permitted(ch, AMQP_WRITE, AMQP_EXCHANGE, c->exchange))
+    if (!amqp_permitted(ch, AMQP_WRITE, AMQP_EXCHANGE, c->exchange) ||
+        !amqp_topic_permitted(ch, AMQP_WRITE, c->exchange, c->routing_key, headers))
         return NULL;
     err = amqp_route_make(v, ch->session->vhost, c->exchange, c->routing_key, headers, &route);
     if (err == ERR_NOT_FOUND) {

@@ -125,15 +125,9 @@ static int declare_passive(struct amqp_channel *ch, const struct amqp_queue_decl
 {
     struct slice name = m->queue;
     const struct topo_queue *q;
-    char text[AMQP_RS_MAX];
 
-    if (!amqp_queue_name(ch, &name))
+    if (!amqp_queue_name(ch, &name) || !amqp_any_permitted(ch, AMQP_QUEUE, name))
         return 0;
-    /* Any permission will do. */
-    if (!amqp_allowed(ch->session, AMQP_CONFIGURE, name) && !amqp_allowed(ch->session, AMQP_WRITE, name) &&
-        !amqp_allowed(ch->session, AMQP_READ, name))
-        return amqp_fail(ch, AMQP_ACCESS_REFUSED, "access to %s refused for user '%.*s'",
-                         amqp_rs(text, AMQP_QUEUE, name, ch->session->vhost), SLICE_FMT(ch->session->user));
     q = amqp_queue_usable(ch, name);
     return q == NULL ? 0 : declare_ok(ch, q, m->nowait);
 }

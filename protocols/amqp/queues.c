@@ -1,5 +1,6 @@
 /* What the methods on queues and exchanges share. */
 #include "base/mem.h"
+#include "cluster/topology/audit.h"
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/reply.h"
@@ -75,6 +76,7 @@ int amqp_propose(struct amqp_session *s)
     w->proposal.worker = s->aw->worker;
     w->proposal.done = answered;
     amqp_session_park(s);
+    audit_proposal(&w->proposal, amqp_session_view(s), s->conn, s->user);
     topology_propose(s->front->o.topology, &w->proposal);
     return AMQP_AGAIN;
 }
@@ -125,7 +127,8 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
         return 0;
     if (source.len == 0 || (kind == AMQP_EXCHANGE && destination.len == 0))
         return amqp_fail(ch, AMQP_ACCESS_REFUSED, "operation not permitted on the default exchange");
-    if (!amqp_permitted(ch, AMQP_READ, AMQP_EXCHANGE, source))
+    if (!amqp_permitted(ch, AMQP_READ, AMQP_EXCHANGE, source) ||
+        !amqp_topic_permitted(ch, AMQP_READ, source, routing_key, SLICE_NONE))
         return 0;
     x = topo_exchange_find(v, s->vhost, source);
     if (kind == AMQP_QUEUE) {

@@ -30,6 +30,7 @@
 
 #include "base/check.h"
 #include "base/list.h"
+#include "cluster/topology/access.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/codec.h"
 #include "protocols/amqp/ids.h"
@@ -94,7 +95,7 @@ struct amqp_worker {
     struct io_timer later_timer;
     struct amqp_batch *spare; /* an empty batch */
     struct buf scratch;       /* valid until the next use */
-    struct regex_cache *regexes;
+    struct access_cache rights;
     uint64_t serial; /* of channels */
     bool left_cluster;            /* nothing is sent to other nodes any more */
     struct amqp_remotes *remotes; /* queues that other nodes lead; NULL until there is one */
@@ -205,6 +206,7 @@ struct amqp_session {
     struct conn *conn; /* NULL once dead */
     uint64_t conn_id;
     struct slice user, vhost;       /* owned */
+    uint8_t host[16];               /* the client's address, for rules */
     struct amqp_channel **channels; /* sorted by number; owned */
     uint32_t channel_count, channel_cap;
     struct amqp_channel *last;      /* of the last frame */
@@ -427,9 +429,13 @@ enum amqp_kind { AMQP_QUEUE, AMQP_EXCHANGE };
 const char *amqp_rs(char text[AMQP_RS_MAX], enum amqp_kind kind, struct slice name, struct slice vhost);
 /* True, or the channel was failed with 403. */
 bool amqp_permitted(struct amqp_channel *ch, enum amqp_permission p, enum amqp_kind kind, struct slice name);
-bool amqp_allowed(struct amqp_session *s, enum amqp_permission p, struct slice name);
+/* The same where any permission will do. */
+bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct slice name);
+/* The same for a routing key, and those of CC and BCC in `headers`; only topic exchanges ask. */
+bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
+                          struct slice routing_key, struct slice headers);
+bool amqp_may_enter(struct amqp_session *s, struct slice vhost);
 /* True when the password is right for the user and the user may come from where it comes. */
 bool amqp_authenticate(struct amqp_session *s, struct slice mechanism, struct slice response, int *ret_err);
-void amqp_regexes_free(struct regex_cache *c);
 
 #endif

@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/audit.h"
 
 struct kafka_admin *kafka_admin_begin(struct kafka_session *s, const struct kafka_request *rq, unsigned count,
                                       kafka_admin_fn *finish)
@@ -55,18 +56,23 @@ static void proposal_done(struct topology_proposal *p)
 {
     struct kafka_admin_item *item = CONTAINER_OF(p, struct kafka_admin_item, proposal);
 
-    if (p->err != 0)
+    if (p->err == ERR_UNSUPPORTED)
+        kafka_admin_fail(item, KAFKA_ERR_UNSUPPORTED_VERSION, "this needs a newer version on all nodes of the cluster");
+    else if (p->err != 0)
         kafka_admin_fail(item, kafka_error_of(p->err), "%s", kafka_error_text(kafka_error_of(p->err)));
     (void)settle(item->all);
 }
 
 void kafka_admin_propose(struct kafka_admin *a, struct kafka_admin_item *item)
 {
+    struct kafka_session *s = a->async.session;
+
     a->open++;
     item->proposed = true;
     item->proposal.worker = a->async.worker;
     item->proposal.done = proposal_done;
-    topology_propose(a->async.session->front->options.topology, &item->proposal);
+    audit_proposal(&item->proposal, kafka_view(s), s->conn, kafka_user(s));
+    topology_propose(s->front->options.topology, &item->proposal);
 }
 
 void kafka_admin_fail(struct kafka_admin_item *item, int16_t code, const char *fmt, ...)
@@ -77,6 +83,13 @@ void kafka_admin_fail(struct kafka_admin_item *item, int16_t code, const char *f
     va_start(ap, fmt);
     vsnprintf(item->why, sizeof(item->why), fmt, ap);
     va_end(ap);
+}
+
+bool kafka_admin_refused(struct kafka_admin_item *item, int16_t code)
+{
+    if (code != 0)
+        kafka_admin_fail(item, code, "%s", kafka_error_text(code));
+    return code != 0;
 }
 
 void kafka_admin_tell(struct kout *o, const struct kafka_admin_item *item)

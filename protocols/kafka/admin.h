@@ -42,6 +42,8 @@ struct kafka_admin *kafka_admin_read(struct kafka_session *s, const struct kafka
 void kafka_admin_propose(struct kafka_admin *a, struct kafka_admin_item *item);
 __attribute__((format(printf, 3, 4))) void kafka_admin_fail(struct kafka_admin_item *item, int16_t code,
                                                             const char *fmt, ...);
+/* Fails the item with this code and its usual text, unless it is 0. */
+bool kafka_admin_refused(struct kafka_admin_item *item, int16_t code);
 /* ErrorCode and ErrorMessage of the item's answer. */
 void kafka_admin_tell(struct kout *o, const struct kafka_admin_item *item);
 /* All items are settled or proposed. KAFKA_WAIT, or KAFKA_DONE when nothing had to be proposed. */

@@ -245,6 +245,8 @@ int16_t kafka_coordinator_code(int err)
     case ERR_NOT_LEADER:
     case ERR_NO_LEASE:
         return KAFKA_ERR_NOT_COORDINATOR;
+    case ERR_AUTH: /* kafka_enter_group */
+        return KAFKA_ERR_GROUP_AUTHORIZATION_FAILED;
     case ERR_AGAIN: /* it opens */
     case ERR_BUSY:
         return KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS;

@@ -1,5 +1,6 @@
 /* DescribeConfigs 1-4, AlterConfigs 0-2 and IncrementalAlterConfigs 0-1 (KIP-339). Topics can be changed; a
  * node's settings are in its configuration file and can be read. */
+#include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/turns.h"
@@ -100,11 +101,15 @@ static bool is_this_node(const struct kafka_session *s, struct slice name)
 }
 
 /* The code of a resource, with the topic when it is one. */
-static int16_t check_resource(const struct kafka_session *s, int8_t type, struct slice name,
+static int16_t check_resource(struct kafka_session *s, uint32_t operation, int8_t type, struct slice name,
                               const struct topo_topic **ret, const char **ret_why)
 {
+    int16_t refusal = type == RESOURCE_TOPIC ? kafka_refusal(s, RULE_TOPIC, operation, name) : kafka_cluster_refusal(s, operation);
+
     *ret = NULL;
-    *ret_why = NULL;
+    *ret_why = refusal == 0 ? NULL : kafka_error_text(refusal);
+    if (refusal != 0)
+        return refusal;
     if (type == RESOURCE_TOPIC) {
         if (!kafka_topic_name_ok(name)) {
             *ret_why = kafka_error_text(KAFKA_ERR_INVALID_TOPIC_EXCEPTION);
@@ -129,7 +134,7 @@ static void put_resource(struct kafka_session *s, struct describe *d)
     struct slice name = kin_string(in, "ResourceName");
     const struct topo_topic *t;
     const char *why;
-    int16_t code = check_resource(s, type, name, &t, &why);
+    int16_t code = check_resource(s, MAY_DESCRIBE_CONFIGS, type, name, &t, &why);
 
     d->keys = *in;
     kout_item(d->o);
@@ -285,7 +290,7 @@ static int alter(struct kafka_session *s, struct kafka_request *rq, bool increme
         const char *why;
         struct buf pairs = {0};
 
-        item->code = check_resource(s, type, name, &t, &why);
+        item->code = check_resource(s, MAY_ALTER_CONFIGS, type, name, &t, &why);
         if (item->code != 0)
             kafka_admin_fail(item, item->code, "%s", why);
         else if (t == NULL)

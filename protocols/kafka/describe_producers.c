@@ -1,6 +1,6 @@
 /* DescribeProducers 0 (KIP-664): the idempotent producers a topic partition remembers. Two walks over the
  * request: the first finds which streams have to be opened, the second answers. */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/access.h"
 
 /* A partition may be named again and again: beyond this many bytes the rest of the answer is refused. */
 #define ANSWER_MAX (16u << 20)
@@ -18,25 +18,24 @@ static void put_producer(const struct stream_producer *p, void *arg)
     kout_i64(o, "CurrentTxnStartOffset", -1);
 }
 
-static void put_partition(struct kafka_session *s, const struct topo_topic *t, int32_t index, size_t begin,
-                          struct kout *o)
+static void put_partition(struct kafka_session *s, const struct kafka_walk *w, size_t begin, struct kout *o)
 {
     struct kafka_open *open = NULL;
     const char *why = NULL;
     int16_t code;
-    struct stream *st = kafka_stream_of(s, t, index, &open, &code);
+    struct stream *st = kafka_walked_stream(s, MAY_READ, w, &open, &code);
 
     if (open != NULL) { /* it was open a moment ago */
         kafka_open_drop(open);
         code = KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
     }
-    if (t == NULL)
+    if (w->topic == NULL || code == KAFKA_ERR_TOPIC_AUTHORIZATION_FAILED)
         why = kafka_error_text(code);
     if (code == 0 && o->b->len - begin > ANSWER_MAX) {
         code = KAFKA_ERR_INVALID_REQUEST;
         why = "too many producers for one answer";
     }
-    kout_i32(o, "PartitionIndex", index);
+    kout_i32(o, "PartitionIndex", w->index);
     kout_i16(o, "ErrorCode", code);
     kout_str(o, "ErrorMessage", why);
     kout_array(o, "ActiveProducers");
@@ -58,7 +57,7 @@ int kafka_handle_describe_producers(struct kafka_session *s, struct kafka_reques
     while (kafka_walk_next(&w)) {
         int16_t code;
 
-        stream_unref(kafka_stream_of(s, w.topic, w.index, &open, &code));
+        stream_unref(kafka_walked_stream(s, MAY_READ, &w, &open, &code));
     }
     if (open != NULL)
         return kafka_open_start(s, open);
@@ -68,7 +67,7 @@ int kafka_handle_describe_producers(struct kafka_session *s, struct kafka_reques
     kout_i32(o, "ThrottleTimeMs", 0);
     kafka_walk_request(&w, rq, kafka_view(s), o);
     while (kafka_walk_next(&w))
-        put_partition(s, w.topic, w.index, begin, o);
+        put_partition(s, &w, begin, o);
     kafka_reply_end(s, &r);
     return KAFKA_DONE;
 }

@@ -1,6 +1,6 @@
 /* How clients find their way: ApiVersions 0-4, FindCoordinator 0-6, DescribeCluster 0-2; Metadata is in metadata.c. Who serves what is
  * cluster.c's; on a node alone every answer names it. */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/access.h"
 
 #include "base/err.h"
 
@@ -80,10 +80,13 @@ struct coordinator {
     const char *why;
 };
 
-static void find_coordinator(const struct kafka_session *s, int version, int8_t type, struct slice key, struct coordinator *ret)
+static void find_coordinator(struct kafka_session *s, int version, int8_t type, struct slice key, struct coordinator *ret)
 {
     *ret = (struct coordinator){.node = -1, .at.port = 0};
-    ret->code = coordinator_code(version, type, key, &ret->why);
+    if (key.data != NULL && (type == COORDINATOR_GROUP || type == COORDINATOR_TRANSACTION))
+        ret->code = kafka_refusal(s, type == COORDINATOR_GROUP ? RULE_GROUP : RULE_TRANSACTIONAL_ID, MAY_DESCRIBE, key);
+    if (ret->code == 0)
+        ret->code = coordinator_code(version, type, key, &ret->why);
     if (ret->code != 0)
         return;
     ret->node = kafka_leadership_of(s, kafka_group_partition(s, key)).leader;
@@ -195,7 +198,7 @@ int kafka_handle_describe_cluster(struct kafka_session *s, struct kafka_request 
     if (ok)
         kafka_each_broker(s, fenced, put_described_broker, o);
     kout_array_end(o);
-    kout_i32(o, "ClusterAuthorizedOperations", operations ? KAFKA_CLUSTER_OPERATIONS : KAFKA_NOT_ASKED);
+    kout_i32(o, "ClusterAuthorizedOperations", operations ? kafka_cluster_operations(s) : KAFKA_NOT_ASKED);
     kafka_reply_end(s, &r);
     return KAFKA_DONE;
 }

@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "log/message_set.h"
+#include "protocols/kafka/access.h"
 
 #define FETCH_MAX_BYTES (55u << 20) /* Kafka's fetch.max.bytes: the most one answer holds */
 #define OLD_MAX_BYTES (1 << 20)     /* of versions below 4, whose records are made into messages, in memory */
@@ -201,6 +202,11 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
         p->code = p->topic != NULL ? KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION : KAFKA_ERR_UNKNOWN_TOPIC_ID;
         return false;
     }
+    p->code = kafka_known_topic_refusal(s, MAY_READ, p->topic_id, stream_topic(p->stream));
+    if (p->code != 0) {
+        part_drop_stream(p);
+        return false;
+    }
     partition = stream_partition(p->stream);
     if (stream_is_closed(p->stream)) { /* the role changed: opened anew by the next request, if this node may serve it */
         part_drop_stream(p);
@@ -276,6 +282,11 @@ static size_t fetch_evaluate(struct kafka_session *s, struct fetch *f, bool *ret
 
     list_init(&now);
     list_init(&served);
+    if (GM_UNLIKELY(f->rights_index != kafka_view(s)->rights_index)) { /* quiet parts may be refused by now */
+        f->rights_index = kafka_view(s)->rights_index;
+        LIST_FOREACH (each, &f->parts)
+            fetch_mark_ready(LIST_ENTRY(each, struct fetch_part, order));
+    }
     mutex_lock(&f->mu);
     list_splice(&now, &f->ready);
     f->news = false;
@@ -626,7 +637,8 @@ static void look_up(const struct wanted *w, void *arg)
     const struct topo_topic *t = kafka_topic_resolve(kafka_view(l->s), &w->topic);
     int16_t code;
 
-    stream_unref(kafka_stream_to_read(l->s, t, w->index, &l->open, &code));
+    if (kafka_topic_refusal(l->s, MAY_READ, t, w->topic.name) == 0)
+        stream_unref(kafka_stream_to_read(l->s, t, w->index, &l->open, &code));
 }
 
 /* The stream of a part that has none yet. */
@@ -637,6 +649,10 @@ static void part_resolve(struct kafka_session *s, struct fetch_part *p)
     const struct topo_topic *t = kafka_topic_resolve(kafka_view(s), &ref);
     struct kafka_open *none = NULL;
 
+    p->code = kafka_topic_refusal(s, MAY_READ, t, ref.name);
+    if (p->code != 0)
+        return;
+    p->topic_id = t == NULL ? 0 : t->id;
     p->partition_known = t != NULL && p->index >= 0;
     if (p->partition_known)
         p->partition = placement_of_topic(t->name, (uint32_t)p->index, s->front->partition_count);
@@ -715,6 +731,7 @@ static struct fetch *begin_fetch(struct kafka_session *s, const struct kafka_req
         if (rq->version < 7 || q->session_epoch < 0) {
             f = mem_zalloc(sizeof(*f));
             fetch_init(f);
+            f->rights_index = kafka_view(s)->rights_index;
             return f;
         }
         s->fetch_session = fetch_session_new(s);

@@ -58,6 +58,7 @@ struct fetch {
     bool news GUARDED_BY(mu);                           /* something came since the last evaluation began */
     struct list parts;                                  /* in the order they are served */
     struct list answer;                                 /* parts evaluated for the request being served */
+    uint64_t rights_index; /* of the view in which its parts were looked at last */
     unsigned part_count;
     bool incremental;    /* the answer leaves out what did not change */
     bool waits, warming; /* what the request being served is at, as its worker knows it */

@@ -87,6 +87,7 @@ void kafka_front_free(struct kafka_front *f)
         buf_fini(&f->scratch[i].pieces);
         buf_fini(&f->scratch[i].chosen);
         buf_fini(&f->scratch[i].parts);
+        access_cache_fini(&f->scratch[i].rights);
     }
     mem_free(f->scratch);
     mem_free(f->parts);

@@ -1,12 +1,10 @@
 /* DescribeGroups 0-6, ListGroups 0-5, DeleteGroups 0-2, and the listing for the admin commands. */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/access.h"
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
-
-#define GROUP_OPERATIONS 0x0148 /* READ, DELETE, DESCRIBE: all of a group's, KIP-430 */
 
 /* ---- DescribeGroups ----------------------------------------------------------------------------------- */
 
@@ -28,7 +26,7 @@ static void put_members(struct kout *o, const struct group *g)
 }
 
 static void put_described(struct kout *o, const struct kafka_request *rq, struct slice id, int16_t code,
-                          const struct group *g, bool operations)
+                          const struct group *g, int32_t operations)
 {
     const char *why = NULL;
 
@@ -52,7 +50,7 @@ static void put_described(struct kout *o, const struct kafka_request *rq, struct
     if (g != NULL)
         put_members(o, g);
     kout_array_end(o);
-    kout_i32(o, "AuthorizedOperations", operations ? GROUP_OPERATIONS : INT32_MIN);
+    kout_i32(o, "AuthorizedOperations", operations);
 }
 
 /* Without members whose sessions have ended since the last tick, which saves what changes here. */
@@ -83,17 +81,18 @@ int kafka_handle_describe_groups(struct kafka_session *s, struct kafka_request *
         struct slice id = kin_elem_string(&in);
         uint32_t partition = kafka_group_partition(s, id);
         struct partition_guard g;
-        int entered = kafka_enter_coordinator(s, partition, &g);
+        int entered = kafka_enter_group(s, MAY_DESCRIBE, id, &g);
 
         if (entered == KAFKA_RETRY) {
             kafka_reply_drop(&r);
             return KAFKA_RETRY;
         }
         if (entered != 0) {
-            put_described(o, rq, id, kafka_coordinator_code(entered), NULL, operations);
+            put_described(o, rq, id, kafka_coordinator_code(entered), NULL, KAFKA_NOT_ASKED);
             continue;
         }
-        put_described(o, rq, id, 0, group_as_of_now(s, &g, partition, id), operations);
+        put_described(o, rq, id, 0, group_as_of_now(s, &g, partition, id),
+                      operations ? kafka_authorized_operations(s, RULE_GROUP, id) : KAFKA_NOT_ASKED);
         (void)kafka_group_leave(s->front, &g, partition, NULL);
     }
     kout_array_end(o);
@@ -106,6 +105,8 @@ int kafka_handle_describe_groups(struct kafka_session *s, struct kafka_request *
 struct listing {
     struct kout *o;
     const struct kafka_request *rq;
+    struct kafka_session *s;
+    bool sees_all;
 };
 
 /* Whether a filter, read anew for each group, lets the word through; an empty one lets all. Case does not
@@ -131,6 +132,8 @@ static void put_listed(struct group *g, void *arg)
     if (!passes(l->rq, "StatesFilter", group_state_name(g->state)) ||
         !passes(l->rq, "TypesFilter", "classic"))
         return;
+    if (!l->sees_all && !kafka_allows(l->s, RULE_GROUP, MAY_DESCRIBE, slice_str(g->id)))
+        return;
     if (g->state == GROUP_EMPTY && g->generation == 0 && g->empty_since_ms < 0)
         return; /* asked for, never joined: it leaves no trace */
     kout_item(l->o);
@@ -142,7 +145,7 @@ static void put_listed(struct group *g, void *arg)
 
 int kafka_handle_list_groups(struct kafka_session *s, struct kafka_request *rq)
 {
-    struct listing l = {.rq = rq};
+    struct listing l = {.rq = rq, .s = s, .sees_all = kafka_cluster_grants(s, MAY_DESCRIBE)};
     struct kafka_reply r;
     int16_t code = 0;
 
@@ -208,9 +211,10 @@ int kafka_handle_delete_groups(struct kafka_session *s, struct kafka_request *rq
         uint32_t partition = kafka_group_partition(s, id);
         struct partition_guard g;
         /* Only the first may be parked: what was deleted before would not be there the second time. */
-        int entered = i == 0 ? kafka_enter_coordinator(s, partition, &g)
-                             : partition_enter(partitions_get(s->front->options.partitions, partition),
-                                               KV_DB_INTERNAL, NULL, &g);
+        int entered = kafka_refusal(s, RULE_GROUP, MAY_DELETE, id) != 0 ? ERR_AUTH
+                      : i == 0 ? kafka_enter_coordinator(s, partition, &g)
+                               : partition_enter(partitions_get(s->front->options.partitions, partition),
+                                                 KV_DB_INTERNAL, NULL, &g);
 
         if (entered == KAFKA_RETRY) {
             mem_free(codes);

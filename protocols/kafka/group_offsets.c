@@ -1,6 +1,6 @@
 /* OffsetCommit 0-10, OffsetFetch 0-10, OffsetDelete 0. Offsets live in the store of the group's partition
  * (stream/group_store.h) under its lock and are answered when committed. */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/access.h"
 
 #include <stdlib.h>
 
@@ -12,8 +12,12 @@
 
 /* ---- OffsetCommit ------------------------------------------------------------------------------------- */
 
-static int16_t partition_code(const struct kafka_walk *w, struct slice metadata)
+static int16_t partition_code(struct kafka_session *s, const struct kafka_walk *w, struct slice metadata)
 {
+    int16_t refusal = kafka_topic_refusal(s, MAY_READ, w->topic, w->ref.name);
+
+    if (refusal != 0)
+        return refusal;
     if (w->code != 0)
         return w->code;
     if (w->index < 0 || (uint32_t)w->index >= w->topic->partitions)
@@ -34,7 +38,7 @@ static void store_offsets(struct kafka_session *s, const struct kafka_request *r
         o.offset = kin_i64(w.in, "CommittedOffset", -1);
         o.leader_epoch = kin_i32(w.in, "CommittedLeaderEpoch", -1);
         o.metadata = kin_string(w.in, "CommittedMetadata");
-        if (partition_code(&w, o.metadata) != 0)
+        if (partition_code(s, &w, o.metadata) != 0)
             continue;
         o.topic_id = w.topic->id;
         group_offset_put(&g->kv, group, w.topic->name, (uint32_t)w.index, &o);
@@ -50,7 +54,8 @@ static void put_committed(struct kafka_session *s, const struct kafka_request *r
     kout_i32(o, "ThrottleTimeMs", 0);
     kafka_walk_request(&w, rq, kafka_view(s), o);
     while (kafka_walk_next(&w)) {
-        int16_t own = partition_code(&w, kin_string(w.in, "CommittedMetadata"));
+        struct slice metadata = kin_string(w.in, "CommittedMetadata");
+        int16_t own = group_code == KAFKA_ERR_GROUP_AUTHORIZATION_FAILED ? 0 : partition_code(s, &w, metadata);
 
         kout_i32(o, "PartitionIndex", w.index);
         kout_i16(o, "ErrorCode", own != 0 ? own : group_code);
@@ -75,7 +80,7 @@ int kafka_handle_offset_commit(struct kafka_session *s, struct kafka_request *rq
     member = kin_string(&in, "MemberId");
     instance = kin_string(&in, "GroupInstanceId");
     partition = kafka_group_partition(s, id);
-    entered = kafka_enter_coordinator(s, partition, &g);
+    entered = kafka_enter_group(s, MAY_READ, id, &g);
     if (entered == KAFKA_RETRY)
         return KAFKA_RETRY;
     if (entered != 0) {
@@ -126,9 +131,10 @@ static void put_offset(struct kout *o, int32_t index, const struct group_offset 
 static void put_asked(struct fetched *x, const struct kafka_walk *w)
 {
     struct group_offset at;
-    bool found = w->topic != NULL && w->index >= 0 && group_offset_get(x->kv, x->group, w->topic->name, (uint32_t)w->index, &at) && at.topic_id == w->topic->id;
+    int16_t refusal = kafka_topic_refusal(x->s, MAY_DESCRIBE, w->topic, w->ref.name);
+    bool found = refusal == 0 && w->topic != NULL && w->index >= 0 && group_offset_get(x->kv, x->group, w->topic->name, (uint32_t)w->index, &at) && at.topic_id == w->topic->id;
 
-    put_offset(x->o, w->index, found ? &at : NULL, w->ref.uuid != NULL ? w->code : 0);
+    put_offset(x->o, w->index, found ? &at : NULL, refusal == 0 && w->ref.uuid != NULL ? w->code : refusal);
 }
 
 /* All offsets of a group, gathered so that those of a topic stand together. */
@@ -174,7 +180,8 @@ static void put_all_topics(struct fetched *x)
 
         while (n < a.count && slice_eq(a.rows[n].topic, a.rows[i].topic))
             n++;
-        if (t == NULL || a.rows[i].at.topic_id != t->id) { /* deleted meanwhile */
+        if (t == NULL || a.rows[i].at.topic_id != t->id || /* deleted meanwhile */
+            !kafka_allows(x->s, RULE_TOPIC, MAY_DESCRIBE, t->name)) {
             i = n;
             continue;
         }
@@ -197,7 +204,7 @@ static int put_group_topics(struct fetched *x, struct kin *in)
 {
     uint32_t partition = kafka_group_partition(x->s, x->group);
     struct partition_guard g;
-    int entered = kafka_enter(x->s, partition, &g);
+    int entered = kafka_refusal(x->s, RULE_GROUP, MAY_DESCRIBE, x->group) != 0 ? ERR_AUTH : kafka_enter(x->s, partition, &g);
     struct kafka_walk w;
     int err;
 
@@ -313,19 +320,21 @@ static int16_t delete_code(const struct group *g)
     return KAFKA_ERR_NON_EMPTY_GROUP;
 }
 
-static void delete_offsets(struct partition_guard *g, const struct group *group, struct slice id, struct kin *in, struct kout *o)
+static void delete_offsets(struct kafka_session *s, struct partition_guard *g, const struct group *group, struct slice id, struct kin *in, struct kout *o)
 {
     struct kafka_walk w;
-    bool subscribed = false;
+    int16_t code = 0;
 
     kafka_walk_begin(&w, in, NULL, o);
     while (kafka_walk_next(&w)) {
         if (w.first)
-            subscribed = group_subscribes(group, w.ref.name);
-        if (!subscribed)
+            code = kafka_refusal(s, RULE_TOPIC, MAY_READ, w.ref.name);
+        if (w.first && code == 0 && group_subscribes(group, w.ref.name))
+            code = KAFKA_ERR_GROUP_SUBSCRIBED_TO_TOPIC;
+        if (code == 0)
             (void)group_offset_delete(&g->kv, id, w.ref.name, (uint32_t)w.index);
         kout_i32(o, "PartitionIndex", w.index);
-        kout_i16(o, "ErrorCode", subscribed ? KAFKA_ERR_GROUP_SUBSCRIBED_TO_TOPIC : 0);
+        kout_i16(o, "ErrorCode", code);
     }
 }
 
@@ -344,7 +353,7 @@ int kafka_handle_offset_delete(struct kafka_session *s, struct kafka_request *rq
     kin_init(&in, rq->api->request, rq->version, rq->body);
     id = kin_string(&in, "GroupId");
     partition = kafka_group_partition(s, id);
-    entered = kafka_enter_coordinator(s, partition, &g);
+    entered = kafka_enter_group(s, MAY_DELETE, id, &g);
     if (entered == KAFKA_RETRY)
         return KAFKA_RETRY;
     code = kafka_coordinator_code(entered);
@@ -356,7 +365,7 @@ int kafka_handle_offset_delete(struct kafka_session *s, struct kafka_request *rq
     kout_i16(&r.out, "ErrorCode", code);
     kout_i32(&r.out, "ThrottleTimeMs", 0);
     if (code == 0) {
-        delete_offsets(&g, group, id, &in, &r.out);
+        delete_offsets(s, &g, group, id, &in, &r.out);
     } else {
         kout_array(&r.out, "Topics");
         kout_array_end(&r.out);

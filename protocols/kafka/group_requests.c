@@ -4,7 +4,7 @@
  * A join or sync that waits is a struct kafka_group_wait. Whoever makes it ready, on any worker, encodes the
  * answer under the partition's lock and, having left it, mails the wait to its connection's worker, which
  * sends it once the group's state is committed (rule 14). */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/access.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -442,7 +442,7 @@ static int join_group(struct kafka_session *s, struct kafka_request *rq, struct 
     enum group_error err;
     int entered;
 
-    entered = kafka_enter_coordinator(s, partition, &g);
+    entered = kafka_enter_group(s, MAY_READ, q->group, &g);
     if (entered == KAFKA_RETRY)
         return KAFKA_RETRY;
     if (entered != 0)
@@ -508,7 +508,7 @@ static int sync_group(struct kafka_session *s, struct kafka_request *rq, struct 
     struct partition_guard g;
     struct group *group;
     enum group_error err = GROUP_ERR_UNKNOWN_MEMBER;
-    int entered = kafka_enter_coordinator(s, partition, &g);
+    int entered = kafka_enter_group(s, MAY_READ, id, &g);
 
     if (entered == KAFKA_RETRY)
         return KAFKA_RETRY;
@@ -574,7 +574,7 @@ int kafka_handle_heartbeat(struct kafka_session *s, struct kafka_request *rq)
     if (id.len != 0) {
         uint32_t partition = kafka_group_partition(s, id);
         struct partition_guard g;
-        int entered = kafka_enter_coordinator(s, partition, &g);
+        int entered = kafka_enter_group(s, MAY_READ, id, &g);
 
         if (entered == KAFKA_RETRY)
             return KAFKA_RETRY;
@@ -663,7 +663,7 @@ int kafka_handle_leave_group(struct kafka_session *s, struct kafka_request *rq)
         int entered;
 
         partition = kafka_group_partition(s, id);
-        entered = kafka_enter_coordinator(s, partition, &g);
+        entered = kafka_enter_group(s, MAY_READ, id, &g);
         if (entered == KAFKA_RETRY) {
             mem_free(codes);
             return KAFKA_RETRY;

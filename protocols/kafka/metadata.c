@@ -1,5 +1,6 @@
 /* Metadata 0-13: who leads which partition, and topics that are made because somebody asks for them (KIP-4).
  */
+#include "protocols/kafka/access.h"
 #include "protocols/kafka/turns.h"
 
 #include "base/err.h"
@@ -51,6 +52,7 @@ static void create_topic(struct kafka_session *s, struct auto_create **all, stru
     t->proposal.worker = s->conn->worker;
     t->proposal.done = topic_was_created;
     topo_cmd_topic_create(&t->proposal.command, &topic);
+    audit_proposal(&t->proposal, kafka_view(s), s->conn, kafka_user(s));
     topology_propose(s->front->options.topology, &t->proposal);
 }
 
@@ -67,17 +69,18 @@ static bool create_missing(struct kafka_session *s, const struct kafka_request *
         struct slice name = kin_string(&in, "Name");
 
         if (name.data != NULL && kafka_topic_name_ok(name) && !kafka_topic_is_reserved(name) &&
-            topo_topic_find(v, name) == NULL)
+            topo_topic_find(v, name) == NULL && kafka_topic_refusal(s, MAY_DESCRIBE, NULL, name) == 0 &&
+            kafka_creation_refusal(s, name) == 0)
             create_topic(s, &all, name);
     }
     return all != NULL;
 }
 
-static bool may_create(const struct kafka_session *s, const struct kafka_request *rq)
+static bool wants_creation(const struct kafka_session *s, const struct kafka_request *rq)
 {
     struct kin in;
 
-    if (s->retried || !KAFKA_CONFIG(s, kafka_auto_create_topics) || !kafka_has_room(s))
+    if (!KAFKA_CONFIG(s, kafka_auto_create_topics))
         return false;
     kin_init(&in, rq->api->request, rq->version, rq->body);
     return kin_bool(&in, "AllowAutoTopicCreation", true);
@@ -88,7 +91,7 @@ struct metadata {
     struct kafka_session *s;
     struct kout *o;
     bool operations, cluster_operations; /* asked for */
-    bool all;
+    bool all, creates;
     /* the topic that is being told, over the turns */
     struct buf name; /* owned */
     uint64_t topic_id;
@@ -181,7 +184,8 @@ static bool go_on_with_topic(struct metadata *m)
             return false;
     }
     kout_array_end(m->o);
-    kout_i32(m->o, "TopicAuthorizedOperations", m->operations ? KAFKA_TOPIC_OPERATIONS : KAFKA_NOT_ASKED);
+    kout_i32(m->o, "TopicAuthorizedOperations",
+             m->operations ? kafka_authorized_operations(m->s, RULE_TOPIC, buf_slice(&m->name)) : KAFKA_NOT_ASKED);
     m->in_topic = false;
     return true;
 }
@@ -206,8 +210,13 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
     bool by_id = uuid != NULL && memcmp(uuid, zero, 16) != 0;
     struct kafka_topic_ref ref = {name, by_id ? uuid : NULL};
     const struct topo_topic *t = kafka_topic_resolve(kafka_view(m->s), &ref);
+    int16_t refusal = kafka_topic_refusal(m->s, MAY_DESCRIBE, t, by_id ? SLICE_NONE : name);
 
-    if (t != NULL)
+    if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name))
+        refusal = kafka_creation_refusal(m->s, name);
+    if (refusal != 0)
+        put_no_topic(m, refusal, by_id ? SLICE_NONE : name, by_id ? uuid : NULL);
+    else if (t != NULL)
         begin_topic(m, t);
     else if (by_id)
         put_no_topic(m, KAFKA_ERR_UNKNOWN_TOPIC_ID, SLICE_NONE, uuid);
@@ -226,8 +235,12 @@ static bool next_topic(struct metadata *m)
 
     if (m->all) {
         t = topo_topic_after(kafka_view(m->s), buf_slice(&m->name));
-        if (t != NULL)
+        if (t != NULL && kafka_allows(m->s, RULE_TOPIC, MAY_DESCRIBE, t->name)) {
             begin_topic(m, t);
+        } else if (t != NULL) { /* passed over */
+            buf_clear(&m->name);
+            buf_put_slice(&m->name, t->name);
+        }
         return t != NULL;
     }
     if (!kin_item(&m->turns.in))
@@ -306,6 +319,7 @@ static struct metadata *begin(struct kafka_session *s, const struct kafka_reques
     kout_str(m->o, "ClusterId", cluster_id);
     kout_i32(m->o, "ControllerId", kafka_node_id(s));
     n = kin_array(&m->turns.in, "Topics");
+    m->creates = wants_creation(s, rq);
     m->all = n < 0 || (n == 0 && rq->version == 0);
     kout_array(m->o, "Topics");
     return m;
@@ -319,7 +333,7 @@ int kafka_handle_metadata(struct kafka_session *s, struct kafka_request *rq)
         /* Who asks for all topics looks around, and is shown what was known last. */
         if (kafka_is_cut_off(s) && names_topics(rq))
             return ERR_CLOSED;
-        if (kafka_wait_answers(s) != 0 || (may_create(s, rq) && create_missing(s, rq)))
+        if (kafka_wait_answers(s) != 0 || (!s->retried && wants_creation(s, rq) && kafka_has_room(s) && create_missing(s, rq)))
             return KAFKA_RETRY;
         if (waits_for_election(s, rq))
             return kafka_wait_election(s);
@@ -334,7 +348,7 @@ int kafka_handle_metadata(struct kafka_session *s, struct kafka_request *rq)
     } while (next_topic(m));
     kout_array_end(m->o);
     kout_i32(m->o, "ClusterAuthorizedOperations",
-             m->cluster_operations ? KAFKA_CLUSTER_OPERATIONS : KAFKA_NOT_ASKED);
+             m->cluster_operations ? kafka_cluster_operations(s) : KAFKA_NOT_ASKED);
     kout_i16(m->o, "ErrorCode", 0);
     return kafka_turns_end(&m->turns);
 }

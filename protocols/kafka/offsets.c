@@ -1,6 +1,7 @@
 /* ListOffsets 0-11, OffsetForLeaderEpoch 2-4, DeleteRecords 0-2: all of them may read the disk or move files,
  * so what is more than a look at a number runs on a background thread over a copy of the request; the reply
  * is encoded there and sent from the worker. */
+#include "protocols/kafka/access.h"
 #include "protocols/kafka/turns.h"
 
 #include "base/err.h"
@@ -107,6 +108,7 @@ static void gathering_free(struct kafka_turns *t)
 /* KAFKA_DONE: *ret has them. KAFKA_RETRY: it goes on in another turn, or when those that were not open are. */
 static int gather(struct kafka_session *s, const struct kafka_request *rq, struct offsets_job **ret)
 {
+    uint32_t operation = rq->api->key == KAFKA_API_DELETE_RECORDS ? MAY_DELETE : MAY_DESCRIBE;
     struct gathering *g;
     struct kafka_open *open;
 
@@ -120,7 +122,7 @@ static int gather(struct kafka_session *s, const struct kafka_request *rq, struc
     kafka_walk_go_on(&g->walk, kafka_view(s), g->turns.moved);
     while (kafka_walk_next(&g->walk)) {
         int16_t code;
-        struct stream *st = kafka_stream_of(s, g->walk.topic, g->walk.index, &g->open, &code);
+        struct stream *st = kafka_walked_stream(s, operation, &g->walk, &g->open, &code);
 
         add_stream(g->j, st, code);
         if (kafka_turn_is_over(&g->turns))

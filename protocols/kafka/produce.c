@@ -6,6 +6,7 @@
  * when appended, or with log.fsync: always when committed; -1: when committed, later answers waiting behind. That answer is encoded at
  * once and corrected while it is held back, should the leadership be lost, replicas be missing or the time run out (R31). Versions 0 to 2 carry message sets of
  * before KIP-98, which are made into batches first (remake.c). */
+#include "protocols/kafka/access.h"
 #include "protocols/kafka/remake.h"
 
 #include "base/check.h"
@@ -36,7 +37,7 @@ struct produce_part {
 struct produce {
     int16_t acks;
     int32_t timeout_ms;
-    bool transactional;
+    struct slice transactional_id; /* data NULL: none */
     struct buf *store;          /* the worker's, reused */
     struct produce_part *parts; /* in it */
     unsigned count;
@@ -62,11 +63,8 @@ static int parse(const struct kafka_request *rq, struct produce *p)
     bool flexible = rq->flexible;
     int64_t topics, parts;
 
-    if (rq->version >= 3) {
-        struct slice id = kafka_read_string(&r, flexible);
-
-        p->transactional = id.data != NULL;
-    }
+    if (rq->version >= 3)
+        p->transactional_id = kafka_read_string(&r, flexible);
     p->acks = (int16_t)reader_be16(&r);
     p->timeout_ms = (int32_t)reader_be32(&r);
     topics = kafka_read_len(&r, flexible);
@@ -125,16 +123,23 @@ static int resolve(struct kafka_session *s, struct produce *p, struct kafka_open
 {
     const struct topology *v = kafka_view(s);
     const struct topo_topic *t = NULL;
+    int16_t of_id = 0, refusal = 0;
 
+    if (p->transactional_id.data != NULL)
+        of_id = kafka_refusal(s, RULE_TRANSACTIONAL_ID, MAY_WRITE, p->transactional_id);
     for (unsigned i = 0; i < p->count; i++) {
         struct produce_part *part = &p->parts[i];
 
-        if (part->topic.data != NULL)
+        if (part->topic.data != NULL) {
             t = topo_topic_find(v, part->topic);
+            refusal = of_id != 0 ? of_id : kafka_topic_refusal(s, MAY_WRITE, t, part->topic);
+        }
         part->t = t;
         if (part->empty)
             continue;
-        if (part->topic.data != NULL && kafka_topic_is_reserved(part->topic))
+        if (refusal != 0)
+            part->code = refusal;
+        else if (part->topic.data != NULL && kafka_topic_is_reserved(part->topic))
             part->code = KAFKA_ERR_INVALID_TOPIC_EXCEPTION;
         else
             part->stream = kafka_stream_of(s, t, part->index, open, &part->code);
@@ -189,7 +194,7 @@ static void append_part(const struct kafka_front *f, int version, const struct p
     enum stream_fault fault;
     int err;
 
-    if (p->transactional) {
+    if (p->transactional_id.data != NULL) {
         refuse(part, KAFKA_ERR_INVALID_TXN_STATE, "transactions are not served by this version");
         return;
     }

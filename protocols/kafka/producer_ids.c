@@ -1,6 +1,6 @@
 /* InitProducerId 0-5 (KIP-98): ids come from the topology in blocks of a thousand a node and are never given
  * twice (rule 14). Transactional ids are refused with the code that every client takes for final (see FindCoordinator). */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/access.h"
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -67,8 +67,10 @@ int kafka_handle_init_producer_id(struct kafka_session *s, struct kafka_request 
     kin_init(&in, rq->api->request, rq->version, rq->body);
     transactional_id = kin_string(&in, "TransactionalId");
     if (transactional_id.data != NULL) {
-        code = transactional_id.len == 0 ? KAFKA_ERR_INVALID_REQUEST : KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
-    } else {
+        code = kafka_refusal(s, RULE_TRANSACTIONAL_ID, MAY_WRITE, transactional_id);
+        if (code == 0)
+            code = transactional_id.len == 0 ? KAFKA_ERR_INVALID_REQUEST : KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+    } else if ((code = kafka_idempotence_refusal(s)) == 0) {
         id = take_id(s->front);
         if (id < 0 && (!s->retried || s->retry_err == 0))
             return ask_for_block(s);

@@ -1,4 +1,5 @@
 /* Sessions: bytes into requests, requests to handlers, and the three ways of answering (session.h). */
+#include "protocols/kafka/access.h"
 #include "protocols/kafka/remake.h"
 #include "protocols/kafka/turns.h"
 
@@ -458,6 +459,7 @@ static void session_closed(struct conn *c, int reason)
     }
     kafka_fetch_session_free(s->fetch_session);
     kafka_remake_free(s->remade);
+    kafka_access_free(s->access);
     kafka_turns_drop(s);
     list_remove(&s->node);
     c->session = NULL;

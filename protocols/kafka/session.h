@@ -18,6 +18,7 @@
 
 #include "base/list.h"
 #include "base/mutex.h"
+#include "cluster/topology/access.h"
 #include "io/conn.h"
 #include "log/hold.h"
 #include "metrics/metrics.h"
@@ -30,16 +31,14 @@
 #define KAFKA_SESSION_MAGIC 0x4b53534eu
 #define KAFKA_FRONT_MAGIC 0x4b46524eu
 
+struct kafka_access;
 struct kafka_async;
 struct fetch;
 struct fetch_session;
 struct kafka_remake;
 struct kafka_turns;
 
-/* AclOperation bits of KIP-430, all that exist for the resource: nobody is refused anything yet. */
-#define KAFKA_TOPIC_OPERATIONS 0x0df8
-#define KAFKA_CLUSTER_OPERATIONS 0x1fa0
-#define KAFKA_NOT_ASKED INT32_MIN
+#define KAFKA_NOT_ASKED INT32_MIN /* instead of the authorized operations of KIP-430 */
 
 struct kafka_request {
     const struct kafka_api *api;
@@ -57,6 +56,7 @@ struct kafka_session {
     struct conn *conn;                   /* borrowed: ends after the session */
     struct kafka_async *async;           /* what this connection waits for; NULL: nothing */
     struct fetch_session *fetch_session; /* KIP-227, owned; NULL: none */
+    struct kafka_access *access;         /* owned: decisions that are remembered (access.c); NULL: none */
     struct kafka_remake *remade;         /* owned: what the produce request that runs again appends instead (remake.h); NULL: nothing */
     struct list node;                    /* of its worker's sessions */
     struct list holds;                   /* log_hold.node: answers that wait for the log */
@@ -84,6 +84,7 @@ struct kafka_group_part { /* of one partition; under its lock unless atomic */
 /* What belongs to one worker: arrays that are used within one call and kept for the next, and its sessions. */
 struct kafka_scratch {
     struct buf text, pieces, chosen, parts;
+    struct access_cache rights;
     struct list sessions; /* struct kafka_session */
 };
 

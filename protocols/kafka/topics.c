@@ -1,5 +1,6 @@
 /* CreateTopics 2-7, DeleteTopics 1-6, CreatePartitions 0-3: proposals to the topology. Errors are a topic's
  * own, never the whole request's. */
+#include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 #include "protocols/kafka/config_table.h"
 
@@ -124,6 +125,8 @@ static void read_configs(struct kin *in, struct kafka_admin_item *item, struct b
 static void check_new_topic(struct kafka_session *s, bool twice, struct kafka_admin_item *item,
                             struct slice name, int32_t partitions, int16_t factor, int32_t assigned)
 {
+    if (kafka_admin_refused(item, kafka_creation_refusal(s, name)))
+        return;
     if (!kafka_topic_name_ok(name) || kafka_topic_is_reserved(name))
         kafka_admin_fail(item, KAFKA_ERR_INVALID_TOPIC_EXCEPTION, "%s",
                          kafka_error_text(KAFKA_ERR_INVALID_TOPIC_EXCEPTION));
@@ -189,6 +192,7 @@ static void create_finish(struct kafka_session *s, const struct kafka_request *r
         kout_string(o, "Name", name);
         kout_uuid(o, "TopicId", ok ? item->uuid : NULL);
         kafka_admin_tell(o, item);
+        ok = ok && kafka_allows(s, RULE_TOPIC, MAY_DESCRIBE_CONFIGS, name); /* KIP-525 */
         kout_i32(o, "NumPartitions", ok ? item->partitions : -1);
         kout_i16(o, "ReplicationFactor", ok ? real_factor(s, name) : -1);
         if (ok) {
@@ -281,6 +285,9 @@ static void delete_one(struct kafka_session *s, unsigned i, struct slice name, c
     struct kafka_topic_ref ref = {name, name.data == NULL ? uuid : NULL};
     const struct topo_topic *t = kafka_topic_resolve(kafka_view(s), &ref);
 
+    if (kafka_admin_refused(item, kafka_topic_refusal(s, MAY_DESCRIBE, t, name)) ||
+        (t != NULL && kafka_admin_refused(item, kafka_topic_refusal(s, MAY_DELETE, t, name))))
+        return;
     if (t == NULL) {
         int16_t code = name.data == NULL ? KAFKA_ERR_UNKNOWN_TOPIC_ID : KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
 
@@ -376,6 +383,8 @@ int kafka_handle_create_partitions(struct kafka_session *s, struct kafka_request
 
         while (kin_item(&in))
             mine = names_the_replicas(s, name, index++, &in, kin_list(&in, "BrokerIds")) && mine;
+        if (kafka_admin_refused(item, kafka_topic_refusal(s, MAY_ALTER, t, name)))
+            continue;
         if (t == NULL)
             kafka_admin_fail(item, KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION, "%s",
                              kafka_error_text(KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION));

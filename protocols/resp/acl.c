@@ -6,7 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/topology.h"
+#include "cluster/topology/audit.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/strmap.h"
 
@@ -57,20 +57,19 @@ static struct user *find(struct resp_worker *w, struct slice name)
     struct topology_store *t = w->front->o.topology;
     struct strnode *n = strmap_find(&w->acl->users, name);
     bool is_default = slice_eq(name, SLICE_LIT("default"));
-    const struct topo_user *of;
+    const struct topology *v;
     struct user *u;
 
     if (n != NULL)
         return CONTAINER_OF(n, struct user, node);
-    of = t == NULL ? NULL : topo_user_find(topology_view(t), name);
-    if (of == NULL && !is_default)
+    v = t == NULL ? NULL : topology_view(t);
+    if (!is_default && (v == NULL || topo_user_find(v, name) == NULL))
         return NULL;
     u = mem_zalloc(sizeof(*u) + name.len);
     memcpy(u + 1, name.data, name.len);
     u->node.key = slice_of(u + 1, name.len);
-    acl_rules_read(&u->rules, of != NULL && of->rules.len != 0
-                                  ? of->rules
-                                  : slice_str(is_default ? ACL_OF_DEFAULT : ACL_OF_OTHERS));
+    (void)acl_rules_of(&u->rules, v, name);
+    acl_rules_bind(&u->rules, v, name);
     u->may_all = acl_rules_allow_all(&u->rules);
     strmap_add(&w->acl->users, &u->node);
     return u;
@@ -111,6 +110,7 @@ static bool settle(struct session *s)
 
 void acl_begin(struct session *s)
 {
+    conn_peer_ip(s->c, s->host);
     mem_free(s->user);
     s->user = NULL;
     s->authenticated = false;
@@ -164,7 +164,19 @@ void acl_explain(char *text, size_t size, const char *user, const struct command
                  (int)MIN_OF(what->len, (size_t)128), (const char *)what->data, kind);
 }
 
-/* What is denied was noted for ACL LOG. */
+static void tell_audit(const struct exec *x, enum acl_denied why, uint32_t at)
+{
+    struct access_question q = {.kind = RULE_COMMAND, .operations = MAY_RUN, .name = slice_str(x->cmd->fullname)};
+
+    if (why != ACL_NO_COMMAND) {
+        q.kind = why == ACL_NO_KEY ? RULE_KEY : RULE_CHANNEL;
+        q.operations = acl_operations(x->cmd, x->argv, x->argc, at, why == ACL_NO_KEY);
+        q.name = x->argv[at];
+    }
+    audit_refusal(x->s->c, slice_str(acl_name(x->s)), &q);
+}
+
+/* What is denied was noted for ACL LOG and the audit stream. */
 static enum acl_denied look(struct exec *x, enum acl_context context)
 {
     const struct acl_rules *r = x->s->acl;
@@ -173,10 +185,12 @@ static enum acl_denied look(struct exec *x, enum acl_context context)
 
     if (r == NULL)
         return ACL_ALLOWED;
-    why = acl_rules_check(r, x->cmd, x->argv, x->argc, &at);
-    if (why != ACL_ALLOWED)
-        acl_log_add(x->s, why, context, acl_name(x->s),
-                    why == ACL_NO_COMMAND ? slice_str(x->cmd->fullname) : x->argv[at]);
+    why = acl_rules_check(r, x->s->host, x->cmd, x->argv, x->argc, &at);
+    if (GM_LIKELY(why == ACL_ALLOWED))
+        return why;
+    acl_log_add(x->s, why, context, acl_name(x->s),
+                why == ACL_NO_COMMAND ? slice_str(x->cmd->fullname) : x->argv[at]);
+    tell_audit(x, why, at);
     return why;
 }
 
@@ -236,7 +250,7 @@ const char *acl_refuse_called(struct exec *x)
 
 bool acl_reads_all(const struct exec *x)
 {
-    return x->s->acl == NULL || acl_rules_read_all(x->s->acl, x->cmd, x->argv, x->argc);
+    return x->s->acl == NULL || acl_rules_read_all(x->s->acl, x->s->host, x->cmd, x->argv, x->argc);
 }
 
 /* ---- following the topology ---- */
@@ -272,7 +286,9 @@ static void news_unref(struct news *n, bool heard)
 
 static bool may_hear(enum pubsub_kind kind, struct slice name, void *arg)
 {
-    return acl_rules_allow_channel(arg, name, kind == PUBSUB_PATTERN);
+    const struct session *s = arg;
+
+    return acl_rules_allow_channel(s->acl, s->host, name, kind == PUBSUB_PATTERN);
 }
 
 static void follow(struct conn *c, void *arg)
@@ -285,7 +301,7 @@ static void follow(struct conn *c, void *arg)
         return;
     /* Who came while the users were not known has to come again where a login is asked for. */
     gone = !settle(s) || (m->known && !s->ctl && !is_open(m->w));
-    if (!gone && (s->acl == NULL || pubsub_all(s, may_hear, (void *)s->acl)))
+    if (!gone && (s->acl == NULL || pubsub_all(s, may_hear, s)))
         return;
     if (gone) {
         s->acl = NULL;

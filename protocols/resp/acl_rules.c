@@ -1,6 +1,7 @@
 #include "protocols/resp/acl_rules.h"
 
 #include <ctype.h>
+#include <pthread.h>
 
 #include "base/check.h"
 #include "base/mem.h"
@@ -43,6 +44,7 @@ void acl_rules_fini(struct acl_rules *r)
     selectors_keep(r, 0);
     mem_free(r->selectors);
     buf_fini(&r->passwords);
+    access_rights_free(r->rights);
     *r = (struct acl_rules){0};
 }
 
@@ -476,9 +478,9 @@ void acl_rules_write(const struct acl_rules *r, struct buf *out)
 
 /* The words of a key's flags say what is done with the value: a command that looks only at its type or length
  * needs neither. */
-static unsigned access_of(struct slice flags)
+static uint32_t operations_of(struct slice flags)
 {
-    unsigned may = 0;
+    uint32_t may = 0;
 
     for (size_t at = 0, end; at < flags.len; at = end + 1) {
         struct slice word;
@@ -487,39 +489,54 @@ static unsigned access_of(struct slice flags)
             ;
         word = slice_of(flags.data + at, end - at);
         if (slice_eq(word, SLICE_LIT("access")))
-            may |= ACL_MAY_READ;
+            may |= MAY_READ;
         else if (slice_eq(word, SLICE_LIT("insert")) || slice_eq(word, SLICE_LIT("update")) ||
                  slice_eq(word, SLICE_LIT("delete")))
-            may |= ACL_MAY_WRITE;
+            may |= MAY_WRITE;
     }
-    return may;
+    return may == 0 ? MAY_DESCRIBE : may;
 }
 
-static bool may_use_key(const struct acl_selector *s, struct slice key, unsigned access)
-{
-    if (s->all_keys)
-        return true;
-    for (struct reader r = reader_of(buf_slice(&s->keys)); reader_left(&r) > 0;) {
-        unsigned may = reader_u8(&r);
+/* For the first key of each command and for its others, so that no words are read as commands run. */
+static uint16_t operations_by_command[COMMANDS][2];
 
-        if (slice_glob(reader_lslice(&r), key, false) && (may & access) == access)
-            return true;
+static void read_key_flags(void)
+{
+    for (int i = 0; i < COMMANDS; i++) {
+        const struct command *c = &command_table[i];
+
+        for (uint32_t k = 0; k < 2 && c->first > 0; k++)
+            operations_by_command[i][k] = (uint16_t)operations_of(command_key_flags(c, (uint32_t)c->first + k));
     }
-    return false;
 }
 
-/* A pattern to subscribe to must be among those allowed as it stands. */
-static bool may_use_channel(const struct acl_selector *s, struct slice name, bool is_pattern)
+uint32_t acl_operations(const struct command *c, const struct slice *argv, uint32_t argc, uint32_t i, bool of_key)
 {
-    if (s->all_channels)
-        return true;
-    for (struct reader r = reader_of(buf_slice(&s->channels)); reader_left(&r) > 0;) {
-        struct slice pattern = reader_lslice(&r);
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-        if (is_pattern ? slice_eq(pattern, name) : slice_glob(pattern, name, false))
-            return true;
-    }
-    return false;
+    if (!of_key)
+        return c->id == COMMAND_PUBLISH || c->id == COMMAND_SPUBLISH ? MAY_WRITE : MAY_READ;
+    if (c->id == COMMAND_SET && argc == 3)
+        return MAY_WRITE;
+    if (command_key_flags_vary(c))
+        return operations_of(command_key_flags_of(c, argv, argc, i));
+    CHECK(pthread_once(&once, read_key_flags) == 0);
+    return operations_by_command[c->id][i != (uint32_t)c->first];
+}
+
+/* A selector, and the client that is held against it. */
+struct asking {
+    const struct acl_rules *rules;
+    uint32_t selector;
+    const uint8_t *host;
+};
+
+static bool may_use(const struct asking *a, enum rule_kind kind, uint32_t operations, struct slice name, bool is_pattern)
+{
+    const struct access_question q = {.kind = kind, .operations = operations, .name = name, .host = a->host,
+                                      .selector = a->selector + 1, .is_pattern = is_pattern};
+
+    return access_decide(a->rules->rights, NULL, &q).allowed;
 }
 
 static bool has_first_arg(const struct acl_selector *s, unsigned id, struct slice arg)
@@ -553,25 +570,26 @@ static uint32_t last_channel(const struct command *c, uint32_t argc)
     }
 }
 
-static enum acl_denied check_selector(const struct acl_selector *s, const struct command *c,
+static enum acl_denied check_selector(const struct asking *a, const struct command *c,
                                       const struct slice *argv, uint32_t argc, uint32_t *ret_at)
 {
+    const struct acl_selector *s = &a->rules->selectors[a->selector];
     struct command_keys keys;
 
     *ret_at = 0;
     if (!(c->flags & CMD_NO_AUTH) && !may_run(s, c->id) && (argc < 2 || !has_first_arg(s, c->id, argv[1])))
         return ACL_NO_COMMAND;
-    if (!s->all_keys && command_keys(c, argv, argc, &keys)) {
+    if ((!s->all_keys || a->rules->some_keys_denied) && command_keys(c, argv, argc, &keys)) {
         EACH_KEY(i, &keys)
         {
-            if (!may_use_key(s, argv[i], access_of(command_key_flags_of(c, argv, argc, i)))) {
+            if (!may_use(a, RULE_KEY, acl_operations(c, argv, argc, i, true), argv[i], false)) {
                 *ret_at = i;
                 return ACL_NO_KEY;
             }
         }
     }
-    for (uint32_t i = 1, last = s->all_channels ? 0 : last_channel(c, argc); i <= last; i++) {
-        if (!may_use_channel(s, argv[i], c->id == COMMAND_PSUBSCRIBE)) {
+    for (uint32_t i = 1, last = last_channel(c, argc); i <= last; i++) {
+        if (!may_use(a, RULE_CHANNEL, acl_operations(c, argv, argc, i, false), argv[i], c->id == COMMAND_PSUBSCRIBE)) {
             *ret_at = i;
             return ACL_NO_CHANNEL;
         }
@@ -579,7 +597,7 @@ static enum acl_denied check_selector(const struct acl_selector *s, const struct
     return ACL_ALLOWED;
 }
 
-enum acl_denied acl_rules_check(const struct acl_rules *r, const struct command *c, const struct slice *argv,
+enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c, const struct slice *argv,
                                 uint32_t argc, uint32_t *ret_at)
 {
     enum acl_denied worst = ACL_NO_COMMAND;
@@ -587,7 +605,7 @@ enum acl_denied acl_rules_check(const struct acl_rules *r, const struct command 
     *ret_at = 0;
     for (uint32_t i = 0; i < r->count; i++) {
         uint32_t at;
-        enum acl_denied d = check_selector(&r->selectors[i], c, argv, argc, &at);
+        enum acl_denied d = check_selector(&(struct asking){r, i, host}, c, argv, argc, &at);
 
         if (d == ACL_ALLOWED)
             return d;
@@ -599,37 +617,35 @@ enum acl_denied acl_rules_check(const struct acl_rules *r, const struct command 
     return worst;
 }
 
-static bool reads_all(const struct acl_selector *s)
-{
-    if (s->all_keys)
-        return true;
-    for (struct reader r = reader_of(buf_slice(&s->keys)); reader_left(&r) > 0;) {
-        bool may = reader_u8(&r) & ACL_MAY_READ;
-
-        if (slice_eq(reader_lslice(&r), SLICE_LIT("*")) && may)
-            return true;
-    }
-    return false;
-}
-
-bool acl_rules_read_all(const struct acl_rules *r, const struct command *c, const struct slice *argv,
-                        uint32_t argc)
+bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const struct command *c,
+                        const struct slice *argv, uint32_t argc)
 {
     uint32_t at;
 
-    for (uint32_t i = 0; i < r->count; i++)
-        if (reads_all(&r->selectors[i]) &&
-            check_selector(&r->selectors[i], c, argv, argc, &at) == ACL_ALLOWED)
+    for (struct asking a = {r, 0, host}; a.selector < r->count; a.selector++)
+        if (may_use(&a, RULE_KEY, MAY_READ, RULE_ANY, true) && check_selector(&a, c, argv, argc, &at) == ACL_ALLOWED)
             return true;
     return false;
 }
 
-bool acl_rules_allow_channel(const struct acl_rules *r, struct slice name, bool is_pattern)
+bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name, bool is_pattern)
 {
-    for (uint32_t i = 0; i < r->count; i++)
-        if (may_use_channel(&r->selectors[i], name, is_pattern))
+    for (struct asking a = {r, 0, host}; a.selector < r->count; a.selector++)
+        if (may_use(&a, RULE_CHANNEL, MAY_READ, name, is_pattern))
             return true;
     return false;
+}
+
+const char *acl_rules_explain_command(const struct acl_rules *r, struct slice name, bool *ret_allowed)
+{
+    const struct command *c = find(name);
+
+    *ret_allowed = c != NULL && (c->flags & CMD_NO_AUTH);
+    if (c == NULL || *ret_allowed)
+        return c == NULL ? "there is no such command" : "every client may run it";
+    for (uint32_t i = 0; i < r->count; i++)
+        *ret_allowed |= may_run(&r->selectors[i], c->id);
+    return *ret_allowed ? "the user's commands have it" : "the user's commands do not have it";
 }
 
 bool acl_rules_allow_all(const struct acl_rules *r)
@@ -640,7 +656,7 @@ bool acl_rules_allow_all(const struct acl_rules *r)
 
         while (id < COMMANDS && may_run(s, id))
             id++;
-        if (id == COMMANDS && s->all_keys && s->all_channels)
+        if (id == COMMANDS && s->all_keys && s->all_channels && !r->some_keys_denied && !r->some_channels_denied)
             return true;
     }
     return false;

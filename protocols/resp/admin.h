@@ -4,6 +4,7 @@
 #define GM_RESP_ADMIN_H
 
 #include "base/buf.h"
+#include "cluster/topology/audit.h"
 #include "io/worker.h"
 
 struct resp_admin_call {
@@ -13,7 +14,8 @@ struct resp_admin_call {
     struct slice *argv;    /* owned copies of the words behind GOMSG; the caller's */
     unsigned argc;
     bool ctl;              /* came over ctl.sock, which only the server's own user can open */
-    bool from_loopback;
+    uint8_t host[16];      /* as conn_peer_ip has it */
+    struct audit_who by;   /* but for the user */
     struct slice user;     /* logged in as; data NULL: as nobody. The caller's */
     int err;               /* 0: `answer` is JSON, sent as a bulk string; else it is the text of an error reply without "ERR " */
     struct buf answer;     /* the caller's to free */

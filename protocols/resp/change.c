@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/resp/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/transaction.h"
 
@@ -14,6 +15,10 @@ struct change *change_new(struct exec *x)
 
     c->w = x->w;
     c->conn_id = x->s->c->id;
+    if (audit_is_on()) {
+        c->user = mem_strdup(acl_name(x->s));
+        c->by = audit_who_of(x->s->c, slice_str(c->user));
+    }
     return c;
 }
 
@@ -22,6 +27,7 @@ void change_free(struct change *c)
     buf_fini(&c->p.command);
     buf_fini(&c->commands);
     buf_fini(&c->answer);
+    mem_free(c->user);
     mem_free(c);
 }
 
@@ -64,6 +70,8 @@ static void go_on(struct change *c)
     c->at = c->commands.len - reader_left(&r);
     buf_clear(&c->p.command);
     buf_put_slice(&c->p.command, next);
+    if (c->user != NULL)
+        audit_proposal_of(&c->p, topology_view(c->w->front->o.topology), &c->by);
     topology_propose(c->w->front->o.topology, &c->p);
 }
 

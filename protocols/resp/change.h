@@ -3,12 +3,14 @@
 #ifndef GM_RESP_CHANGE_H
 #define GM_RESP_CHANGE_H
 
-#include "cluster/topology/topology.h"
+#include "cluster/topology/audit.h"
 #include "protocols/resp/exec.h"
 
 struct change {
     struct topology_proposal p;
     struct resp_worker *w;
+    struct audit_who by; /* while the audit stream is on; the client may go before the last command */
+    char *user;          /* owned: its name; else NULL */
     uint64_t conn_id;
     struct buf commands; /* lslices: what is still to be proposed */
     size_t at;

@@ -13,7 +13,7 @@
 #include "protocols/resp/change.h"
 #include "protocols/resp/handlers.h"
 
-enum { RULES_MAX = 256 << 10, NAME_MAX_BYTES = 255, LEVEL = 3 };
+enum { NAME_MAX_BYTES = 255, LEVEL = 3 };
 
 static const struct topology *view_of(const struct exec *x)
 {
@@ -71,17 +71,9 @@ static bool may_change(struct exec *x, struct slice name)
 static const struct topo_user *read_rules(struct exec *x, struct slice name, struct acl_rules *r)
 {
     const struct topology *v = view_of(x);
-    const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, name);
-    bool is_default = slice_eq(name, SLICE_LIT("default"));
 
-    if (u != NULL && u->rules.len != 0)
-        acl_rules_read(r, u->rules);
-    else if (u != NULL || is_default)
-        acl_rules_read(r, slice_str(is_default ? ACL_OF_DEFAULT : ACL_OF_OTHERS));
-    else
-        acl_rules_init(r);
-    r->keeps_password = u != NULL;
-    return u;
+    (void)acl_rules_of(r, v, name);
+    return v == NULL ? NULL : topo_user_find(v, name);
 }
 
 /* Proposes them; answers OK when all nodes go by them. */
@@ -97,7 +89,7 @@ static void propose_rules(struct exec *x, struct slice name, const struct topo_u
         return;
     }
     acl_rules_write(r, &text);
-    if (text.len > RULES_MAX) {
+    if (text.len > ACL_TEXT_MAX) {
         reply_error(&x->r, "ERR the rules of this user are longer than 256 KiB");
     } else {
         c = change_new(x);
@@ -432,7 +424,7 @@ void cmd_acl_dryrun(struct exec *x)
     } else if (!command_arity_ok(c, argc)) {
         reply_errorf(&x->r, "ERR wrong number of arguments for '%s' command", c->fullname);
     } else {
-        why = acl_rules_check(u, c, argv, argc, &at);
+        why = acl_rules_check(u, x->s->host, c, argv, argc, &at);
         if (why == ACL_ALLOWED) {
             reply_ok(&x->r);
             return;

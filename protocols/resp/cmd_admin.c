@@ -53,7 +53,8 @@ static void ask(struct exec *x, const struct slice *argv, uint32_t argc, bool en
     a->call.worker = x->w->worker;
     a->call.done = admin_done;
     a->call.ctl = x->s->ctl;
-    a->call.from_loopback = conn_peer_is_loopback(x->s->c);
+    conn_peer_ip(x->s->c, a->call.host);
+    a->call.by = audit_who_of(x->s->c, SLICE_NONE);
     a->call.argc = argc;
     a->call.argv = mem_alloc(bytes);
     p = (uint8_t *)(a->call.argv + argc);

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "config/config.h"
 #include "cluster/topology/topology.h"
+#include "cluster/topology/audit.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
@@ -655,6 +656,20 @@ static bool set_one(struct exec *x, struct slice name, struct slice value, bool 
     return wrong == NULL;
 }
 
+static void tell_audit(struct exec *x, struct slice name, struct slice value)
+{
+    struct buf text = {0};
+
+    buf_put_str(&text, "option:");
+    buf_put_slice(&text, name);
+    if (!audit_is_secret_option(name)) {
+        buf_put_u8(&text, '=');
+        buf_put_slice(&text, value);
+    }
+    audit_change(x->s->c, slice_str(acl_name(x->s)), "config-set", buf_slice(&text));
+    buf_fini(&text);
+}
+
 static bool named_twice(struct exec *x)
 {
     for (uint32_t i = 4; i < x->argc; i += 2) {
@@ -685,10 +700,14 @@ void cmd_config_set(struct exec *x)
     /* All are checked before the first is changed. */
     if (named_twice(x))
         return;
-    for (int apply = 0; apply < 2; apply++)
-        for (uint32_t i = 2; i < x->argc; i += 2)
+    for (int apply = 0; apply < 2; apply++) {
+        for (uint32_t i = 2; i < x->argc; i += 2) {
             if (!set_one(x, x->argv[i], x->argv[i + 1], apply != 0))
                 return;
+            if (apply != 0 && audit_is_on())
+                tell_audit(x, x->argv[i], x->argv[i + 1]);
+        }
+    }
     for (uint32_t i = 2; i < x->argc; i += 2)
         if (exec_arg_is(x, i, "requirepass") && !is_password(x, x->argv[i + 1]))
             new_password = i + 1;

@@ -271,12 +271,12 @@ struct slice command_key_flags_of(const struct command *c, const struct slice *a
 {
     bool compares = false;
 
+    if (!command_key_flags_vary(c))
+        return command_key_flags(c, i);
     if (c->id == COMMAND_BITFIELD)
         return bitfield_only_reads(argv, argc) ? SLICE_LIT("RO access") : SLICE_LIT("RW access update");
     if (c->id == COMMAND_DELEX)
         return argc == 2 ? SLICE_LIT("RM delete") : SLICE_LIT("RW delete");
-    if (c->id != COMMAND_SET)
-        return command_key_flags(c, i);
     for (uint32_t k = 3; k < argc; k++) {
         if (slice_ieq(argv[k], "get"))
             return SLICE_LIT("RW access update");

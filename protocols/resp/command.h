@@ -135,6 +135,11 @@ bool command_keys(const struct command *c, const struct slice *argv, uint32_t ar
 struct slice command_key_flags(const struct command *c, uint32_t i);
 /* The same for this call: SET without GET does not read, BITFIELD with nothing but GET does not write. */
 struct slice command_key_flags_of(const struct command *c, const struct slice *argv, uint32_t argc, uint32_t i);
+/* Whether the two may differ. */
+static inline bool command_key_flags_vary(const struct command *c)
+{
+    return c->id == COMMAND_SET || c->id == COMMAND_BITFIELD || c->id == COMMAND_DELEX;
+}
 
 /* "write" for bit 0 and so on; NULL beyond. Of categories without "@". */
 const char *command_flag_name(unsigned bit);

@@ -299,7 +299,7 @@ static int redis_acl_check_cmd(lua_State *L)
     if (c == NULL || c->handler == NULL)
         return fail(L, true, "Invalid command passed to redis.acl_check_cmd()");
     lua_pushboolean(L, h->x == NULL || h->x->s->acl == NULL ||
-                           acl_rules_check(h->x->s->acl, c, h->argv, n, &at) == ACL_ALLOWED);
+                           acl_rules_check(h->x->s->acl, h->x->s->host, c, h->argv, n, &at) == ACL_ALLOWED);
     return 1;
 }
 

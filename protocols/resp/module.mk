@@ -2,6 +2,7 @@ noinst_LIBRARIES += libresp.a
 libresp_a_SOURCES = \
 	%D%/acl.c \
 	%D%/acl.h \
+	%D%/acl_face.c \
 	%D%/acl_log.c \
 	%D%/acl_rules.c \
 	%D%/acl_rules.h \

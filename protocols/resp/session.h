@@ -83,6 +83,7 @@ struct session {
     uint32_t channels, patterns, shard_channels;
     char *name, *lib_name, *lib_ver, *user; /* owned, NULL when unset; user NULL: "default" */
     const struct acl_rules *acl; /* borrowed: what the user may do; NULL: everything (acl.h) */
+    uint8_t host[16];            /* the client's address, for rules */
     uint64_t counted_in, counted_out; /* bytes of the connection that the worker's net_in and net_out have */
     uint64_t last_word;        /* the name of the command resolved last, as it was written, if it has 3 to 8 bytes */
     const struct command *last_resolved; /* NULL: none yet */

@@ -820,6 +820,16 @@ void conn_peer_text(const struct conn *conn, char *text, size_t size)
         format_address(c->peer_family, c->peer_addr, c->peer_port, text, size);
 }
 
+void conn_peer_ip(const struct conn *conn, uint8_t ret[16])
+{
+    static const uint8_t loopback[16] = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1};
+    const struct conn_impl *c = conn_impl(conn);
+
+    memcpy(ret, c->peer_family == AF_INET6 ? c->peer_addr : loopback, 16);
+    if (c->peer_family == AF_INET)
+        memcpy(ret + 12, c->peer_addr, 4);
+}
+
 void conn_local_text(const struct conn *conn, char *text, size_t size)
 {
     const struct conn_impl *c = conn_impl(conn);

@@ -152,6 +152,7 @@ void worker_each_conn(struct worker *w, void (*fn)(struct conn *c, void *arg), v
 /* "127.0.0.1:6379", "[::1]:6379" or "unix:/path"; into text of `size`, always terminated. */
 void conn_peer_text(const struct conn *c, char *text, size_t size);
 void conn_local_text(const struct conn *c, char *text, size_t size);
+void conn_peer_ip(const struct conn *c, uint8_t ret[16]); /* IPv4 as ::ffff:a.b.c.d; unix sockets as 127.0.0.1 */
 bool conn_peer_is_loopback(const struct conn *c); /* unix sockets count as loopback */
 int conn_fd(const struct conn *c);
 /* A line in the diagnostics for an operator who looks for guessed passwords: at most one a second and protocol. */

@@ -1,5 +1,6 @@
 /* The admin threads: each runs one verb of GOMSG at a time, blocking as it likes, and mails the answer to the connection's worker. */
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -60,7 +61,7 @@ static const struct verb {
     {{"config", "get"}, 0, 1, false, true, admin_config_get},
     {{"config", "set"}, 2, 2, true, true, admin_config_set},
     {{"vhost", "list"}, 0, 0, false, true, admin_vhost_list},
-    {{"vhost", "add"}, 1, 1, true, false, admin_vhost_add},
+    {{"vhost", "add"}, 1, 64, true, false, admin_vhost_add},
     {{"vhost", "delete"}, 1, 1, true, false, admin_vhost_delete},
     {{"user", "list"}, 0, 0, false, true, admin_user_list},
     {{"user", "add"}, 2, 3, true, false, admin_user_add},
@@ -70,6 +71,13 @@ static const struct verb {
     {{"permission", "list"}, 0, 1, false, true, admin_permission_list},
     {{"permission", "set"}, 2, 5, true, false, admin_permission_set},
     {{"permission", "clear"}, 2, 2, true, false, admin_permission_clear},
+    {{"permission", "list-topic"}, 0, 1, false, true, admin_permission_list_topic},
+    {{"permission", "set-topic"}, 5, 5, true, false, admin_permission_set_topic},
+    {{"permission", "clear-topic"}, 2, 3, true, false, admin_permission_clear_topic},
+    {{"acl", "list"}, 0, 1, false, true, admin_acl_list},
+    {{"acl", "add"}, 3, 10, true, false, admin_acl_add},
+    {{"acl", "delete"}, 3, 10, true, false, admin_acl_delete},
+    {{"acl", "explain"}, 3, 9, false, true, admin_acl_explain},
     {{"snapshot"}, 0, 0, true, false, admin_snapshot},
     {{"shutdown"}, 0, 1, true, true, admin_shutdown},
 };
@@ -94,13 +102,41 @@ static void fail(struct resp_admin_call *call, int err, const char *text)
     buf_put_str(&call->answer, text);
 }
 
+/* As rules have it: "cluster.drain". */
+enum { VERB_NAME_MAX = 48 };
+static const char *name_of(const struct verb *v, char text[VERB_NAME_MAX])
+{
+    snprintf(text, VERB_NAME_MAX, "%s%s%s", v->words[0], v->words[1] == NULL ? "" : ".", v->words[1] == NULL ? "" : v->words[1]);
+    return text;
+}
+
+static bool is_about_rules(struct slice first_word)
+{
+    return slice_ieq(first_word, "permission") || slice_ieq(first_word, "acl");
+}
+
+bool admin_has_verb(struct slice name, bool is_prefix, enum access_verb *ret)
+{
+    for (const struct verb *v = verbs; v < verbs + ARRAY_LEN(verbs); v++) {
+        char text[VERB_NAME_MAX];
+        struct slice own = slice_str(name_of(v, text));
+
+        if (!slice_eq(name, RULE_ANY) && !slice_eq(name, slice_of(own.data, is_prefix ? MIN_OF(own.len, name.len) : own.len)))
+            continue;
+        if (ret != NULL)
+            *ret = !v->changes ? ACCESS_LOOKS : is_about_rules(slice_str(v->words[0])) ? ACCESS_GRANTS : ACCESS_CHANGES;
+        return true;
+    }
+    return false;
+}
+
 /* Does it make administrators, or change what one may do? */
 static bool grants_rights(const struct topology *view, const struct resp_admin_call *call)
 {
     const struct topo_user *u;
     unsigned tags; /* where the new ones stand */
 
-    if (slice_ieq(call->argv[0], "permission"))
+    if (is_about_rules(call->argv[0]) || (slice_ieq(call->argv[0], "vhost") && call->argc > 3))
         return true;
     if (!slice_ieq(call->argv[0], "user"))
         return false;
@@ -109,31 +145,32 @@ static bool grants_rights(const struct topology *view, const struct resp_admin_c
     return (u != NULL && topo_tags_administer(u->tags)) || (tags < call->argc && topo_tags_administer(call->argv[tags]));
 }
 
-/* ctl.sock is the server's own user's, and others show by a login who they are. 127.0.0.1 is open to every account
- * of the machine: it may look after the node, but not make itself an administrator, who also gets in from outside. */
-static bool is_allowed(struct admin *a, const struct resp_admin_call *call, bool changes)
+/* ctl.sock is the server's own user's, so that no rule can lock the operator out. */
+static bool is_allowed(struct admin *a, const struct resp_admin_call *call, const struct verb *v, bool *ret_by_rule)
 {
-    enum topo_rights rights = TOPO_USES;
+    char name[VERB_NAME_MAX];
+    struct access_question q = {.kind = RULE_VERB, .operations = MAY_RUN, .name = slice_str(name_of(v, name)), .host = call->host};
     const struct topology *view;
-    const struct topo_user *u;
-    bool allowed;
+    struct access_rights *rights;
+    struct access_verdict d;
 
     if (call->ctl)
         return true;
     view = topology_pin(a->server->topology);
-    u = call->user.data == NULL ? NULL : topo_user_find(view, call->user); /* NULL, too: deleted since the login */
-    if (u != NULL)
-        rights = topo_user_rights(u);
-    allowed = rights >= (changes ? TOPO_ADMINISTERS : TOPO_MONITORS) ||
-              (call->from_loopback && !(changes && grants_rights(view, call)));
+    q.verb = !v->changes ? ACCESS_LOOKS : grants_rights(view, call) ? ACCESS_GRANTS : ACCESS_CHANGES;
+    rights = access_rights_new(view, call->user.data == NULL ? ACCESS_NOBODY_OF_REDIS : call->user);
+    d = access_decide(rights, view, &q);
     topology_unpin(a->server->topology);
-    return allowed;
+    access_rights_free(rights);
+    *ret_by_rule = d.rule != NULL;
+    return d.allowed;
 }
 
 static void run(struct admin *a, struct resp_admin_call *call)
 {
     unsigned words = 0;
     const struct verb *v = find_verb(call, &words);
+    bool by_rule = false;
     json_t *answer;
     char *text;
 
@@ -146,9 +183,10 @@ static void run(struct admin *a, struct resp_admin_call *call)
         fail(call, ERR_SYNTAX, "wrong number of arguments for this GOMSG verb");
         return;
     }
-    if (!is_allowed(a, call, v->changes)) {
+    if (!is_allowed(a, call, v, &by_rule)) {
         fail(call, ERR_ACCESS,
-             v->changes ? "this needs an administrator: use the control socket in the data directory, or log in as a user with the tag administrator (gomsgctl -u NAME); guest needs another password for that"
+             by_rule      ? "a rule denies this verb; gomsgctl acl explain shows which"
+             : v->changes ? "this needs an administrator: use the control socket in the data directory, or log in as a user with the tag administrator (gomsgctl -u NAME); guest needs another password for that"
                         : "log in as a user with the tag monitoring or administrator (gomsgctl -u NAME)");
         return;
     }
@@ -167,6 +205,31 @@ static void run(struct admin *a, struct resp_admin_call *call)
     buf_put_str(&call->answer, text);
     free(text);
     json_decref(answer);
+}
+
+/* Verbs that only look are told when they are refused: monitoring asks them all day. Passwords stand
+ * behind a user's name, and an argument too many may be one, too. */
+static void tell_audit(struct resp_admin_call *call)
+{
+    unsigned words = 0, told = call->argc;
+    const struct verb *v = find_verb(call, &words);
+    char name[VERB_NAME_MAX];
+    struct buf arguments = {0};
+
+    if (!audit_is_on() || v == NULL || (!v->changes && call->err != ERR_ACCESS) || call->err == ERR_SYNTAX)
+        return;
+    if ((slice_ieq(call->argv[0], "user") && v->handle != admin_user_tags) ||
+        (v->handle == admin_config_set && (call->err != 0 || audit_is_secret_option(call->argv[words]))))
+        told = MIN_OF(told, words + 1);
+    for (unsigned i = words; i < call->argc; i++) {
+        bool is_tags = v->handle == admin_user_add && i == words + 2 && call->err == 0;
+
+        buf_put_str(&arguments, i == words ? "" : " ");
+        buf_put_slice(&arguments, i < told || is_tags ? call->argv[i] : SLICE_LIT("***"));
+    }
+    call->by.user = call->user.data == NULL && !call->ctl ? ACCESS_NOBODY_OF_REDIS : call->user;
+    audit_verb(&call->by, name_of(v, name), buf_slice(&arguments), call->err);
+    buf_fini(&arguments);
 }
 
 static void deliver(struct worker *w, struct mail *m)
@@ -199,6 +262,7 @@ static void *admin_thread(void *arg)
             l->tail = &l->head;
         mutex_unlock(&a->lock);
         run(a, call);
+        tell_audit(call);
         call->mail.deliver = deliver;
         worker_post(call->worker, &call->mail);
     }

@@ -1,5 +1,4 @@
 /* GOMSG config, vhost, user, permission, snapshot, shutdown: what reads or changes settings and the topology. On the admin thread. */
-#include <regex.h>
 #include <semaphore.h>
 #include <signal.h>
 #include <stdio.h>
@@ -128,23 +127,32 @@ json_t *admin_vhost_list(struct server *s, unsigned argc, const struct slice *ar
 
 json_t *admin_vhost_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
+    /* A new virtual host nobody may enter would surprise: unless users are named, the default user gets what it has in "/". */
+    const struct slice guest = SLICE_LIT("guest"), *users = argc > 1 ? argv + 1 : &guest;
+    const struct topology *view = topology_pin(s->topology);
     struct topology_proposal p = {0};
     int err;
 
-    (void)argc;
+    for (unsigned i = 1; i < argc && why->len == 0; i++)
+        if (topo_user_find(view, argv[i]) == NULL)
+            buf_printf(why, "there is no user \"%.*s\"", (int)MIN_OF(argv[i].len, 100u), (const char *)argv[i].data);
+    topology_unpin(s->topology);
+    if (why->len != 0)
+        return NULL;
     topo_cmd_vhost_add(&p.command, argv[0]);
     err = propose(s, &p);
     if (err < 0) {
         buf_put_str(why, err == ERR_EXISTS ? "this virtual host exists already" : topology_answer_text(err));
         return NULL;
     }
-    /* A new virtual host nobody may enter would surprise: the default user gets what it has in "/". */
-    p = (struct topology_proposal){0};
-    topo_cmd_permission_put(&p.command, &(struct topo_permission){SLICE_LIT("guest"), argv[0], SLICE_LIT(".*"), SLICE_LIT(".*"), SLICE_LIT(".*")});
-    err = propose(s, &p);
-    if (err < 0 && err != ERR_NOT_FOUND) {
-        buf_put_str(why, topology_answer_text(err));
-        return NULL;
+    for (unsigned i = 0; i < MAX_OF(argc - 1, 1u); i++) {
+        p = (struct topology_proposal){0};
+        topo_cmd_permission_put(&p.command, &(struct topo_permission){users[i], argv[0], SLICE_LIT(".*"), SLICE_LIT(".*"), SLICE_LIT(".*")});
+        err = propose(s, &p);
+        if (err < 0 && err != ERR_NOT_FOUND) {
+            buf_put_str(why, topology_answer_text(err));
+            return NULL;
+        }
     }
     return done();
 }
@@ -339,23 +347,6 @@ json_t *admin_permission_list(struct server *s, unsigned argc, const struct slic
     return NULL;
 }
 
-/* A pattern that cannot be read would match nothing, and nobody would know why. */
-static bool check_pattern(struct slice pattern, struct buf *why)
-{
-    char *text = mem_strdup_slice(pattern), reason[200];
-    regex_t compiled;
-    int err = pattern.len > 1024 || strlen(text) != pattern.len ? REG_ESPACE : regcomp(&compiled, text, REG_EXTENDED | REG_NOSUB);
-
-    if (err == 0) {
-        regfree(&compiled);
-    } else {
-        regerror(err, NULL, reason, sizeof(reason));
-        buf_printf(why, "\"%.100s\" is no regular expression (POSIX, extended): %s", text, reason);
-    }
-    mem_free(text);
-    return err == 0;
-}
-
 json_t *admin_permission_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     const struct slice *patterns = argc == 5 ? argv + 2 : everything;
@@ -367,7 +358,7 @@ json_t *admin_permission_set(struct server *s, unsigned argc, const struct slice
         return NULL;
     }
     for (unsigned i = 0; i < 3; i++) {
-        if (!check_pattern(patterns[i], why))
+        if (!rule_regex_check(patterns[i], why))
             return NULL;
     }
     user = topo_user_find(topology_pin(s->topology), argv[0]) != NULL;

@@ -42,6 +42,7 @@ struct server {
     struct kafka_front *kafka;
     struct amqp_front *amqp;
     struct admin *admin;
+    struct server_audit *audit; /* NULL: off */
     struct server_listener listeners[SERVER_LISTENERS_MAX];
     unsigned listener_count; /* atomic: grows while the node serves */
     enum server_state state; /* atomic */
@@ -101,6 +102,12 @@ void server_sweep_logs(struct log_store *logs, struct topology_store *topology);
 /* ERR_CORRUPT, and says why: the topology is this node's alone, and there are logs of queues or topics that it has not seen yet. In a cluster's only node: as soon as it is a member. */
 int server_check_topology(struct server *s);
 
+/* ---- audit.c: writes the audit stream; on the main thread ------------------------------------------------------------ */
+int server_audit_start(struct server *s); /* before there are other threads */
+void server_audit_reopen(struct server *s);
+void server_audit_leave(struct server *s); /* the topic gets no more: before the partitions stop */
+void server_audit_stop(struct server *s);
+
 /* ---- damage.c ----------------------------------------------------------------------------------------------------------- */
 typedef void server_damage_fn(void *arg, const char *what); /* a sentence; `fn` may call nothing of a log */
 /* Tells of what is out of service since its data is damaged and there is no other copy; how many there are. `v`: pinned. */
@@ -115,6 +122,9 @@ void admin_stop(struct admin *a); /* answers what waits, joins the thread; later
 void admin_free(struct admin *a); /* after admin_stop and workers_stop */
 /* A resp_admin_submit; arg is the admin. */
 void admin_submit(void *arg, struct resp_admin_call *call);
+
+/* Whether a verb has this name in rules ("cluster.drain", "*"), or one that begins so. ret may be NULL. */
+bool admin_has_verb(struct slice name, bool is_prefix, enum access_verb *ret);
 
 /* A verb's handler: on the admin thread, which may block. Returns the answer (owned), or NULL with the error's text in `why`. */
 typedef json_t *admin_handler(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -144,6 +154,9 @@ json_t *admin_cluster_undrain(struct server *s, unsigned argc, const struct slic
 json_t *admin_cluster_remove(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 /* admin_doctor.c */
 json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+/* admin_acl.c */
+admin_handler admin_acl_list, admin_acl_add, admin_acl_delete, admin_acl_explain;
+admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_permission_clear_topic;
 /* admin_change.c */
 json_t *admin_config_get(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_config_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);

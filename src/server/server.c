@@ -707,6 +707,7 @@ static void reload(struct server *s, const char *file, int argc, char **argv)
         config_reload(s->config, next, &text);
         config_free(next);
     }
+    audit_verb(&(struct audit_who){.protocol = "signal"}, "reload", slice_str(file == NULL ? "" : file), err < 0 ? ERR_INVALID : 0);
     join_lines(&text);
     diag(err < 0 ? DIAG_ERROR : DIAG_INFO, err < 0 ? "the configuration was not reloaded" : "the configuration was reloaded",
          "report=\"%.*s\"", (int)MIN_OF(text.len, 1000u), text.len == 0 ? "" : (const char *)text.data);
@@ -748,6 +749,7 @@ static int serve(struct server *s, int signals, const char *file, int argc, char
         if (fds[0].revents == 0 || read(signals, &info, sizeof(info)) != sizeof(info))
             continue;
         if (info.ssi_signo == SIGHUP) {
+            server_audit_reopen(s);
             reload(s, file, argc, argv);
             continue;
         }
@@ -767,6 +769,8 @@ static int start(struct server *s)
 {
     int err = lock_data_dir(s);
 
+    if (err == 0)
+        err = server_audit_start(s);
     if (err == 0)
         err = open_workers(s);
     if (err == 0)
@@ -813,12 +817,14 @@ static void stop(struct server *s)
     admin_stop(s->admin);
     if (s->workers != NULL)
         on_first_worker(s, close_listeners);
+    server_audit_leave(s);
     server_leave_cluster(s);
     partitions_stop(s->partitions);
     if (s->workers != NULL)
         workers_stop(s->workers);
     admin_free(s->admin);
     topology_close(s->topology);
+    server_audit_stop(s);
     replication_free(s->replication); /* what it proposed was answered, or never will be */
     member_free(s->member);
     amqp_front_free(s->amqp);

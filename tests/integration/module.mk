@@ -30,8 +30,11 @@ integration_tests = \
 	%D%/many_test.py \
 	%D%/long_test.py \
 	%D%/ctl_test.py \
+	%D%/access_test.py \
+	%D%/audit_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/redis_data_test.py \
 	%D%/resp_test.py
 TESTS += $(integration_tests)
+EXTRA_DIST += %D%/access_wire.py
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/node.py %D%/run %D%/wire.py

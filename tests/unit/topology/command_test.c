@@ -9,6 +9,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "cluster/raft/raft_log.h"
+#include "cluster/topology/rule.h"
 #include "cluster/topology/state.h"
 #include "log/effect.h"
 
@@ -46,6 +47,9 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_PERMISSION_PUT: topo_cmd_permission_put(b, &(struct topo_permission){.user = s, .vhost = slash, .configure = s, .write = s, .read = s}); break;
     case TOPO_CMD_PERMISSION_DELETE:
         topo_cmd_permission_delete(b, SLICE_LIT("guest"), slash);
+        break;
+    case TOPO_CMD_RULES_CHANGE:
+        topo_cmd_rules_change(b, true, &(struct topo_rule){.user = s, .name = s, .vhost = slash, .exchange = s, .host = RULE_ANY, .kind = RULE_ROUTING_KEY, .form = RULE_PREFIX, .operations = MAY_READ, .deny = true});
         break;
     case TOPO_CMD_EXCHANGE_DECLARE:
         topo_cmd_exchange_declare(b, &(struct topo_exchange){.vhost = slash, .name = s, .type = TOPO_TOPIC, .durable = true, .internal = true, .args = s});
@@ -161,6 +165,7 @@ static const struct {
     {TOPO_CMD_USER_RULES, 0xf86e73cc},
     {TOPO_CMD_PERMISSION_PUT, 0xfaec3a93},
     {TOPO_CMD_PERMISSION_DELETE, 0x46de4b41},
+    {TOPO_CMD_RULES_CHANGE, 0},
     {TOPO_CMD_EXCHANGE_DECLARE, 0xb908e941},
     {TOPO_CMD_EXCHANGE_DELETE, 0x49383eaa},
     {TOPO_CMD_QUEUE_DECLARE, 0x42886600},

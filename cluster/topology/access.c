@@ -1,0 +1,378 @@
+#include "cluster/topology/access.h"
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "cluster/topology/audit.h"
+#include "cluster/topology/object.h"
+
+enum { CACHED_USERS_MAX = 4096 };
+
+/* A rule, made ready to be asked. */
+struct entry {
+    struct topo_rule *rule; /* owned */
+    uint32_t operations;    /* with those that follow from them */
+    uint32_t selector;      /* 0: in all */
+    bool of_permission;     /* its vhost is one, though that be called "*" */
+    /* Every name that matches begins with `fixed`, and the test says what must hold beyond that. */
+    struct slice fixed;
+    enum { WHOLE, BEGINNING, GLOB, REGEX, NEVER } test;
+    regex_t *regex; /* owned */
+    struct rule_hosts hosts;
+};
+
+struct entries {
+    struct entry *items; /* owned */
+    uint32_t count, cap;
+};
+
+struct access_rights {
+    struct slice user; /* owned */
+    enum topo_rights tagged;
+    struct entries denied[RULE_KINDS], allowed[RULE_KINDS];
+};
+
+/* ---- gathering ---- */
+
+/* As in Kafka, whoever may do something with a resource may know of it, and denials imply nothing. */
+static uint32_t with_implied(const struct topo_rule *r)
+{
+    uint32_t may = r->operations;
+
+    if (may & MAY_ALL)
+        return UINT32_MAX;
+    if (!r->deny && (may & (MAY_READ | MAY_WRITE | MAY_DELETE | MAY_ALTER)))
+        may |= MAY_DESCRIBE;
+    if (!r->deny && (may & MAY_ALTER_CONFIGS))
+        may |= MAY_DESCRIBE_CONFIGS;
+    return may;
+}
+
+/* What stands before the first character of a glob that is not itself. */
+static struct slice fixed_part(struct slice glob)
+{
+    size_t n = 0;
+
+    while (n < glob.len && memchr("*?[\\", glob.data[n], 4) == NULL)
+        n++;
+    return slice_of(glob.data, n);
+}
+
+static void prepare_name(struct entry *e, struct slice user)
+{
+    const struct topo_rule *r = e->rule;
+
+    e->fixed = r->name;
+    if (r->form == RULE_REGEX) {
+        e->fixed.len = 0;
+        e->regex = mem_alloc(sizeof(*e->regex));
+        e->test = rule_regex_compile(e->regex, r->name, user, r->vhost) == 0 ? REGEX : NEVER;
+        if (e->test == NEVER) {
+            mem_free(e->regex);
+            e->regex = NULL;
+        }
+    } else if (r->form == RULE_GLOB) {
+        e->fixed = fixed_part(r->name);
+        e->test = e->fixed.len == r->name.len                                           ? WHOLE
+                  : e->fixed.len + 1 == r->name.len && r->name.data[e->fixed.len] == '*' ? BEGINNING
+                                                                                         : GLOB;
+    } else if (r->form == RULE_LITERAL && slice_eq(r->name, RULE_ANY) && !(e->of_permission && r->kind == RULE_VHOST)) {
+        e->fixed.len = 0;
+        e->test = BEGINNING;
+    } else {
+        e->test = r->form == RULE_PREFIX ? BEGINNING : WHOLE;
+    }
+}
+
+static void add(struct access_rights *r, const struct topo_rule *rule, uint32_t selector, bool of_permission)
+{
+    struct entries *list = rule->deny ? &r->denied[rule->kind] : &r->allowed[rule->kind];
+    struct entry e = {.operations = with_implied(rule), .selector = selector, .of_permission = of_permission};
+
+    if (!rule_hosts_read(rule->host, &e.hosts))
+        return;
+    e.rule = topo_rule_copy(rule);
+    prepare_name(&e, r->user);
+    if (list->count == list->cap) {
+        list->cap = list->cap == 0 ? 2 : list->cap * 2;
+        list->items = mem_realloc(list->items, list->cap * sizeof(e));
+    }
+    list->items[list->count++] = e;
+}
+
+void access_rights_give(struct access_rights *r, const struct topo_rule *rule, uint32_t selector)
+{
+    add(r, rule, selector, false);
+}
+
+static bool take_of_permission(const struct topo_rule *rule, void *arg)
+{
+    add(arg, rule, 0, true);
+    return true;
+}
+
+static bool take(const struct topo_rule *rule, void *arg)
+{
+    struct access_rights *r = arg;
+
+    if ((slice_eq(rule->user, r->user) || slice_eq(rule->user, RULE_ANY)) &&
+        !(rule->deny && r->tagged == TOPO_ADMINISTERS))
+        add(r, rule, 0, false);
+    return true;
+}
+
+static bool take_permission(struct slice key, void *value, void *arg)
+{
+    (void)key;
+    topo_permission_rules(value, take_of_permission, arg);
+    return true;
+}
+
+struct access_rights *access_rights_new(const struct topology *v, struct slice user)
+{
+    struct access_rights *r = mem_zalloc(sizeof(*r));
+    const struct topo_user *u;
+    struct buf key = {0};
+
+    r->user = slice_of(mem_strdup_slice(user), user.len);
+    if (v == NULL)
+        return r;
+    u = topo_user_find(v, user);
+    /* A tag on such a name would make an administrator of everybody. */
+    if (u != NULL && !slice_eq(user, ACCESS_NOBODY_OF_KAFKA) && !slice_eq(user, ACCESS_NOBODY_OF_REDIS))
+        r->tagged = topo_user_rights(u);
+    topo_key_permission(&key, user, SLICE_NONE);
+    pmap_each_prefix(&v->permissions, buf_slice(&key), take_permission, r);
+    buf_fini(&key);
+    topo_each_rule(v, take, r);
+    return r;
+}
+
+static void entries_fini(struct entries *list)
+{
+    for (uint32_t i = 0; i < list->count; i++) {
+        if (list->items[i].regex != NULL)
+            regfree(list->items[i].regex);
+        mem_free(list->items[i].regex);
+        mem_free(list->items[i].rule);
+    }
+    mem_free(list->items);
+}
+
+void access_rights_free(struct access_rights *r)
+{
+    if (r == NULL)
+        return;
+    for (unsigned i = 0; i < RULE_KINDS; i++) {
+        entries_fini(&r->denied[i]);
+        entries_fini(&r->allowed[i]);
+    }
+    mem_free((void *)r->user.data);
+    mem_free(r);
+}
+
+bool access_rights_deny_some(const struct access_rights *r, enum rule_kind kind)
+{
+    return r->denied[kind].count != 0;
+}
+
+/* ---- deciding ---- */
+
+static inline bool begins_with(struct slice name, struct slice first)
+{
+    return name.len >= first.len && (first.len == 0 || memcmp(name.data, first.data, first.len) == 0);
+}
+
+static inline bool name_matches(const struct entry *e, struct slice name)
+{
+    regmatch_t whole = {0, (regoff_t)name.len}; /* whatever bytes the name has, a zero included */
+
+    if (!begins_with(name, e->fixed))
+        return false;
+    if (e->test == BEGINNING)
+        return true;
+    if (e->test == GLOB)
+        return slice_glob(e->rule->name, name, false);
+    if (e->test == REGEX)
+        return regexec(e->regex, name.len == 0 ? "" : (const char *)name.data, 0, &whole, REG_STARTEND) == 0;
+    return e->test == WHOLE && name.len == e->fixed.len;
+}
+
+/* Redis allows a pattern that a rule has as it stands. A denial holds as soon as one name might
+ * match both. */
+static bool pattern_matches(const struct entry *e, struct slice pattern)
+{
+    struct slice fixed = fixed_part(pattern);
+
+    if (!e->rule->deny)
+        return slice_eq(e->rule->name, pattern) || slice_eq(e->rule->name, RULE_ANY);
+    if (e->test == WHOLE)
+        return slice_glob(pattern, e->fixed, false);
+    return begins_with(fixed, e->fixed) || begins_with(e->fixed, fixed);
+}
+
+static bool is_within(const struct entry *e, const struct access_question *q)
+{
+    const struct topo_rule *r = e->rule;
+
+    return (slice_eq(r->vhost, q->vhost) || (slice_eq(r->vhost, RULE_ANY) && !e->of_permission)) &&
+           (slice_eq(r->exchange, q->exchange) || slice_eq(r->exchange, RULE_ANY));
+}
+
+static inline bool applies(const struct entry *e, const struct access_question *q)
+{
+    return (e->selector == 0 || e->selector == q->selector) && (q->vhost.len == 0 || is_within(e, q)) &&
+           (e->hosts.bits == 0 || rule_hosts_have(&e->hosts, q->host)) &&
+           (q->is_pattern ? pattern_matches(e, q->name) : name_matches(e, q->name));
+}
+
+static bool is_local(const uint8_t host[16])
+{
+    static const struct rule_hosts v4 = {{[10] = 0xff, [11] = 0xff, [12] = 127}, 104}, v6 = {{[15] = 1}, 128};
+
+    return rule_hosts_have(&v4, host) || rule_hosts_have(&v6, host);
+}
+
+static struct access_verdict because(bool allowed, const char *why)
+{
+    return (struct access_verdict){.allowed = allowed, .why = why};
+}
+
+static bool is_audit_topic(const struct access_question *q)
+{
+    return q->kind == RULE_TOPIC && slice_eq(q->name, AUDIT_TOPIC);
+}
+
+static struct access_verdict usual_of_kafka(const struct access_rights *r, const struct topology *v,
+                                            const struct access_question *q)
+{
+    if (r->tagged == TOPO_ADMINISTERS)
+        return because(true, "the user is an administrator");
+    if (is_audit_topic(q))
+        return because(false, "the audit topic is for administrators and those whom a rule allows");
+    if (topo_rules_name(v, q->kind, q->name))
+        return because(false, "rules name the resource, and none of them allows this");
+    /* Whoever alters the cluster writes rules and sets passwords, and so may do everything. */
+    if (q->kind == RULE_CLUSTER && (q->operations & MAY_ALTER) &&
+        !(slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) && is_local(q->host)))
+        return because(false, "this needs an administrator, or a rule that allows it");
+    return because(true, "no rule names the resource");
+}
+
+/* As in RabbitMQ, a user's first topic permission on an exchange ends the freedom there. */
+static struct access_verdict usual_of_routing_keys(const struct access_rights *r, const struct access_question *q)
+{
+    const struct entries *list = &r->allowed[RULE_ROUTING_KEY];
+
+    for (uint32_t i = 0; i < list->count; i++)
+        if (is_within(&list->items[i], q))
+            return because(false, "the user has rules for this exchange, and none of them allows this");
+    return because(true, "the user has no rule that allows routing keys on this exchange");
+}
+
+/* 127.0.0.1 is open to every account of the machine: it may look after the node, but not make
+ * itself an administrator, who also gets in from outside. */
+static struct access_verdict usual_of_verbs(const struct access_rights *r, const struct access_question *q)
+{
+    if (r->tagged >= (q->verb == ACCESS_LOOKS ? TOPO_MONITORS : TOPO_ADMINISTERS))
+        return because(true, "the user has the tag for it");
+    if (q->verb != ACCESS_GRANTS && is_local(q->host))
+        return because(true, "the client is on the server's machine");
+    return because(false, q->verb == ACCESS_LOOKS ? "this needs the tag monitoring or administrator"
+                                                  : "this needs the tag administrator");
+}
+
+static struct access_verdict usual(const struct access_rights *r, const struct topology *v,
+                                   const struct access_question *q)
+{
+    if (rule_kinds[q->kind].face == FACE_KAFKA)
+        return usual_of_kafka(r, v, q);
+    if (q->kind == RULE_ROUTING_KEY)
+        return usual_of_routing_keys(r, q);
+    return q->kind == RULE_VERB ? usual_of_verbs(r, q) : because(false, "no rule allows it");
+}
+
+struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
+                                    const struct access_question *q)
+{
+    const struct entries *denied = &r->denied[q->kind], *allowed = &r->allowed[q->kind];
+    uint32_t reading = MAY_READ | MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS, missing = q->operations;
+
+    if (is_audit_topic(q) && (q->operations & ~reading) &&
+        (r->tagged != TOPO_ADMINISTERS || (q->operations & (MAY_WRITE | MAY_CREATE))))
+        return because(false, "only the server writes the audit topic, and only administrators change it");
+    for (uint32_t i = 0; i < denied->count; i++)
+        if ((denied->items[i].operations & q->operations) && applies(&denied->items[i], q))
+            return (struct access_verdict){.rule = denied->items[i].rule};
+    /* No rule lets a user hand out rights, or it could give itself all others. */
+    for (uint32_t i = 0; i < allowed->count && q->verb != ACCESS_GRANTS; i++) {
+        const struct entry *e = &allowed->items[i];
+        /* In Redis' line one pattern has to allow all that a command does with a key. */
+        bool helps = e->selector != 0 ? (e->operations & q->operations) == q->operations : (e->operations & missing) != 0;
+
+        if (!helps || !applies(e, q))
+            continue;
+        missing &= ~e->operations;
+        if (missing == 0)
+            return (struct access_verdict){.allowed = true, .rule = e->rule};
+    }
+    return usual(r, v, q);
+}
+
+/* Tries a name for each rule that allows, and one that only a rule for all names matches. */
+bool access_allows_some(const struct access_rights *r, const struct topology *v, const struct access_question *q)
+{
+    const struct entries *allowed = &r->allowed[q->kind];
+    struct access_question one = *q;
+
+    for (uint32_t i = 0; i < allowed->count; i++) {
+        uint8_t name[RULE_TEXT_MAX + 1] = {0};
+        const struct entry *e = &allowed->items[i];
+
+        memcpy(name, e->fixed.data, e->fixed.len);
+        one.name = slice_of(name, e->fixed.len + (e->test == BEGINNING));
+        if (access_decide(r, v, &one).allowed)
+            return true;
+    }
+    one.name = SLICE_LIT("");
+    return access_decide(r, v, &one).allowed;
+}
+
+bool access_is_granted(const struct access_rights *r, const struct topology *v, const struct access_question *q)
+{
+    struct access_verdict d = access_decide(r, v, q);
+
+    return d.allowed && (d.rule != NULL || r->tagged == TOPO_ADMINISTERS);
+}
+
+/* ---- a worker's cache ---- */
+
+static bool free_cached(struct slice key, void *value, void *arg)
+{
+    (void)key;
+    (void)arg;
+    access_rights_free(value);
+    return true;
+}
+
+void access_cache_fini(struct access_cache *c)
+{
+    pmap_each_prefix(&c->users, SLICE_NONE, free_cached, NULL);
+    pmap_free(&c->users);
+    *c = (struct access_cache){0};
+}
+
+const struct access_rights *access_cache_get(struct access_cache *c, const struct topology *v, struct slice user)
+{
+    struct access_rights *r = c->rights_index == v->rights_index ? pmap_get(&c->users, user) : NULL;
+    struct pmap_retired replaced = {0};
+
+    if (GM_LIKELY(r != NULL))
+        return r;
+    if (c->rights_index != v->rights_index || c->users.count == CACHED_USERS_MAX)
+        access_cache_fini(c);
+    c->rights_index = v->rights_index;
+    r = access_rights_new(v, user);
+    (void)pmap_put(&c->users, user, r, &replaced);
+    pmap_retired_free(&replaced);
+    return r;
+}

@@ -1,0 +1,62 @@
+/* The one place that decides who may do what, for every protocol and the admin verbs.
+ *
+ * 1. A rule that denies it: no. Administrators are denied nothing by the table.
+ * 2. A rule that allows it: yes.
+ * 3. Else what holds for the kind of resource without a rule (docs/access.md).
+ *
+ * The rules of one user are gathered from a view into `rights`, which need that view no more and
+ * hold until topology.rights_index changes. Rights and caches belong to one thread. */
+#ifndef GM_CLUSTER_TOPOLOGY_ACCESS_H
+#define GM_CLUSTER_TOPOLOGY_ACCESS_H
+
+#include "cluster/topology/rule.h"
+
+/* Clients that have not logged in, by the names that their protocols have for them. */
+#define ACCESS_NOBODY_OF_KAFKA SLICE_LIT("ANONYMOUS")
+#define ACCESS_NOBODY_OF_REDIS SLICE_LIT("default")
+
+struct access_rights;
+/* Those of the table and of RabbitMQ's permissions; the user need not exist. `v` NULL: none. */
+struct access_rights *access_rights_new(const struct topology *v, struct slice user);
+void access_rights_free(struct access_rights *r); /* NULL is fine */
+/* Adds a rule of Redis' line, which counts within its selector (from 1 on) only. */
+void access_rights_give(struct access_rights *r, const struct topo_rule *rule, uint32_t selector);
+bool access_rights_deny_some(const struct access_rights *r, enum rule_kind kind);
+
+/* What a verb asks of a user for whom no rule exists. */
+enum access_verb { ACCESS_LOOKS, ACCESS_CHANGES, ACCESS_GRANTS };
+
+struct access_question {
+    enum rule_kind kind;
+    uint32_t operations; /* all of them */
+    struct slice name, vhost, exchange;
+    const uint8_t *host;   /* 16 bytes */
+    uint32_t selector;     /* of keys and channels */
+    bool is_pattern;       /* the name is a glob, and all that it matches is meant */
+    enum access_verb verb; /* of verbs */
+};
+
+struct access_verdict {
+    bool allowed;
+    const struct topo_rule *rule; /* that decided, borrowed from the rights; NULL: see `why` */
+    const char *why;              /* static */
+};
+
+/* `v` is looked at for Kafka's kinds only. */
+struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
+                                    const struct access_question *q);
+/* The same for some resource of the kind, whatever its name. */
+bool access_allows_some(const struct access_rights *r, const struct topology *v, const struct access_question *q);
+/* Whether the operation was given to the user, rather than being open to all. */
+bool access_is_granted(const struct access_rights *r, const struct topology *v, const struct access_question *q);
+
+/* The rights of the users that a worker has seen lately. Zeros are an empty one. */
+struct access_cache {
+    struct pmap users;
+    uint64_t rights_index;
+};
+/* Valid until the next call. */
+const struct access_rights *access_cache_get(struct access_cache *c, const struct topology *v, struct slice user);
+void access_cache_fini(struct access_cache *c);
+
+#endif

@@ -1,0 +1,99 @@
+/* What a client's command of the topology does, in the words of the audit stream. Of users and
+ * settings only the name is read: what follows it may be secret. */
+#include <ctype.h>
+
+#include "base/check.h"
+#include "cluster/topology/audit.h"
+#include "cluster/topology/commands.h"
+
+static void put_named(struct buf *out, const char *kind, struct slice name)
+{
+    buf_put_str(out, kind);
+    buf_put_slice(out, name);
+}
+
+static void put_scoped(struct buf *out, const char *kind, struct reader *r)
+{
+    struct slice vhost = reader_lslice(r);
+
+    put_named(out, kind, reader_lslice(r));
+    put_named(out, " in ", vhost);
+}
+
+static void put_queue(struct buf *out, const struct topo_queue *q)
+{
+    put_named(out, "queue:", q == NULL ? SLICE_NONE : q->name);
+    put_named(out, " in ", q == NULL ? SLICE_NONE : q->vhost);
+}
+
+static void put_binding(struct buf *out, const struct topology *v, struct reader *r)
+{
+    const struct topo_exchange *source = topo_exchange_by_id(v, reader_be64(r)), *x;
+    bool to_queue = reader_u8(r) == TOPO_TO_QUEUE;
+    uint64_t destination = reader_be64(r);
+
+    put_named(out, "routing-key:", reader_lslice(r));
+    put_named(out, " on ", source == NULL ? SLICE_NONE : source->name);
+    buf_put_str(out, " to ");
+    if (to_queue) {
+        put_queue(out, topo_queue_by_id(v, destination));
+    } else if ((x = topo_exchange_by_id(v, destination)) != NULL) {
+        put_named(out, "exchange:", x->name);
+        put_named(out, " in ", x->vhost);
+    }
+}
+
+static void put_resource(struct buf *out, const struct topology *v, unsigned command, struct reader *r)
+{
+    const char *name = topo_command_name(command);
+
+    if (command == TOPO_CMD_BIND || command == TOPO_CMD_UNBIND)
+        put_binding(out, v, r);
+    else if (command == TOPO_CMD_QUEUE_DELETE)
+        put_queue(out, topo_queue_by_id(v, reader_be64(r)));
+    else if (command == TOPO_CMD_QUEUE_DECLARE)
+        put_scoped(out, "queue:", r);
+    else if (strncmp(name, "EXCHANGE_", 9) == 0)
+        put_scoped(out, "exchange:", r);
+    else if (strncmp(name, "TOPIC_", 6) == 0)
+        put_named(out, "topic:", reader_lslice(r));
+    else if (strncmp(name, "USER_", 5) == 0)
+        put_named(out, "user:", reader_lslice(r));
+    else if (strncmp(name, "CONFIG_", 7) == 0)
+        put_named(out, "setting:", reader_lslice(r));
+}
+
+struct describing {
+    audit_describe_fn *fn;
+    void *arg;
+};
+
+static void describe_rule(bool add, const struct topo_rule *r, void *arg)
+{
+    const struct describing *d = arg;
+    struct buf text = {0};
+
+    rule_write(&text, r);
+    d->fn(add ? "rule-add" : "rule-delete", buf_slice(&text), d->arg);
+    buf_fini(&text);
+}
+
+void audit_describe(const struct topology *v, struct slice command, audit_describe_fn *fn, void *arg)
+{
+    struct reader r = reader_of(command);
+    unsigned number = reader_u8(&r);
+    const char *name = topo_command_name(number);
+    struct buf resource = {0};
+    char action[40] = "";
+
+    CHECK(name != NULL);
+    if (number == TOPO_CMD_RULES_CHANGE) {
+        topo_rules_change_each(command, describe_rule, &(struct describing){fn, arg});
+        return;
+    }
+    for (size_t i = 0; name[i] != '\0' && i + 1 < sizeof(action); i++)
+        action[i] = (char)(name[i] == '_' ? '-' : tolower(name[i]));
+    put_resource(&resource, v, number, &r);
+    fn(action, buf_slice(&resource), arg);
+    buf_fini(&resource);
+}

@@ -1,0 +1,83 @@
+/* The table of rules in the state machine. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/topology/state_private.h"
+
+void topo_insert_rule(struct topo_state *s, const struct topo_rule *from)
+{
+    struct topo_rule *o = topo_rule_copy(from);
+    struct buf key = {0};
+
+    rule_key(&key, o);
+    topo_retire_object(s, pmap_put(&s->v.rules, buf_slice(&key), o, &s->retired.nodes));
+    buf_fini(&key);
+}
+
+static void remove_rule(struct topo_state *s, const struct topo_rule *r)
+{
+    struct buf key = {0};
+
+    rule_key(&key, r);
+    topo_retire_object(s, pmap_remove(&s->v.rules, buf_slice(&key), &s->retired.nodes));
+    buf_fini(&key);
+}
+
+int topo_apply_rules_change(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    uint32_t count = reader_be32(r);
+    struct reader again = *r;
+    uint64_t after = s->v.rules.count;
+    bool valid = true, of_redis = false;
+    struct topo_rule rule;
+
+    (void)ret;
+    for (uint32_t i = 0; i < count && !r->bad; i++) {
+        bool add = reader_u8(r) != 0;
+
+        rule_read(r, &rule);
+        valid = valid && rule_check(&rule) == NULL;
+        after += valid && add && !topo_rule_exists(&s->v, &rule);
+    }
+    if (r->bad)
+        return ERR_CORRUPT;
+    if (!valid)
+        return ERR_INVALID;
+    if (after > RULES_IN_TABLE_MAX)
+        return ERR_LIMIT;
+    for (uint32_t i = 0; i < count; i++) {
+        bool add = reader_u8(&again) != 0;
+
+        rule_read(&again, &rule);
+        (add ? topo_insert_rule : remove_rule)(s, &rule);
+        of_redis |= rule_kinds[rule.kind].face == FACE_REDIS;
+    }
+    /* Subscribers have to be looked at; all others find the change at their next request. */
+    if (of_redis)
+        topo_add_change(s, TOPO_USER_CHANGED, SLICE_NONE);
+    return 0;
+}
+
+struct leaving {
+    struct topo_state *state;
+    struct slice user, vhost;
+};
+
+/* Kafka's rules outlive their user, as there: without its last rule a topic would be open to all. */
+static bool remove_if_left(const struct topo_rule *r, void *arg)
+{
+    const struct leaving *l = arg;
+    struct slice vhost = r->kind == RULE_VHOST && r->form == RULE_LITERAL ? r->name : r->vhost;
+    bool by_user = l->user.data != NULL;
+    struct slice gone = by_user ? l->user : l->vhost;
+
+    if (rule_kinds[r->kind].face != FACE_KAFKA && slice_eq(by_user ? r->user : vhost, gone) && !slice_eq(gone, RULE_ANY))
+        remove_rule(l->state, r);
+    return true;
+}
+
+void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost)
+{
+    const struct topology before = s->v; /* what is retired stays readable */
+
+    topo_each_rule(&before, remove_if_left, &(struct leaving){s, user, vhost});
+}

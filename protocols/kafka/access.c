@@ -1,0 +1,185 @@
+#include "protocols/kafka/access.h"
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/hash.h"
+#include "base/mem.h"
+
+enum { CACHED_TOPICS = 256, SAME_REFUSAL_US = 1000000 };
+
+/* Of a connection; made when there are rules. */
+struct kafka_access {
+    uint64_t rights_index; /* what `topics` hold for ... */
+    struct buf user;       /* ... and for whom; owned */
+    struct {
+        uint64_t id; /* 0: free */
+        uint32_t asked, allowed;
+    } topics[CACHED_TOPICS];
+    uint64_t refused, refused_us; /* a hash of the last refusal, and its time */
+};
+
+void kafka_access_free(struct kafka_access *a)
+{
+    if (a != NULL)
+        buf_fini(&a->user);
+    mem_free(a);
+}
+
+static struct kafka_access *access_of(struct kafka_session *s)
+{
+    if (GM_UNLIKELY(s->access == NULL))
+        s->access = mem_zalloc(sizeof(*s->access));
+    return s->access;
+}
+
+static const struct access_rights *rights_of(struct kafka_session *s)
+{
+    struct slice user = kafka_user(s);
+
+    return access_cache_get(&kafka_scratch_of(s)->rights, kafka_view(s), user.len == 0 ? ACCESS_NOBODY_OF_KAFKA : user);
+}
+
+/* Without rules only the audit topic and changes of the cluster are not open to all. */
+static bool is_open(const struct topology *v, enum rule_kind kind, struct slice name)
+{
+    return v->rules.count == 0 && kind != RULE_CLUSTER && !slice_eq(name, AUDIT_TOPIC);
+}
+
+static struct access_question question(const struct kafka_session *s, uint8_t host[16], enum rule_kind kind,
+                                       uint32_t operation, struct slice name)
+{
+    conn_peer_ip(s->conn, host);
+    return (struct access_question){.kind = kind, .operations = operation, .name = name, .host = host};
+}
+
+bool kafka_allows(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
+{
+    const struct topology *v = kafka_view(s);
+    struct access_question q;
+    uint8_t host[16];
+
+    if (is_open(v, kind, name))
+        return true;
+    q = question(s, host, kind, operation, name);
+    return access_decide(rights_of(s), v, &q).allowed;
+}
+
+bool kafka_cluster_grants(struct kafka_session *s, uint32_t operation)
+{
+    uint8_t host[16];
+    struct access_question q = question(s, host, RULE_CLUSTER, operation, RULE_CLUSTER_NAME);
+
+    return access_is_granted(rights_of(s), kafka_view(s), &q);
+}
+
+int32_t kafka_authorized_operations(struct kafka_session *s, enum rule_kind kind, struct slice name)
+{
+    uint32_t allowed = 0;
+
+    for (uint32_t operation = 1; operation <= rule_kinds[kind].operations; operation <<= 1)
+        if ((rule_kinds[kind].operations & operation) && kafka_allows(s, kind, operation, name))
+            allowed |= operation;
+    return (int32_t)allowed;
+}
+
+int32_t kafka_cluster_operations(struct kafka_session *s)
+{
+    int32_t allowed = kafka_authorized_operations(s, RULE_CLUSTER, RULE_CLUSTER_NAME);
+
+    return allowed & MAY_DESCRIBE ? allowed : 0;
+}
+
+/* A request is refused partition by partition, and may be run twice: that is one refusal. */
+static int16_t refuse(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
+{
+    if (audit_is_on()) {
+        struct kafka_access *a = access_of(s);
+        uint64_t what = hash_bytes(name.len == 0 ? (const void *)"" : name.data, name.len) + ((uint64_t)kind << 32 | operation);
+        uint64_t now_us = worker_now_us(s->conn->worker);
+
+        if (what != a->refused || now_us - a->refused_us >= SAME_REFUSAL_US) {
+            a->refused = what;
+            a->refused_us = now_us;
+            audit_refusal(s->conn, kafka_user(s), &(struct access_question){.kind = kind, .operations = operation, .name = name});
+        }
+    }
+    return kind == RULE_TOPIC     ? KAFKA_ERR_TOPIC_AUTHORIZATION_FAILED
+           : kind == RULE_GROUP   ? KAFKA_ERR_GROUP_AUTHORIZATION_FAILED
+           : kind == RULE_CLUSTER ? KAFKA_ERR_CLUSTER_AUTHORIZATION_FAILED
+                                  : KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+}
+
+int16_t kafka_refusal(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
+{
+    return kafka_allows(s, kind, operation, name) ? 0 : refuse(s, kind, operation, name);
+}
+
+int16_t kafka_cluster_refusal(struct kafka_session *s, uint32_t operation)
+{
+    return kafka_refusal(s, RULE_CLUSTER, operation, RULE_CLUSTER_NAME);
+}
+
+int16_t kafka_known_topic_refusal(struct kafka_session *s, uint32_t operation, uint64_t id, struct slice name)
+{
+    const struct topology *v = kafka_view(s);
+    size_t slot = id % CACHED_TOPICS;
+    struct kafka_access *a;
+
+    if (GM_LIKELY(is_open(v, RULE_TOPIC, name)))
+        return 0;
+    a = access_of(s);
+    if (GM_UNLIKELY(a->rights_index != v->rights_index || !slice_eq(buf_slice(&a->user), kafka_user(s)))) {
+        memset(a->topics, 0, sizeof(a->topics));
+        a->rights_index = v->rights_index;
+        buf_clear(&a->user);
+        buf_put_slice(&a->user, kafka_user(s));
+    }
+    if (a->topics[slot].id != id) {
+        a->topics[slot].id = id;
+        a->topics[slot].asked = a->topics[slot].allowed = 0;
+    }
+    if (GM_UNLIKELY(!(a->topics[slot].asked & operation))) {
+        a->topics[slot].asked |= operation;
+        a->topics[slot].allowed |= kafka_allows(s, RULE_TOPIC, operation, name) ? operation : 0;
+    }
+    return a->topics[slot].allowed & operation ? 0 : refuse(s, RULE_TOPIC, operation, name);
+}
+
+int16_t kafka_topic_refusal(struct kafka_session *s, uint32_t operation, const struct topo_topic *t, struct slice name)
+{
+    if (t != NULL)
+        return kafka_known_topic_refusal(s, operation, t->id, t->name);
+    return name.data == NULL ? 0 : kafka_refusal(s, RULE_TOPIC, operation, name);
+}
+
+struct stream *kafka_walked_stream(struct kafka_session *s, uint32_t operation, const struct kafka_walk *w,
+                                   struct kafka_open **open, int16_t *ret_code)
+{
+    *ret_code = kafka_topic_refusal(s, operation, w->topic, w->ref.name);
+    return *ret_code != 0 ? NULL : kafka_stream_of(s, w->topic, w->index, open, ret_code);
+}
+
+int16_t kafka_creation_refusal(struct kafka_session *s, struct slice topic)
+{
+    if (!slice_eq(topic, AUDIT_TOPIC) && kafka_cluster_grants(s, MAY_CREATE))
+        return 0;
+    return kafka_refusal(s, RULE_TOPIC, MAY_CREATE, topic);
+}
+
+/* KIP-679: the right to write to some topic will do. */
+int16_t kafka_idempotence_refusal(struct kafka_session *s)
+{
+    uint8_t host[16];
+    struct access_question q = question(s, host, RULE_TOPIC, MAY_WRITE, SLICE_NONE);
+
+    if (access_allows_some(rights_of(s), kafka_view(s), &q))
+        return 0;
+    return kafka_cluster_refusal(s, MAY_IDEMPOTENT_WRITE);
+}
+
+int kafka_enter_group(struct kafka_session *s, uint32_t operation, struct slice id, struct partition_guard *g)
+{
+    if (kafka_refusal(s, RULE_GROUP, operation, id) != 0)
+        return ERR_AUTH;
+    return kafka_enter_coordinator(s, kafka_group_partition(s, id), g);
+}

@@ -1,0 +1,298 @@
+/* The audit thread: takes the lines of the audit stream (cluster/topology/audit.h) to the file and
+ * to the topic. Each of the two has a bounded backlog, so that one that fails costs the other nothing.
+ *
+ * The topic has a partition in each of the cluster's, and a node appends to the first that it leads,
+ * so nothing travels between nodes but by replication. */
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/diag.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/mutex.h"
+#include "base/rand.h"
+#include "cluster/topology/audit.h"
+#include "cluster/topology/commands.h"
+#include "metrics/metrics.h"
+#include "server/internal.h"
+
+enum { BACKLOG_MAX = 8 << 20, BATCH_BYTES = 256 << 10, AGAIN_MS = 200 };
+
+struct sink {
+    const char *name;
+    /* Takes bytes from the front of the backlog. 0, or why some are left. */
+    int (*write)(struct server_audit *a, struct buf *backlog);
+    struct buf backlog;
+    uint64_t dropped; /* and not said yet in this sink */
+};
+
+struct server_audit {
+    struct server *server;
+    pthread_t thread;
+    int fd;      /* -1: there is no file */
+    bool reopen; /* atomic */
+    struct sink sinks[2];
+    unsigned sink_count;
+    struct batch_builder batch;
+    struct mutex mutex; /* held while the topic is written */
+    bool was_ready GUARDED_BY(mutex), left GUARDED_BY(mutex);
+};
+
+/* ---- the file ---- */
+
+/* A pipe that nobody reads must not hold up the end of the server. */
+static int open_file(const char *path)
+{
+    int fd = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK, 0600);
+
+    if (fd < 0)
+        diag_error("the audit file cannot be opened", "file=%s option=audit.file err=\"%s\"", path, strerror(errno));
+    return fd;
+}
+
+static int write_file(struct server_audit *a, struct buf *backlog)
+{
+    size_t done = 0;
+    int err = 0;
+
+    if (__atomic_exchange_n(&a->reopen, false, __ATOMIC_RELAXED)) {
+        int fd = open_file(a->server->config->audit_file);
+
+        if (fd >= 0) {
+            close(a->fd);
+            a->fd = fd;
+        }
+    }
+    while (done < backlog->len && err == 0) {
+        ssize_t n = write(a->fd, backlog->data + done, backlog->len - done);
+
+        if (n >= 0)
+            done += (size_t)n;
+        else if (errno != EINTR)
+            err = err_from_errno(errno);
+    }
+    if (done != 0)
+        buf_consume(backlog, done);
+    return err;
+}
+
+/* ---- the topic ---- */
+
+static int create_topic(struct server *s)
+{
+    struct topo_topic t = {.name = AUDIT_TOPIC, .partitions = partitions_count(s->partitions), .replication_factor = -1};
+    struct topology_proposal p = {0};
+    int err;
+
+    rand_secure(t.uuid, sizeof(t.uuid));
+    topo_cmd_topic_create(&p.command, &t);
+    err = topology_propose_wait(s->topology, &p);
+    buf_fini(&p.command);
+    return err == ERR_EXISTS ? 0 : err;
+}
+
+/* ERR_NOT_FOUND: there is no topic; ERR_NOT_LEADER: this node leads nothing of it. */
+static int open_stream(struct server *s, struct stream **ret)
+{
+    const struct topo_topic *t = topo_topic_find(topology_pin(s->topology), AUDIT_TOPIC);
+    struct stream_place place = {.topic_id = t == NULL ? 0 : t->id, .topic = AUDIT_TOPIC};
+    uint32_t count = t == NULL ? 0 : t->partitions;
+
+    topology_unpin(s->topology);
+    for (; place.index < count && partitions_lease_ok(s->partitions); place.index++) {
+        struct partition *p;
+
+        place.partition = placement_of_topic(AUDIT_TOPIC, place.index, partitions_count(s->partitions));
+        p = partitions_get(s->partitions, place.partition);
+        place.epoch = partition_epoch(p);
+        if (partition_role(p) == PARTITION_LEADER && partition_state(p) == PARTITION_OPEN)
+            return stream_open(s->streams, &place, ret);
+    }
+    return count == 0 ? ERR_NOT_FOUND : ERR_NOT_LEADER;
+}
+
+/* One batch of the lines from *at on. */
+static int append_batch(struct server_audit *a, struct stream *st, struct slice lines, size_t *at)
+{
+    int64_t now_ms = clock_wall_ms();
+    struct stream_appended appended;
+    struct batch_header header;
+    struct slice batch;
+    size_t end = *at;
+    int err;
+
+    batch_begin(&a->batch, now_ms);
+    while (end < lines.len && end - *at < BATCH_BYTES) {
+        const uint8_t *line = lines.data + end, *last = memchr(line, '\n', lines.len - end);
+
+        batch_add(&a->batch, now_ms, slice_str(a->server->config->node_name), slice_of(line, (size_t)(last - line)));
+        end += (size_t)(last - line) + 1;
+    }
+    batch = batch_finish(&a->batch);
+    CHECK(batch_header_read(batch.data, batch.len, &header) == 0);
+    err = stream_append(st, (uint8_t *)(uintptr_t)batch.data, &header, now_ms, NULL, &appended);
+    if (err == 0)
+        *at = end;
+    return err;
+}
+
+static int append_all(struct server_audit *a, struct buf *backlog)
+{
+    struct server *s = a->server;
+    struct stream *st = NULL;
+    size_t done = 0;
+    int err;
+
+    if (!log_store_may_grow(s->logs))
+        return ERR_NOSPACE;
+    err = open_stream(s, &st);
+    if (err == ERR_NOT_FOUND && server_has_majority(s) && (err = create_topic(s)) == 0)
+        err = open_stream(s, &st);
+    while (err == 0 && done < backlog->len)
+        err = append_batch(a, st, buf_slice(backlog), &done);
+    stream_unref(st);
+    if (done != 0)
+        buf_consume(backlog, done);
+    return err;
+}
+
+static int write_topic(struct server_audit *a, struct buf *backlog)
+{
+    int err = backlog->len == 0 ? 0 : ERR_AGAIN;
+
+    mutex_lock(&a->mutex);
+    a->was_ready |= __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) == SERVER_READY;
+    if (backlog->len != 0 && a->was_ready && !a->left)
+        err = append_all(a, backlog);
+    mutex_unlock(&a->mutex);
+    return err;
+}
+
+/* ---- the thread ---- */
+
+static uint64_t count_lines(struct slice lines)
+{
+    uint64_t n = 0;
+
+    for (size_t i = 0; i < lines.len; i++)
+        n += lines.data[i] == '\n';
+    return n;
+}
+
+static void count_dropped(const char *where, uint64_t count)
+{
+    if (count == 0)
+        return;
+    metrics_add(METRIC_AUDIT_DROPPED, count);
+    DIAG_EVERY(DIAG_WARN, "lines of the audit stream were dropped", "where=%s count=%llu", where, (unsigned long long)count);
+}
+
+static void feed(struct server_audit *a, struct sink *k, struct slice lines)
+{
+    int err;
+
+    if (k->backlog.len + lines.len > BACKLOG_MAX) {
+        uint64_t count = count_lines(lines);
+
+        k->dropped += count;
+        count_dropped(k->name, count);
+    } else {
+        buf_put_slice(&k->backlog, lines);
+    }
+    err = k->write(a, &k->backlog);
+    if (err == 0 && k->dropped != 0) {
+        audit_put_dropped(&k->backlog, k->dropped);
+        k->dropped = 0;
+        err = k->write(a, &k->backlog);
+    }
+    if (err != 0 && err != ERR_AGAIN)
+        DIAG_EVERY(DIAG_WARN, "lines of the audit stream wait", "where=%s bytes=%zu err=\"%s\"", k->name, k->backlog.len, err_text(err));
+    if (k->backlog.len == 0)
+        buf_fini(&k->backlog);
+}
+
+static void *run(void *arg)
+{
+    struct server_audit *a = arg;
+    struct buf lines = {0};
+    bool more = true;
+
+    while (more) {
+        uint64_t dropped;
+
+        more = audit_take(&lines, AGAIN_MS, &dropped);
+        metrics_add(METRIC_AUDIT_LINES, count_lines(buf_slice(&lines)) + dropped);
+        count_dropped("queue", dropped);
+        for (unsigned i = 0; i < a->sink_count; i++) {
+            a->sinks[i].dropped += dropped;
+            feed(a, &a->sinks[i], buf_slice(&lines));
+        }
+    }
+    buf_fini(&lines);
+    return NULL;
+}
+
+int server_audit_start(struct server *s)
+{
+    bool to_file = s->config->audit_file[0] != '\0';
+    struct server_audit *a;
+    int fd = -1;
+
+    if (!to_file && !s->config->audit_topic)
+        return 0;
+    if (to_file && (fd = open_file(s->config->audit_file)) < 0)
+        return ERR_IO;
+    a = s->audit = mem_zalloc(sizeof(*a));
+    a->server = s;
+    a->fd = fd;
+    mutex_init(&a->mutex);
+    if (to_file)
+        a->sinks[a->sink_count++] = (struct sink){.name = "file", .write = write_file};
+    if (s->config->audit_topic)
+        a->sinks[a->sink_count++] = (struct sink){.name = "topic", .write = write_topic};
+    audit_open(s->config->node_name);
+    CHECK(pthread_create(&a->thread, NULL, run, a) == 0);
+    pthread_setname_np(a->thread, "audit");
+    return 0;
+}
+
+void server_audit_reopen(struct server *s)
+{
+    if (s->audit != NULL)
+        __atomic_store_n(&s->audit->reopen, true, __ATOMIC_RELAXED);
+}
+
+void server_audit_leave(struct server *s)
+{
+    if (s->audit == NULL)
+        return;
+    mutex_lock(&s->audit->mutex);
+    s->audit->left = true;
+    mutex_unlock(&s->audit->mutex);
+}
+
+void server_audit_stop(struct server *s)
+{
+    struct server_audit *a = s->audit;
+
+    if (a == NULL)
+        return;
+    audit_close();
+    CHECK(pthread_join(a->thread, NULL) == 0);
+    for (unsigned i = 0; i < a->sink_count; i++) {
+        count_dropped(a->sinks[i].name, count_lines(buf_slice(&a->sinks[i].backlog)));
+        buf_fini(&a->sinks[i].backlog);
+    }
+    if (a->fd >= 0) {
+        (void)fdatasync(a->fd);
+        close(a->fd);
+    }
+    mutex_fini(&a->mutex);
+    batch_builder_fini(&a->batch);
+    mem_free(a);
+    s->audit = NULL;
+}
