@@ -225,13 +225,6 @@ static inline bool applies(const struct entry *e, const struct access_question *
            (q->is_pattern ? pattern_matches(e, q->name) : name_matches(e, q->name));
 }
 
-static bool is_local(const uint8_t host[16])
-{
-    static const struct rule_hosts v4 = {{[10] = 0xff, [11] = 0xff, [12] = 127}, 104}, v6 = {{[15] = 1}, 128};
-
-    return rule_hosts_have(&v4, host) || rule_hosts_have(&v6, host);
-}
-
 static struct access_verdict because(bool allowed, const char *why)
 {
     return (struct access_verdict){.allowed = allowed, .why = why};
@@ -253,7 +246,7 @@ static struct access_verdict usual_of_kafka(const struct access_rights *r, const
         return because(false, "rules name the resource, and none of them allows this");
     /* Whoever alters the cluster writes rules and sets passwords, and so may do everything. */
     if (q->kind == RULE_CLUSTER && (q->operations & MAY_ALTER) &&
-        !(slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) && is_local(q->host)))
+        !(slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) && q->local))
         return because(false, "this needs an administrator, or a rule that allows it");
     return because(true, "no rule names the resource");
 }
@@ -275,7 +268,7 @@ static struct access_verdict usual_of_verbs(const struct access_rights *r, const
 {
     if (r->tagged >= (q->verb == ACCESS_LOOKS ? TOPO_MONITORS : TOPO_ADMINISTERS))
         return because(true, "the user has the tag for it");
-    if (q->verb != ACCESS_GRANTS && is_local(q->host))
+    if (q->verb != ACCESS_GRANTS && q->local)
         return because(true, "the client is on the server's machine");
     return because(false, q->verb == ACCESS_LOOKS ? "this needs the tag monitoring or administrator"
                                                   : "this needs the tag administrator");

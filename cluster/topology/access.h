@@ -31,6 +31,7 @@ struct access_question {
     uint32_t operations; /* all of them */
     struct slice name, vhost, exchange;
     const uint8_t *host;   /* 16 bytes */
+    bool local;            /* the client is on this machine, and that counts (login_is_local) */
     uint32_t selector;     /* of keys and channels */
     bool is_pattern;       /* the name is a glob, and all that it matches is meant */
     enum access_verb verb; /* of verbs */

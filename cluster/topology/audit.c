@@ -1,6 +1,7 @@
 #include "cluster/topology/audit.h"
 
 #include <pthread.h>
+#include <stdio.h>
 #include <time.h>
 
 #include "base/check.h"
@@ -171,13 +172,13 @@ static void tell(const char *event, const struct audit_who *who, const char *act
     add(&line, room);
 }
 
-void audit_login(const struct conn *c, struct slice user, const char *mechanism, const char *refusal)
+void audit_login(const char *protocol, const char *peer, struct slice user, const char *mechanism, const char *refusal)
 {
-    struct audit_who who;
+    struct audit_who who = {.protocol = protocol, .user = user};
 
     if (!audit_is_on())
         return;
-    who = audit_who_of(c, user);
+    snprintf(who.peer, sizeof(who.peer), "%s", peer);
     tell("login", &who, mechanism, SLICE_NONE, refusal == NULL ? "ok" : "denied", refusal, QUEUE_OF_ANYBODY);
 }
 

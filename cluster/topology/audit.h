@@ -23,7 +23,7 @@ struct audit_who audit_who_of(const struct conn *c, struct slice user);
 
 bool audit_is_on(void);
 /* `refusal`: why it failed; NULL: it did not. */
-void audit_login(const struct conn *c, struct slice user, const char *mechanism, const char *refusal);
+void audit_login(const char *protocol, const char *peer, struct slice user, const char *mechanism, const char *refusal);
 void audit_refusal(const struct conn *c, struct slice user, const struct access_question *q);
 /* A change that is no proposal. */
 void audit_change(const struct conn *c, struct slice user, const char *action, struct slice resource);

@@ -91,6 +91,8 @@ void audit_describe(const struct topology *v, struct slice command, audit_descri
         topo_rules_change_each(command, describe_rule, &(struct describing){fn, arg});
         return;
     }
+    if (number == TOPO_CMD_USER_VERIFIERS) /* they only follow a change of the password */
+        return;
     for (size_t i = 0; name[i] != '\0' && i + 1 < sizeof(action); i++)
         action[i] = (char)(name[i] == '_' ? '-' : tolower(name[i]));
     put_resource(&resource, v, number, &r);

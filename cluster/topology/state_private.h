@@ -27,6 +27,11 @@ void topo_remove_transient_exchanges(struct topo_state *s);
 /* The rules that go with a user or, user.data NULL, with a virtual host. */
 void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost);
 
+/* state_verifier.c */
+/* Inserts the user with those of the verifiers whose passwords it has, and tells of the change. `keep_given`:
+ * and with those that Kafka gave. */
+void topo_put_user(struct topo_state *s, const struct topo_user *u, struct slice verifiers, bool keep_given);
+
 /* state_node.c */
 /* The fields of NODE_ENTER but its last; ERR_CORRUPT, ERR_INVALID. Strings are borrowed. */
 int topo_read_node(struct reader *r, struct topo_node *n);

@@ -186,6 +186,12 @@ struct amqp_wait {
     struct amqp_consumer *consumer; /* being attached there */
 };
 
+enum amqp_secure { /* STARTING: what connection.secure has sent */
+    AMQP_SECURE_NOTHING,
+    AMQP_SECURE_CHALLENGE,
+    AMQP_SECURE_OUTCOME, /* the server's own proof: the client has logged in, and only has to answer */
+};
+
 struct amqp_session {
     uint32_t magic;
 #define AMQP_SESSION_MAGIC 0x414d5153u
@@ -205,6 +211,9 @@ struct amqp_session {
     struct amqp_worker *aw;
     struct conn *conn; /* NULL once dead */
     uint64_t conn_id;
+    struct login login;
+    enum sasl_mechanism mechanism;  /* of the login */
+    enum amqp_secure secure;
     struct slice user, vhost;       /* owned */
     uint8_t host[16];               /* the client's address, for rules */
     struct amqp_channel **channels; /* sorted by number; owned */
@@ -435,7 +444,5 @@ bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct sli
 bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
                           struct slice routing_key, struct slice headers);
 bool amqp_may_enter(struct amqp_session *s, struct slice vhost);
-/* True when the password is right for the user and the user may come from where it comes. */
-bool amqp_authenticate(struct amqp_session *s, struct slice mechanism, struct slice response, int *ret_err);
 
 #endif

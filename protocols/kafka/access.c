@@ -49,7 +49,7 @@ static struct access_question question(const struct kafka_session *s, uint8_t ho
                                        uint32_t operation, struct slice name)
 {
     conn_peer_ip(s->conn, host);
-    return (struct access_question){.kind = kind, .operations = operation, .name = name, .host = host};
+    return (struct access_question){.kind = kind, .operations = operation, .name = name, .host = host, .local = login_is_local(&s->login)};
 }
 
 bool kafka_allows(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
@@ -90,7 +90,7 @@ int32_t kafka_cluster_operations(struct kafka_session *s)
 }
 
 /* A request is refused partition by partition, and may be run twice: that is one refusal. */
-static int16_t refuse(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
+int16_t kafka_refuse(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
 {
     if (audit_is_on()) {
         struct kafka_access *a = access_of(s);
@@ -105,13 +105,13 @@ static int16_t refuse(struct kafka_session *s, enum rule_kind kind, uint32_t ope
     }
     return kind == RULE_TOPIC     ? KAFKA_ERR_TOPIC_AUTHORIZATION_FAILED
            : kind == RULE_GROUP   ? KAFKA_ERR_GROUP_AUTHORIZATION_FAILED
-           : kind == RULE_CLUSTER ? KAFKA_ERR_CLUSTER_AUTHORIZATION_FAILED
-                                  : KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+           : kind == RULE_TRANSACTIONAL_ID ? KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+                                  : KAFKA_ERR_CLUSTER_AUTHORIZATION_FAILED;
 }
 
 int16_t kafka_refusal(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
 {
-    return kafka_allows(s, kind, operation, name) ? 0 : refuse(s, kind, operation, name);
+    return kafka_allows(s, kind, operation, name) ? 0 : kafka_refuse(s, kind, operation, name);
 }
 
 int16_t kafka_cluster_refusal(struct kafka_session *s, uint32_t operation)
@@ -142,7 +142,7 @@ int16_t kafka_known_topic_refusal(struct kafka_session *s, uint32_t operation, u
         a->topics[slot].asked |= operation;
         a->topics[slot].allowed |= kafka_allows(s, RULE_TOPIC, operation, name) ? operation : 0;
     }
-    return a->topics[slot].allowed & operation ? 0 : refuse(s, RULE_TOPIC, operation, name);
+    return a->topics[slot].allowed & operation ? 0 : kafka_refuse(s, RULE_TOPIC, operation, name);
 }
 
 int16_t kafka_topic_refusal(struct kafka_session *s, uint32_t operation, const struct topo_topic *t, struct slice name)

@@ -7,7 +7,9 @@
 #include "cluster/topology/audit.h"
 #include "protocols/kafka/session.h"
 
-/* 0, or the code that refuses it, which the audit stream is told. */
+/* Tells the audit stream of a refusal, and returns its code. */
+int16_t kafka_refuse(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name);
+/* 0 when the rules allow it; else the same. */
 int16_t kafka_refusal(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name);
 int16_t kafka_cluster_refusal(struct kafka_session *s, uint32_t operation);
 /* The same, from the connection's cache when the topic exists. One that does not exist is judged by

@@ -14,6 +14,7 @@ struct resp_admin_call {
     struct slice *argv;    /* owned copies of the words behind GOMSG; the caller's */
     unsigned argc;
     bool ctl;              /* came over ctl.sock, which only the server's own user can open */
+    bool from_loopback;
     uint8_t host[16];      /* as conn_peer_ip has it */
     struct audit_who by;   /* but for the user */
     struct slice user;     /* logged in as; data NULL: as nobody. The caller's */

@@ -66,6 +66,9 @@ static const struct verb {
     {{"user", "list"}, 0, 0, false, true, admin_user_list},
     {{"user", "add"}, 2, 3, true, false, admin_user_add},
     {{"user", "password"}, 2, 2, true, false, admin_user_password},
+    {{"user", "external"}, 1, 1, true, false, admin_user_external},
+    {{"user", "enable"}, 1, 1, true, false, admin_user_enable},
+    {{"user", "disable"}, 1, 1, true, false, admin_user_disable},
     {{"user", "tags"}, 1, 2, true, false, admin_user_tags},
     {{"user", "delete"}, 1, 1, true, false, admin_user_delete},
     {{"permission", "list"}, 0, 1, false, true, admin_permission_list},
@@ -149,7 +152,7 @@ static bool grants_rights(const struct topology *view, const struct resp_admin_c
 static bool is_allowed(struct admin *a, const struct resp_admin_call *call, const struct verb *v, bool *ret_by_rule)
 {
     char name[VERB_NAME_MAX];
-    struct access_question q = {.kind = RULE_VERB, .operations = MAY_RUN, .name = slice_str(name_of(v, name)), .host = call->host};
+    struct access_question q = {.kind = RULE_VERB, .operations = MAY_RUN, .name = slice_str(name_of(v, name)), .host = call->host, .local = call->from_loopback};
     const struct topology *view;
     struct access_rights *rights;
     struct access_verdict d;

@@ -290,6 +290,13 @@ static struct access_verdict decide(const struct topology *v, const struct acl_r
     return d;
 }
 
+static bool is_loopback(const uint8_t host[16])
+{
+    static const struct rule_hosts v4 = {{[10] = 0xff, [11] = 0xff, [12] = 127}, 104}, v6 = {{[15] = 1}, 128};
+
+    return rule_hosts_have(&v4, host) || rule_hosts_have(&v6, host);
+}
+
 json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     const struct topology *v;
@@ -307,6 +314,7 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
     (void)rule_hosts_read(slice_eq(r.host, RULE_ANY) ? SLICE_LIT("::") : r.host, &hosts);
     q = (struct access_question){.kind = r.kind, .operations = r.operations, .name = r.name, .vhost = r.vhost,
                                  .exchange = r.exchange, .host = hosts.address};
+    q.local = is_loopback(q.host) && CONFIG_GET(s->config, security_trust_loopback);
     if (r.kind == RULE_VERB)
         (void)admin_has_verb(r.name, false, &q.verb);
     v = topology_pin(s->topology);

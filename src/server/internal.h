@@ -6,15 +6,17 @@
 #include <stdbool.h>
 
 #include "cluster/bus/bus.h"
+#include "cluster/login/login.h"
 #include "cluster/topology/topology.h"
 #include "config/config.h"
 #include "io/listener.h"
 #include "log/log.h"
 #include "partition/partition.h"
+#include "protocols/http/http.h"
 #include "protocols/resp/admin.h"
 #include "stream/stream.h"
 
-#define SERVER_LISTENERS_MAX 64
+#define SERVER_LISTENERS_MAX 128
 
 enum server_state { SERVER_STARTING, SERVER_RECOVERING, SERVER_READY, SERVER_STOPPING };
 
@@ -22,6 +24,7 @@ enum server_state { SERVER_STARTING, SERVER_RECOVERING, SERVER_READY, SERVER_STO
 struct server_listener {
     struct listener *listener; /* owned */
     const char *protocol;      /* "resp", "kafka", "amqp", "ctl" */
+    bool tls;
 };
 
 struct server {
@@ -32,10 +35,12 @@ struct server {
     struct member *member;
     bool replicating, members_run; /* atomic: they were started */
     struct topology_store *topology;
+    struct logins *logins;
     struct log_store *logs;
     struct partitions *partitions;
     struct stream_table *streams;
     struct http *http;
+    struct tls *tls; /* NULL: the node has no certificate */
     struct kv_forms forms; /* CONFIG SET changes them */
     uint32_t heeded;       /* atomic: RESP connections that are told of changes */
     struct resp_front *resp;
@@ -92,6 +97,14 @@ void server_cluster_phase(void *arg, enum topology_phase phase, const char *text
 void server_cluster_published(void *arg);
 void server_cluster_applied(void *arg, const struct topology *state, int64_t wall_ms);
 void server_cluster_leading(void *arg, bool leading, uint64_t term);
+
+/* ---- security.c ---------------------------------------------------------------------------------------------------------- */
+int server_open_logins(struct server *s);     /* says what is wrong, as the next */
+int server_read_token_keys(struct server *s); /* on an error the keys stay as they were */
+void server_set_logins(struct server *s);     /* of the configuration; any thread */
+/* An http_options.may_monitor. */
+enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopback, struct slice user,
+                                    struct slice password);
 
 /* ---- shared.c: options that all nodes have alike ----------------------------------------------------------------------- */
 void server_follow_shared(struct server *s); /* on the control worker, when the view is a new one, before others look at it */
@@ -166,6 +179,9 @@ json_t *admin_vhost_delete(struct server *s, unsigned argc, const struct slice *
 json_t *admin_user_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_password(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_user_external(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_user_enable(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_user_disable(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_tags(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_permission_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_permission_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -189,7 +205,11 @@ void server_open_expiring_queues(struct server *s);
 void server_leads(struct server *s, uint32_t partition);
 
 /* Says so, with who has the port where that can be told. */
-void server_listen_failed(const char *protocol, const char *address, int err);
+void server_listen_failed(const char *protocol, bool tls, const char *address, int err);
+
+/* ---- tls.c ---------------------------------------------------------------------------------------------------------------- */
+int server_open_tls(struct server *s);
+void server_reload_tls(struct server *s);
 
 /* ---- gauges.c ------------------------------------------------------------------------------------------------------------- */
 void server_register_gauges(struct server *s);
