@@ -356,6 +356,75 @@ static void unknown_partition_is_an_error(const struct compat_target *t)
     rd_kafka_destroy(rk);
 }
 
+static rd_kafka_event_t *admin_answer(rd_kafka_queue_t *q)
+{
+    rd_kafka_event_t *e = rd_kafka_queue_poll(q, 20000);
+
+    EXPECT(e != NULL);
+    return e;
+}
+
+/* A rule that allows a topic to another closes it, until it is deleted. */
+static void acls_are_made_listed_enforced_and_deleted(const struct compat_target *t)
+{
+    rd_kafka_t *rk = new_producer(t, NULL, NULL);
+    rd_kafka_queue_t *q = rd_kafka_queue_new(rk);
+    const rd_kafka_DeleteAcls_result_response_t **deleted;
+    const rd_kafka_AclBinding_t **found;
+    const rd_kafka_acl_result_t **made;
+    const struct rd_kafka_metadata *seen;
+    rd_kafka_AclBinding_t *acl, *filter;
+    rd_kafka_topic_t *closed;
+    rd_kafka_event_t *e;
+    char topic[128];
+    size_t n;
+
+    topic_name(topic, sizeof(topic), "acl");
+    acl = rd_kafka_AclBinding_new(RD_KAFKA_RESOURCE_TOPIC, topic, RD_KAFKA_RESOURCE_PATTERN_PREFIXED, "User:ada", "*",
+                                  RD_KAFKA_ACL_OPERATION_READ, RD_KAFKA_ACL_PERMISSION_TYPE_ALLOW, err, sizeof(err));
+    strcat(topic, ".eu");
+    filter = rd_kafka_AclBindingFilter_new(RD_KAFKA_RESOURCE_TOPIC, topic, RD_KAFKA_RESOURCE_PATTERN_MATCH, NULL, NULL,
+                                           RD_KAFKA_ACL_OPERATION_ANY, RD_KAFKA_ACL_PERMISSION_TYPE_ANY, err, sizeof(err));
+    rd_kafka_CreateAcls(rk, &acl, 1, NULL, q);
+    e = admin_answer(q);
+    EXPECT_INT(rd_kafka_event_error(e), 0);
+    made = rd_kafka_CreateAcls_result_acls(rd_kafka_event_CreateAcls_result(e), &n);
+    EXPECT_INT(n, 1);
+    /* A Kafka without an authorizer has no ACLs; GoMsg never answers so. */
+    if (rd_kafka_error_code(rd_kafka_acl_result_error(made[0])) != RD_KAFKA_RESP_ERR_SECURITY_DISABLED) {
+        EXPECT(rd_kafka_acl_result_error(made[0]) == NULL);
+        rd_kafka_event_destroy(e);
+        rd_kafka_DescribeAcls(rk, filter, NULL, q);
+        e = admin_answer(q);
+        found = rd_kafka_DescribeAcls_result_acls(rd_kafka_event_DescribeAcls_result(e), &n);
+        EXPECT_INT(n, 1);
+        EXPECT_STR(rd_kafka_AclBinding_principal(found[0]), "User:ada");
+        EXPECT_INT(rd_kafka_AclBinding_resource_pattern_type(found[0]), RD_KAFKA_RESOURCE_PATTERN_PREFIXED);
+        rd_kafka_event_destroy(e);
+
+        closed = rd_kafka_topic_new(rk, topic, NULL);
+        EXPECT_INT(rd_kafka_metadata(rk, 0, closed, &seen, 10000), 0);
+        EXPECT_INT(seen->topics[0].err, RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED);
+        rd_kafka_metadata_destroy(seen);
+        rd_kafka_topic_destroy(closed);
+
+        rd_kafka_DeleteAcls(rk, &filter, 1, NULL, q);
+        e = admin_answer(q);
+        deleted = rd_kafka_DeleteAcls_result_responses(rd_kafka_event_DeleteAcls_result(e), &n);
+        EXPECT_INT(n, 1);
+        (void)rd_kafka_DeleteAcls_result_response_matching_acls(deleted[0], &n);
+        EXPECT_INT(n, 1);
+    }
+    rd_kafka_event_destroy(e);
+    rd_kafka_AclBinding_destroy(acl);
+    rd_kafka_AclBinding_destroy(filter);
+    rd_kafka_queue_destroy(q);
+    rd_kafka_destroy(rk);
+    rk = new_producer(t, NULL, NULL);
+    send_many(rk, topic, 0, 0, 1);
+    rd_kafka_destroy(rk);
+}
+
 static const struct compat_test tests[] = {
     {"delivery_reports_carry_offsets", delivery_reports_carry_offsets},
     {"idempotent_producer_in_order", idempotent_producer_in_order},
@@ -363,6 +432,7 @@ static const struct compat_test tests[] = {
     {"headers_come_back", headers_come_back},
     {"committed_offsets_are_kept", committed_offsets_are_kept},
     {"two_members_balance", two_members_balance},
+    {"acls_are_made_listed_enforced_and_deleted", acls_are_made_listed_enforced_and_deleted},
     {"unknown_partition_is_an_error", unknown_partition_is_an_error},
 };
 

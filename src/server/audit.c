@@ -5,6 +5,7 @@
  * so nothing travels between nodes but by replication. */
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <pthread.h>
 #include <unistd.h>
 
@@ -20,7 +21,7 @@
 #include "metrics/metrics.h"
 #include "server/internal.h"
 
-enum { BACKLOG_MAX = 8 << 20, BATCH_BYTES = 256 << 10, AGAIN_MS = 200 };
+enum { BACKLOG_MAX = 8 << 20, BATCH_BYTES = 256 << 10, AGAIN_MS = 200, PIPE_WAIT_MS = 20 };
 
 struct sink {
     const char *name;
@@ -72,6 +73,8 @@ static int write_file(struct server_audit *a, struct buf *backlog)
 
         if (n >= 0)
             done += (size_t)n;
+        else if (errno == EAGAIN) /* a pipe, whose reader may only need a moment */
+            err = poll(&(struct pollfd){.fd = a->fd, .events = POLLOUT}, 1, PIPE_WAIT_MS) > 0 ? 0 : ERR_BUSY;
         else if (errno != EINTR)
             err = err_from_errno(errno);
     }

@@ -1,0 +1,113 @@
+/* The table of rules in the state machine. Decisions are tried with real clients, in
+ * tests/integration/access_test.py. */
+#include <criterion/criterion.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "cluster/topology/access.h"
+#include "cluster/topology/state.h"
+#include "log/effect.h"
+
+static int apply(struct topo_state *s, struct buf *command)
+{
+    struct topo_result answer;
+
+    cr_assert_eq(topo_state_apply(s, buf_slice(command), &answer), 0);
+    buf_fini(command);
+    return answer.err;
+}
+
+static void form(struct topo_state *s, uint32_t level)
+{
+    static const uint8_t id[16] = {1};
+    struct buf b = {0};
+
+    topo_cmd_form(&b, id, 2, level, id);
+    cr_assert_eq(apply(s, &b), 0);
+}
+
+static struct topo_rule on_topic(const char *name)
+{
+    return (struct topo_rule){.user = SLICE_LIT("ada"), .name = slice_str(name), .host = RULE_ANY,
+                              .kind = RULE_TOPIC, .form = RULE_LITERAL, .operations = MAY_READ};
+}
+
+static int add(struct topo_state *s, struct topo_rule r)
+{
+    struct buf b = {0};
+
+    topo_cmd_rules_change(&b, true, &r);
+    return apply(s, &b);
+}
+
+static bool may_read(struct access_cache *c, const struct topology *v, const char *user)
+{
+    const struct access_question q = {.kind = RULE_TOPIC, .operations = MAY_READ, .name = SLICE_LIT("t")};
+
+    return access_decide(access_cache_get(c, v, slice_str(user)), v, &q).allowed;
+}
+
+Test(rule, a_snapshot_has_them_and_caches_follow_it)
+{
+    struct topo_state s = {0}, copy = {0};
+    struct access_cache cache = {0};
+    struct buf snapshot = {0};
+
+    form(&s, EFFECT_LEVEL_MAX);
+    cr_assert(may_read(&cache, &s.v, "ada") && may_read(&cache, &s.v, "bob"));
+    cr_assert_eq(add(&s, on_topic("t")), 0);
+    topo_state_encode(&s.v, &snapshot);
+    cr_assert_eq(topo_state_decode(&copy, buf_slice(&snapshot)), 0);
+    cr_assert(may_read(&cache, &copy.v, "ada") && !may_read(&cache, &copy.v, "bob"));
+    access_cache_fini(&cache);
+    buf_fini(&snapshot);
+    topo_state_free(&s);
+    topo_state_free(&copy);
+}
+
+Test(rule, none_is_written_while_a_released_node_may_be_there)
+{
+    struct topo_state s = {0};
+
+    form(&s, 2);
+    cr_assert_eq(add(&s, on_topic("t")), ERR_UNSUPPORTED);
+    topo_state_free(&s);
+}
+
+Test(rule, a_change_is_whole_or_absent_and_the_table_is_bounded)
+{
+    struct topo_rule good = on_topic("t"), bad = on_topic("");
+    struct topo_state s = {0};
+    struct buf b = {0};
+
+    form(&s, EFFECT_LEVEL_MAX);
+    topo_cmd_rules_change(&b, true, &good);
+    topo_cmd_rules_change(&b, true, &bad);
+    cr_assert_eq(apply(&s, &b), ERR_INVALID);
+    for (int i = 0; i <= RULES_IN_TABLE_MAX; i++) {
+        char name[16];
+
+        snprintf(name, sizeof(name), "%d", i);
+        good = on_topic(name);
+        topo_cmd_rules_change(&b, true, &good);
+    }
+    cr_assert_eq(apply(&s, &b), ERR_LIMIT);
+    cr_assert_eq(s.v.rules.count, 0);
+    topo_state_free(&s);
+}
+
+Test(rule, those_of_a_virtual_host_go_with_it)
+{
+    struct topo_rule queue = on_topic("q");
+    struct topo_state s = {0};
+    struct buf b = {0};
+
+    form(&s, EFFECT_LEVEL_MAX);
+    queue.kind = RULE_QUEUE;
+    queue.vhost = SLICE_LIT("/");
+    cr_assert(add(&s, queue) == 0 && add(&s, on_topic("t")) == 0);
+    topo_cmd_vhost_delete(&b, queue.vhost);
+    cr_assert_eq(apply(&s, &b), 0);
+    cr_assert(s.v.rules.count == 1 && !topo_rule_exists(&s.v, &queue));
+    topo_state_free(&s);
+}
