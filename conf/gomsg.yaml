@@ -220,6 +220,14 @@ security:
   # The claim of a token that names its user
   token_user_claim: sub
 
+# The audit stream: who did what from where, and with which verdict.
+audit:
+  # File that gets logins, refusals, changes and admin verbs as lines of JSON; opened again on
+  # SIGHUP; empty: none
+  file: ""
+  # Write those lines to the topic __gomsg_audit
+  topic: false
+
 # Diagnostics, one line an event on stderr.
 diag:
   # Least level of diagnostics written to stderr. Reloadable

@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/login/private.h"
+#include "cluster/topology/audit.h"
 #include "metrics/metrics.h"
 
 enum {
@@ -82,6 +83,7 @@ static void say_refused(const struct login_event *e)
 void logins_tell(struct logins *all, const struct login_event *e)
 {
     (void)all;
+    audit_login(e->protocol, e->peer, e->user, e->mechanism, e->why);
     metrics_add(e->why == NULL ? METRIC_LOGINS : METRIC_LOGINS_REFUSED, 1);
     if (e->why != NULL)
         say_refused(e);

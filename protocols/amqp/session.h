@@ -30,6 +30,7 @@
 
 #include "base/check.h"
 #include "base/list.h"
+#include "cluster/topology/access.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/codec.h"
 #include "protocols/amqp/ids.h"
@@ -94,7 +95,7 @@ struct amqp_worker {
     struct io_timer later_timer;
     struct amqp_batch *spare; /* an empty batch */
     struct buf scratch;       /* valid until the next use */
-    struct regex_cache *regexes;
+    struct access_cache rights;
     uint64_t serial; /* of channels */
     bool left_cluster;            /* nothing is sent to other nodes any more */
     struct amqp_remotes *remotes; /* queues that other nodes lead; NULL until there is one */
@@ -214,6 +215,7 @@ struct amqp_session {
     enum sasl_mechanism mechanism;  /* of the login */
     enum amqp_secure secure;
     struct slice user, vhost;       /* owned */
+    uint8_t host[16];               /* the client's address, for rules */
     struct amqp_channel **channels; /* sorted by number; owned */
     uint32_t channel_count, channel_cap;
     struct amqp_channel *last;      /* of the last frame */
@@ -436,7 +438,11 @@ enum amqp_kind { AMQP_QUEUE, AMQP_EXCHANGE };
 const char *amqp_rs(char text[AMQP_RS_MAX], enum amqp_kind kind, struct slice name, struct slice vhost);
 /* True, or the channel was failed with 403. */
 bool amqp_permitted(struct amqp_channel *ch, enum amqp_permission p, enum amqp_kind kind, struct slice name);
-bool amqp_allowed(struct amqp_session *s, enum amqp_permission p, struct slice name);
-void amqp_regexes_free(struct regex_cache *c);
+/* The same where any permission will do. */
+bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct slice name);
+/* The same for a routing key, and those of CC and BCC in `headers`; only topic exchanges ask. */
+bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
+                          struct slice routing_key, struct slice headers);
+bool amqp_may_enter(struct amqp_session *s, struct slice vhost);
 
 #endif

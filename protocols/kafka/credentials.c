@@ -1,5 +1,6 @@
 /* DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554). The users are those of all protocols.
  * A client sends the salted password, so what it sets is a verifier without any hash of the password. */
+#include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 
 #include "base/err.h"
@@ -69,9 +70,20 @@ static bool is_first(const struct slice *names, unsigned count, unsigned at, boo
     return true;
 }
 
+/* The names of users are not open to all, as the rest of a cluster is that no rule names. */
+static bool may_describe(struct kafka_session *s)
+{
+    if (kafka_cluster_refusal(s, MAY_DESCRIBE) != 0)
+        return false;
+    if (rights_of(s) >= TOPO_MONITORS || login_is_local(&s->login) || kafka_cluster_grants(s, MAY_DESCRIBE))
+        return true;
+    (void)kafka_refuse(s, RULE_CLUSTER, MAY_DESCRIBE, RULE_CLUSTER_NAME);
+    return false;
+}
+
 int kafka_handle_describe_user_scram_credentials(struct kafka_session *s, struct kafka_request *rq)
 {
-    bool allowed = rights_of(s) >= TOPO_MONITORS || login_is_local(&s->login), twice;
+    bool allowed = may_describe(s), twice;
     struct slice names[USERS_MAX];
     struct kafka_reply r;
     unsigned count = 0;
@@ -151,13 +163,17 @@ static unsigned read_names(const struct kafka_request *rq, struct slice ret[USER
     return count;
 }
 
-/* As with gomsgctl: every account of the machine may look after users, but for administrators. */
-static bool may_alter(const struct kafka_session *s, struct slice name)
+/* As with gomsgctl: only administrators change administrators, whatever the rules allow. */
+static bool may_alter(struct kafka_session *s, struct slice name)
 {
     const struct topo_user *u = topo_user_find(kafka_view(s), name);
 
-    return rights_of(s) == TOPO_ADMINISTERS ||
-           (login_is_local(&s->login) && (u == NULL || !topo_tags_administer(u->tags)));
+    if (kafka_cluster_refusal(s, MAY_ALTER) != 0)
+        return false;
+    if (rights_of(s) == TOPO_ADMINISTERS || u == NULL || !topo_tags_administer(u->tags))
+        return true;
+    (void)kafka_refuse(s, RULE_USER, MAY_ALTER, name);
+    return false;
 }
 
 /* NULL, or what is wrong with it. */
@@ -183,7 +199,7 @@ static const char *make_verifier(const struct alterations *x, struct buf *out)
 
 static void alter(struct kafka_admin *a, struct kafka_admin_item *item, const struct alterations *x)
 {
-    const struct kafka_session *s = a->async.session;
+    struct kafka_session *s = a->async.session;
     struct buf verifier = {0};
     const char *wrong = NULL;
 

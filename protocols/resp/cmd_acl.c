@@ -13,7 +13,7 @@
 #include "protocols/resp/change.h"
 #include "protocols/resp/handlers.h"
 
-enum { RULES_MAX = 256 << 10, NAME_MAX_BYTES = 255, LEVEL = 3 };
+enum { NAME_MAX_BYTES = 255, LEVEL = 3 };
 
 static const struct topology *view_of(const struct exec *x)
 {
@@ -43,23 +43,36 @@ static bool is_of_user(const struct topo_permission *p, void *arg)
     return !s->found;
 }
 
-/* Users with a tag or permissions of AMQP are more than Redis', so they are changed by those who may change
+static bool is_rule_of_user(const struct topo_rule *r, void *arg)
+{
+    struct search *s = arg;
+
+    s->found = slice_eq(r->user, s->user);
+    return !s->found;
+}
+
+/* Users with a tag, permissions of AMQP or rules in the table are more than Redis', so they are changed by those who may change
  * them with gomsgctl. False: an error was written. */
 static bool may_change(struct exec *x, struct slice name)
 {
     const struct topology *v = view_of(x);
     const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, name), *me;
     struct search s = {.user = name};
+    struct slice tags = u == NULL ? SLICE_NONE : u->tags;
 
-    if (x->s->ctl || u == NULL)
+    if (x->s->ctl || v == NULL)
         return true;
     topo_each_permission(v, is_of_user, &s);
-    if (u->tags.len == 0 && !s.found)
+    if (!s.found) /* Kafka's rules may be there before their user */
+        topo_each_rule(v, is_rule_of_user, &s);
+    if (tags.len == 0 && !s.found)
         return true;
     me = x->s->user == NULL ? NULL : topo_user_find(v, slice_str(x->s->user));
     if ((me != NULL && topo_user_rights(me) == TOPO_ADMINISTERS) ||
-        (session_is_trusted(x->s) && !topo_tags_administer(u->tags)))
+        (session_is_trusted(x->s) && !topo_tags_administer(tags)))
         return true;
+    audit_refusal(x->s->c, slice_str(acl_name(x->s)),
+                  &(struct access_question){.kind = RULE_USER, .operations = MAY_ALTER, .name = name});
     reply_errorf(&x->r,
                  "NOPERM the user '%.*s' has rights beyond Redis: log in as a user with the tag "
                  "administrator to change it",
@@ -71,17 +84,9 @@ static bool may_change(struct exec *x, struct slice name)
 static const struct topo_user *read_rules(struct exec *x, struct slice name, struct acl_rules *r)
 {
     const struct topology *v = view_of(x);
-    const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, name);
-    bool is_default = slice_eq(name, SLICE_LIT("default"));
 
-    if (u != NULL && u->rules.len != 0)
-        acl_rules_read(r, u->rules);
-    else if (u != NULL || is_default)
-        acl_rules_read(r, slice_str(is_default ? ACL_OF_DEFAULT : ACL_OF_OTHERS));
-    else
-        acl_rules_init(r);
-    r->keeps_password = u != NULL;
-    return u;
+    (void)acl_rules_of(r, v, name);
+    return v == NULL ? NULL : topo_user_find(v, name);
 }
 
 /* SCRAM's verifiers for the rules ">password"; NULL: there is none. */
@@ -118,7 +123,7 @@ static void propose_rules(struct exec *x, struct slice name, const struct topo_u
         return;
     }
     acl_rules_write(r, &text);
-    if (text.len > RULES_MAX) {
+    if (text.len > ACL_TEXT_MAX) {
         reply_error(&x->r, "ERR the rules of this user are longer than 256 KiB");
     } else {
         c = change_new(x);
@@ -458,7 +463,7 @@ void cmd_acl_dryrun(struct exec *x)
     } else if (!command_arity_ok(c, argc)) {
         reply_errorf(&x->r, "ERR wrong number of arguments for '%s' command", c->fullname);
     } else {
-        why = acl_rules_check(u, c, argv, argc, &at);
+        why = acl_rules_check(u, x->s->host, c, argv, argc, &at);
         if (why == ACL_ALLOWED) {
             reply_ok(&x->r);
             return;
