@@ -174,6 +174,8 @@ int bus_open(const struct bus_options *options, struct bus **ret)
         b->loop[c] = loopback_new(b, (enum bus_channel)c);
     }
     lo.arg = b;
+    lo.tls = options->tls;
+    lo.tls_use = options->plain_too ? TLS_FOR_NODES_OR_PLAIN : TLS_FOR_NODES;
     err = listener_reserve(options->workers, &lo, &b->listener);
     if (err < 0) {
         bus_close(b);

@@ -27,6 +27,7 @@
 #include "io/worker.h"
 
 struct bus;
+struct tls;
 struct bus_request; /* a request that was received and is not answered yet */
 
 enum bus_channel { BUS_CONTROL, BUS_DATA };
@@ -63,6 +64,8 @@ struct bus_options {
     const char *advertise;        /* where others can dial us, told in the hello; NULL or "": not told */
     const char *secret;           /* borrowed; "" when security.allow_unauthenticated */
     const char *former_secret;    /* borrowed; taken, too, while the secret is being changed; NULL or "": none */
+    struct tls *tls;              /* borrowed; NULL: connections are plain */
+    bool plain_too;               /* with `tls`: plain ones are taken, and dialled where TLS fails */
     uint8_t node_uuid[16];
     uint32_t total_partitions;
     uint32_t level_min, level_max; /* feature levels this build can work at */
@@ -164,6 +167,7 @@ struct bus_link_info {
     uint32_t node_id;
     enum bus_channel channel;
     bool ours;
+    bool tls;
     int64_t since_wall_ms;
     uint64_t waiting_bytes;   /* what waits to be given to the socket */
     uint64_t allocated_bytes; /* memory for that */

@@ -16,6 +16,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/bus/private.h"
+#include "io/stranger.h"
 
 static const struct conn_ops dial_ops[BUS_CHANNELS];
 static const struct conn_ops moved_ops;
@@ -103,7 +104,7 @@ static void dial_later(struct link *l, enum bus_down why)
         delay = BACKOFF_IDLE_MS;
     else if (why == BUS_DOWN_REJECTED)
         delay = BACKOFF_REFUSED_MS;
-    else if (l->was_up)
+    else if (l->was_up || l->plain_next)
         delay = 0; /* at once; those after it wait */
     l->backoff_ms = l->was_up ? BACKOFF_FIRST_MS : MIN_OF(MAX_OF(l->backoff_ms * 2, (uint32_t)BACKOFF_FIRST_MS), (uint32_t)BACKOFF_MAX_MS);
     delay += delay * jitter / 1024;
@@ -316,11 +317,13 @@ static void go_up(struct link *l)
         conn_peer_text(l->conn, l->who_address, sizeof(l->who_address));
     l->backoff_ms = 0;
     l->other_secret = false;
+    l->hangups = 0;
     l->beat_us = worker_now_us(l->worker);
     l->half_beat = l->pinged = l->silent = false;
     l->doubts = 0;
     mutex_lock(&l->lock);
     l->up = true;
+    l->up_tls = conn_is_tls(l->conn);
     l->up_node = l->theirs.node_id;
     l->up_wall_ms = clock_wall_ms();
     mutex_unlock(&l->lock);
@@ -525,6 +528,13 @@ static ssize_t input(struct conn *c, const uint8_t *data, size_t len)
     if (l == NULL)
         return (ssize_t)len;
     MAGIC_CHECK(l, LINK_MAGIC);
+    if (GM_UNLIKELY(l->state == LINK_HELLO) && speech_of(data, len) == SPEECH_TLS) {
+        char who[128];
+
+        conn_peer_text(c, who, sizeof(who));
+        say_refused(l, who, "it begins with TLS, and cluster.tls is off here", false);
+        return ERR_MALFORMED;
+    }
     link_ref(l);
     while (l->conn == c && pos < len) {
         size_t used = 0, max = l->state != LINK_UP ? (size_t)HELLO_FRAME_MAX : l->channel == BUS_CONTROL ? (size_t)CONTROL_FRAME_MAX : (size_t)DATA_FRAME_MAX;
@@ -555,6 +565,27 @@ static void writable(struct conn *c)
         flow_continue(l);
 }
 
+/* We dialled with TLS, and no hello came. A node without TLS just hangs up, and so does one that is dying, whose "connection refused" must not be waited
+ * for (rule 20, leases): so one hang-up is no refusal. */
+static void tls_came_to_nothing(struct link *l, const char *failure, int reason)
+{
+    enum { HANGUPS_MAX = 3 };
+    char text[200];
+
+    snprintf(text, sizeof(text), "TLS: %s", failure != NULL ? failure : "it hangs up in the handshake; is cluster.tls off there?");
+    if (l->bus->options.plain_too) {
+        if (failure != NULL)
+            DIAG_EVERY(DIAG_WARN, "a node is dialled without TLS", "address=%s reason=\"%s\"", l->dialled_to, text);
+        l->plain_next = true;
+    } else if (failure != NULL || l->hangups == HANGUPS_MAX) {
+        link_end(l, BUS_DOWN_REJECTED, text);
+        return;
+    } else {
+        l->hangups++;
+    }
+    link_end(l, down_of(reason), "");
+}
+
 static void closed(struct conn *c, int reason)
 {
     struct link *l = c->session;
@@ -563,7 +594,10 @@ static void closed(struct conn *c, int reason)
         return;
     c->session = NULL;
     l->conn = NULL;
-    link_end(l, down_of(reason), "");
+    if (l->dialled && l->state == LINK_HELLO && conn_is_tls(c))
+        tls_came_to_nothing(l, conn_tls_failure(c), reason);
+    else
+        link_end(l, down_of(reason), "");
 }
 
 #define LINK_OPS(opener, name_, max)                                                                                                                     \
@@ -583,6 +617,7 @@ static void dial_failed(void *arg, int sys_errno)
 
     MAGIC_CHECK(l, LINK_MAGIC);
     l->connecting = NULL;
+    l->hangups = 0;
     link_end(l, sys_errno == ECONNREFUSED ? BUS_DOWN_REFUSED : sys_errno == ETIMEDOUT ? BUS_DOWN_TIMEOUT : BUS_DOWN_UNREACHABLE, "");
 }
 
@@ -594,6 +629,7 @@ void link_dial(struct link *l)
                                 .user_timeout_ms = l->channel == BUS_CONTROL ? CONTROL_USER_TIMEOUT_MS : DATA_USER_TIMEOUT_MS,
                                 .ops = &dial_ops[l->channel],
                                 .arg = l,
+                                .tls = l->plain_next ? NULL : l->bus->options.tls,
                                 .failed = dial_failed};
 
     CHECK(l->state == LINK_IDLE && l->dialled);
@@ -602,6 +638,7 @@ void link_dial(struct link *l)
     mutex_unlock(&l->lock);
     memcpy(l->dialled_to, address, sizeof(l->dialled_to));
     l->state = LINK_CONNECT;
+    l->plain_next = false;
     l->connecting = conn_connect(l->worker, &o);
 }
 

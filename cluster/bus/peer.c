@@ -252,7 +252,7 @@ unsigned bus_links(struct bus *b, struct bus_link_info *ret, unsigned max)
             continue;
         mutex_lock(&l->lock);
         if (l->up && l->up_node != 0 && count++ < max)
-            ret[count - 1] = (struct bus_link_info){l->up_node, l->channel, l->dialled, l->up_wall_ms, l->out_bytes, l->out.cap + l->spare.cap + l->out_bytes - MIN_OF(l->out_bytes, l->out.len)};
+            ret[count - 1] = (struct bus_link_info){l->up_node, l->channel, l->dialled, l->up_tls, l->up_wall_ms, l->out_bytes, l->out.cap + l->spare.cap + l->out_bytes - MIN_OF(l->out_bytes, l->out.len)};
         mutex_unlock(&l->lock);
     }
     mutex_unlock(&b->lock);

@@ -176,6 +176,9 @@ struct link {
     unsigned requests_free_count;
     bool former_secret; /* proofs go by that one */
     bool other_secret;  /* dialled: refused by one of two secrets, so the other is tried at once */
+    bool plain_next;    /* dialled: TLS came to nothing, so the next attempt alone is without it */
+    uint8_t hangups;    /* dialled: TLS handshakes in a row that the peer ended without a word */
+    bool up_tls;        /* under lock: the connection that is up has TLS */
     char dial_address[HELLO_ADDRESS_MAX + 1];
 
     /* counters: written by who holds them, read by anybody */

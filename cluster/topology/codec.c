@@ -19,8 +19,18 @@
         return true;                                                                                         \
     }
 
+/* From level 3 on a node that has listeners with TLS is 't' instead of 'n', and has their endpoints behind the others. */
+static unsigned endpoints_of(const struct topo_node *n)
+{
+    for (unsigned i = TOPO_PLAIN_LISTENERS; i < TOPO_LISTENERS; i++) {
+        if (n->endpoints[i].port != 0 || n->endpoints[i].host.len != 0)
+            return TOPO_LISTENERS;
+    }
+    return TOPO_PLAIN_LISTENERS;
+}
+
 EACH(nodes, topo_node, {
-    buf_put_u8(b, 'n');
+    buf_put_u8(b, endpoints_of(o) == TOPO_LISTENERS ? 't' : 'n');
     buf_put_be32(b, o->id);
     buf_put(b, o->uuid, 16);
     buf_put_be64(b, o->epoch);
@@ -29,7 +39,7 @@ EACH(nodes, topo_node, {
     buf_put_u8(b, (uint8_t)(o->unclean | (topo_node_flags_of(o) & 7) << 1 | (unsigned)o->drain << 4 | (unsigned)o->building << 6 | (unsigned)o->full << 7));
     buf_put_lslice(b, o->name);
     buf_put_lslice(b, o->rack);
-    for (unsigned i = 0; i < TOPO_LISTENERS; i++) {
+    for (unsigned i = 0; i < endpoints_of(o); i++) {
         buf_put_lslice(b, o->endpoints[i].host);
         buf_put_be16(b, o->endpoints[i].port);
     }
@@ -164,7 +174,7 @@ static const uint8_t *fixed(struct reader *r, size_t n)
     return p == NULL ? nothing : p;
 }
 
-static int decode_node(struct topo_state *s, struct reader *r)
+static int decode_node_with(struct topo_state *s, struct reader *r, unsigned endpoints)
 {
     struct topo_node n = {.id = reader_be32(r)};
     uint8_t flags;
@@ -183,7 +193,7 @@ static int decode_node(struct topo_state *s, struct reader *r)
     n.full = flags >> 7;
     n.name = reader_lslice(r);
     n.rack = reader_lslice(r);
-    for (unsigned i = 0; i < TOPO_LISTENERS; i++) {
+    for (unsigned i = 0; i < endpoints; i++) {
         n.endpoints[i].host = reader_lslice(r);
         n.endpoints[i].port = reader_be16(r);
     }
@@ -191,6 +201,16 @@ static int decode_node(struct topo_state *s, struct reader *r)
         return ERR_CORRUPT;
     topo_insert_node(s, &n);
     return 0;
+}
+
+static int decode_node(struct topo_state *s, struct reader *r)
+{
+    return decode_node_with(s, r, TOPO_PLAIN_LISTENERS);
+}
+
+static int decode_node_with_tls(struct topo_state *s, struct reader *r)
+{
+    return decode_node_with(s, r, TOPO_LISTENERS);
 }
 
 /* The records come in order, all or none: the table is in reach of the state from the first on, so that a damaged rest frees it too. */
@@ -390,6 +410,7 @@ static int decode_config(struct topo_state *s, struct reader *r)
 
 /* By the letter in front of the fields. */
 static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
+    ['t'] = decode_node_with_tls,
     ['N'] = decode_node_of_level_1, ['n'] = decode_node,       ['R'] = decode_partition, ['S'] = decode_settings,
     ['V'] = decode_vhost,           ['U'] = decode_user,       ['P'] = decode_permission, ['X'] = decode_exchange,
     ['Q'] = decode_queue,           ['B'] = decode_binding,    ['T'] = decode_topic,      ['C'] = decode_config,

@@ -190,9 +190,9 @@ void topo_cmd_config_delete(struct buf *out, struct slice name)
     put_named(out, TOPO_CMD_CONFIG_DELETE, name);
 }
 
-static void put_endpoints(struct buf *out, const struct topo_endpoint endpoints[TOPO_LISTENERS])
+static void put_endpoints(struct buf *out, const struct topo_endpoint endpoints[TOPO_LISTENERS], unsigned from, unsigned to)
 {
-    for (unsigned i = 0; i < TOPO_LISTENERS; i++) {
+    for (unsigned i = from; i < to; i++) {
         buf_put_lslice(out, endpoints[i].host);
         buf_put_be16(out, endpoints[i].port);
     }
@@ -207,7 +207,7 @@ void topo_cmd_node_enter(struct buf *out, const struct topo_node *n, bool alone)
     buf_put_lslice(out, n->rack);
     buf_put_be32(out, n->level);
     buf_put_u8(out, n->unclean);
-    put_endpoints(out, n->endpoints);
+    put_endpoints(out, n->endpoints, 0, TOPO_PLAIN_LISTENERS);
     buf_put_u8(out, alone);
 }
 
@@ -216,7 +216,15 @@ void topo_cmd_node_endpoints(struct buf *out, uint32_t id, uint64_t epoch, const
     buf_put_u8(out, TOPO_CMD_NODE_ENDPOINTS);
     buf_put_be32(out, id);
     buf_put_be64(out, epoch);
-    put_endpoints(out, endpoints);
+    put_endpoints(out, endpoints, 0, TOPO_PLAIN_LISTENERS);
+}
+
+void topo_cmd_node_tls_endpoints(struct buf *out, uint32_t id, uint64_t epoch, const struct topo_endpoint endpoints[TOPO_LISTENERS])
+{
+    buf_put_u8(out, TOPO_CMD_NODE_TLS_ENDPOINTS);
+    buf_put_be32(out, id);
+    buf_put_be64(out, epoch);
+    put_endpoints(out, endpoints, TOPO_PLAIN_LISTENERS, TOPO_LISTENERS);
 }
 
 void topo_cmd_node_state(struct buf *out, uint32_t id, uint64_t epoch, enum topo_node_state state, unsigned flags)

@@ -28,6 +28,8 @@ unsigned topo_node_flags_known(const struct topology *v); /* those that the topo
 void topo_cmd_node_state(struct buf *out, uint32_t id, uint64_t epoch, enum topo_node_state state, unsigned flags);
 /* Other endpoints within the same epoch (a listener opened on a port the system chose). ERR_NOT_FOUND, ERR_FENCED. */
 void topo_cmd_node_endpoints(struct buf *out, uint32_t id, uint64_t epoch, const struct topo_endpoint endpoints[TOPO_LISTENERS]);
+/* The same for the listeners with TLS, which the other two leave as they are. */
+void topo_cmd_node_tls_endpoints(struct buf *out, uint32_t id, uint64_t epoch, const struct topo_endpoint endpoints[TOPO_LISTENERS]);
 /* An administrator's wish. ERR_NOT_FOUND; ERR_IN_USE: no other node is active. An active node is DRAINING from then on, and whenever it comes back; TOPO_DRAIN_NONE ends it. */
 void topo_cmd_node_drain(struct buf *out, uint32_t id, enum topo_drain drain);
 /* For good; its id is never used again. ERR_NOT_FOUND; ERR_IN_USE: it is active and still has replicas, or a partition would lose its last copy. */

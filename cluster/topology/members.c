@@ -300,6 +300,20 @@ static void endpoints_done(struct topology_proposal *p)
     mutex_unlock(&t->lock);
 }
 
+/* They wait for the level, which may rise at any time. */
+static bool tls_endpoints_are_due(struct topology_store *t) REQUIRES(t->lock)
+{
+    const struct topo_node *me = topo_node_find(&t->state.v, t->node_id);
+
+    if (me == NULL || me->epoch != t->node_epoch || t->state.v.level < topo_command_since(TOPO_CMD_NODE_TLS_ENDPOINTS))
+        return false;
+    for (unsigned i = TOPO_PLAIN_LISTENERS; i < TOPO_LISTENERS; i++) {
+        if (me->endpoints[i].port != t->endpoints[i].port || !slice_eq(me->endpoints[i].host, t->endpoints[i].host))
+            return true;
+    }
+    return false;
+}
+
 static void register_endpoints(struct topology_store *t)
 {
     struct topology_proposal *p = &t->endpoints_proposal;
@@ -307,7 +321,11 @@ static void register_endpoints(struct topology_store *t)
     char space[300];
 
     mutex_lock(&t->lock);
-    if (t->endpoints_changed && !t->endpoints_proposing) {
+    if (!t->endpoints_proposing && tls_endpoints_are_due(t)) {
+        t->endpoints_proposing = true;
+        *p = (struct topology_proposal){.done = endpoints_done};
+        topo_cmd_node_tls_endpoints(&p->command, t->node_id, t->node_epoch, t->endpoints);
+    } else if (t->endpoints_changed && !t->endpoints_proposing) {
         t->endpoints_changed = false;
         t->endpoints_proposing = true;
         memcpy(endpoints, t->endpoints, sizeof(endpoints));

@@ -55,8 +55,10 @@ COPY(topo_queue, AT(topo_queue, vhost), AT(topo_queue, name), AT(topo_queue, arg
 COPY(topo_binding, AT(topo_binding, routing_key), AT(topo_binding, args))
 COPY(topo_topic, AT(topo_topic, name), AT(topo_topic, configs))
 COPY(topo_node, AT(topo_node, name), AT(topo_node, rack), AT(topo_node, endpoints[0].host), AT(topo_node, endpoints[1].host),
-     AT(topo_node, endpoints[2].host), AT(topo_node, endpoints[3].host), AT(topo_node, endpoints[4].host))
-_Static_assert(TOPO_LISTENERS == 5, "a listener without a copy of its host");
+     AT(topo_node, endpoints[2].host), AT(topo_node, endpoints[3].host), AT(topo_node, endpoints[4].host),
+     AT(topo_node, endpoints[5].host), AT(topo_node, endpoints[6].host), AT(topo_node, endpoints[7].host),
+     AT(topo_node, endpoints[8].host))
+_Static_assert(TOPO_LISTENERS == 9, "a listener without a copy of its host");
 COPY(topo_config_item, AT(topo_config_item, name), AT(topo_config_item, value))
 
 static void digest(struct slice salt, struct slice password, uint8_t hash[32])

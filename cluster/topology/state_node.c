@@ -80,11 +80,11 @@ static void raise_level(struct topo_state *s)
         s->v.level = level;
 }
 
-static int read_endpoints(struct reader *r, struct topo_endpoint endpoints[TOPO_LISTENERS])
+static int read_endpoints(struct reader *r, struct topo_endpoint endpoints[TOPO_LISTENERS], unsigned from, unsigned to)
 {
     int err = 0;
 
-    for (unsigned i = 0; i < TOPO_LISTENERS; i++) {
+    for (unsigned i = from; i < to; i++) {
         endpoints[i].host = reader_lslice(r);
         endpoints[i].port = reader_be16(r);
         if (endpoints[i].host.len > HOST_MAX)
@@ -104,7 +104,7 @@ int topo_read_node(struct reader *r, struct topo_node *n)
     n->rack = reader_lslice(r);
     n->level = reader_be32(r);
     n->unclean = reader_u8(r) & 1;
-    err = read_endpoints(r, n->endpoints);
+    err = read_endpoints(r, n->endpoints, 0, TOPO_PLAIN_LISTENERS);
     if (r->bad)
         return ERR_CORRUPT;
     memcpy(n->uuid, uuid, 16);
@@ -133,6 +133,8 @@ int topo_apply_node_enter(struct topo_state *s, struct reader *r, struct topo_re
     n.epoch = known != NULL ? known->epoch + 1 : 1;
     n.drain = known != NULL ? known->drain : TOPO_DRAIN_NONE;
     n.state = alone ? TOPO_NODE_ACTIVE : known != NULL ? TOPO_NODE_FENCED : TOPO_NODE_JOINING;
+    for (unsigned i = TOPO_PLAIN_LISTENERS; known != NULL && i < TOPO_LISTENERS; i++)
+        n.endpoints[i] = known->endpoints[i]; /* most likely as before; else the node says so next */
     ret->id = n.id;
     put_node(s, &n);
     remove_transient(s, n.id, n.epoch, alone);
@@ -219,16 +221,15 @@ int topo_apply_node_drain(struct topo_state *s, struct reader *r, struct topo_re
     return 0;
 }
 
-int topo_apply_node_endpoints(struct topo_state *s, struct reader *r, struct topo_result *ret)
+static int change_endpoints(struct topo_state *s, struct reader *r, unsigned from, unsigned to)
 {
     uint32_t id = reader_be32(r);
     uint64_t epoch = reader_be64(r);
     struct topo_endpoint endpoints[TOPO_LISTENERS];
-    int err = read_endpoints(r, endpoints);
+    int err = read_endpoints(r, endpoints, from, to);
     const struct topo_node *old = topo_node_find(&s->v, id);
     struct topo_node n;
 
-    (void)ret;
     if (err < 0)
         return err;
     if (old == NULL)
@@ -236,9 +237,21 @@ int topo_apply_node_endpoints(struct topo_state *s, struct reader *r, struct top
     if (old->epoch != epoch)
         return ERR_FENCED;
     n = *old;
-    memcpy(n.endpoints, endpoints, sizeof(endpoints));
+    memcpy(n.endpoints + from, endpoints + from, (to - from) * sizeof(endpoints[0]));
     put_node(s, &n);
     return 0;
+}
+
+int topo_apply_node_endpoints(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    (void)ret;
+    return change_endpoints(s, r, 0, TOPO_PLAIN_LISTENERS);
+}
+
+int topo_apply_node_tls_endpoints(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    (void)ret;
+    return change_endpoints(s, r, TOPO_PLAIN_LISTENERS, TOPO_LISTENERS);
 }
 
 int topo_apply_node_remove(struct topo_state *s, struct reader *r, struct topo_result *ret)

@@ -94,8 +94,9 @@ struct topo_topic {
 struct slice topo_topic_config(const struct topo_topic *t, const char *name);
 
 /* A node's listeners as it tells others of them; where `host` is empty, who shows it to a client uses the rule of addresses (topo_node_address). */
-enum topo_listener { TOPO_RESP, TOPO_KAFKA, TOPO_AMQP, TOPO_HTTP, TOPO_BUS };
-#define TOPO_LISTENERS 5
+enum topo_listener { TOPO_RESP, TOPO_KAFKA, TOPO_AMQP, TOPO_HTTP, TOPO_BUS, TOPO_RESP_TLS, TOPO_KAFKA_TLS, TOPO_AMQP_TLS, TOPO_HTTP_TLS };
+#define TOPO_LISTENERS 9
+#define TOPO_PLAIN_LISTENERS 5 /* the first; the others are known from level 3 on, by a command of their own */
 struct topo_endpoint {
     struct slice host; /* as advertised; empty: none */
     uint16_t port;     /* 0: that listener is off */

@@ -2,7 +2,7 @@
  *
  *   version      l   of the topology this is of
  *   partitions   I   the partition of a queue is FNV-1a-32(vhost + "/" + name) mod partitions
- *   nodes        F   node id -> "HOST:PORT" of its AMQP listener
+ *   nodes        F   node id -> "HOST:PORT" of its AMQP listener, the one with TLS for a client that came so
  *   leaders      S   node ids of the partitions' leaders in order, blanks between; 0: none. Left out above 1,024 partitions: connection.start must fit the smallest frame
  */
 #include "base/mem.h"
@@ -13,6 +13,7 @@ enum { LEADERS_MAX = 1024, NODES_MAX = 32 };
 struct nodes {
     struct buf *out;
     unsigned count;
+    enum topo_listener listener;
 };
 
 static bool put_node(const struct topo_node *n, void *arg)
@@ -21,7 +22,7 @@ static bool put_node(const struct topo_node *n, void *arg)
     char name[16], host[256], *address;
     uint16_t port;
 
-    if (nodes->count >= NODES_MAX || n->state == TOPO_NODE_FENCED || !topo_node_address(n, TOPO_AMQP, host, sizeof(host), &port))
+    if (nodes->count >= NODES_MAX || n->state == TOPO_NODE_FENCED || !topo_node_address(n, nodes->listener, host, sizeof(host), &port))
         return true;
     nodes->count++;
     snprintf(name, sizeof(name), "%u", n->id);
@@ -31,10 +32,10 @@ static bool put_node(const struct topo_node *n, void *arg)
     return true;
 }
 
-void amqp_put_hint(const struct topology *v, struct buf *out)
+void amqp_put_hint(const struct topology *v, bool tls, struct buf *out)
 {
     struct buf hint = {0}, part = {0};
-    struct nodes nodes = {&part, 0};
+    struct nodes nodes = {&part, 0, tls ? TOPO_AMQP_TLS : TOPO_AMQP};
 
     amqp_table_put_i64(&hint, "version", (int64_t)v->index);
     amqp_table_put_i32(&hint, "partitions", (int32_t)v->total_partitions);

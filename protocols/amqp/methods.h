@@ -12,7 +12,7 @@ void amqp_session_closed(struct conn *c, int reason);
 
 void amqp_session_go_on(struct amqp_session *s); /* amqp_session_continue */
 void amqp_worker_init(struct amqp_worker *aw, struct amqp_front *f, struct worker *w); /* turn.c */
-void amqp_put_hint(const struct topology *v, struct buf *out);                         /* hint.c */
+void amqp_put_hint(const struct topology *v, bool tls, struct buf *out);               /* hint.c */
 
 int amqp_channel_frame(struct amqp_session *s, const struct amqp_frame *f);
 int amqp_connection_method(struct amqp_session *s, uint32_t id, struct slice fields);

@@ -149,7 +149,7 @@ static struct slice server_properties(struct amqp_session *s)
         return buf_slice(&s->front->server_properties);
     buf_clear(out);
     buf_put_slice(out, buf_slice(&s->front->server_properties));
-    amqp_put_hint(amqp_session_view(s), out);
+    amqp_put_hint(amqp_session_view(s), conn_is_tls(s->conn), out);
     return buf_slice(out);
 }
 

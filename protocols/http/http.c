@@ -24,6 +24,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "io/listener.h"
+#include "protocols/http/secure.h"
 
 enum { CONNECTIONS_MAX = 64, CONNECTION_MEMORY = 16384, IDLE_SECONDS = 10, EMFILE_PAUSE_MS = 100 };
 /* So many are accepted before the others are looked at again: each of them may have brought its request. */
@@ -36,6 +37,7 @@ struct http {
     struct http_options options;
     char *address; /* owned */
     struct MHD_Daemon *daemon;
+    struct http_secure *secure; /* owned; NULL: no TLS */
     pthread_t thread;
     bool serving;
     int listen_fd, stop_fd;
@@ -198,14 +200,23 @@ static bool accept_some(struct http *h)
     return true;
 }
 
+static void take_secure(struct http *h)
+{
+    struct http_arrival a;
+
+    for (unsigned i = 0; i < ACCEPT_MAX && http_secure_next(h->secure, &a); i++)
+        take(h, a.fd, &a.peer, a.peer.ss_family == AF_UNIX ? sizeof(struct sockaddr_un) : a.peer_len);
+}
+
 /* One thread accepts and serves: handing sockets to a thread of libmicrohttpd's own made that thread fault when the
  * daemon was stopped soon afterwards (0.9.75). */
 static void *serve_main(void *arg)
 {
     struct http *h = arg;
     const union MHD_DaemonInfo *info = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD);
-    struct pollfd fds[3] = {{.fd = h->stop_fd, .events = POLLIN},
+    struct pollfd fds[4] = {{.fd = h->stop_fd, .events = POLLIN},
                             {.fd = info->epoll_fd, .events = POLLIN},
+                            {.fd = h->secure != NULL ? http_secure_fd(h->secure) : -1, .events = POLLIN},
                             {.fd = h->listen_fd, .events = POLLIN}};
     bool paused = false;
 
@@ -216,11 +227,13 @@ static void *serve_main(void *arg)
 
         if (paused && (timeout < 0 || timeout > EMFILE_PAUSE_MS))
             timeout = EMFILE_PAUSE_MS;
-        if (poll(fds, paused ? 2 : 3, timeout) < 0 && errno != EINTR)
+        if (poll(fds, paused ? 3 : 4, timeout) < 0 && errno != EINTR)
             return NULL;
         if (fds[0].revents != 0)
             return NULL;
-        if (paused || fds[2].revents != 0)
+        if (fds[2].revents != 0)
+            take_secure(h);
+        if (paused || fds[3].revents != 0)
             paused = !accept_some(h);
         MHD_run(h->daemon);
     }
@@ -257,11 +270,16 @@ int http_start(const struct http_options *options, struct http **ret)
     CHECK(options->metrics != NULL && options->ready != NULL);
     MAGIC_INIT(h, HTTP_MAGIC);
     h->options = *options;
-    h->address = mem_strdup(options->address);
+    h->address = options->address == NULL ? NULL : mem_strdup(options->address);
     h->options.address = h->address;
     h->listen_fd = h->stop_fd = -1;
     list_init(&h->guests);
-    err = listener_bind(h->address, &h->listen_fd, &h->port);
+    err = h->address == NULL ? 0 : listener_bind(h->address, &h->listen_fd, &h->port);
+    if (err == 0 && options->tls_address != NULL) {
+        err = http_secure_start(options->tls_address, options->tls, &h->secure);
+        if (options->ret_tls_failed != NULL)
+            *options->ret_tls_failed = err < 0;
+    }
     if (err == 0) {
         h->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
         if (h->stop_fd < 0)
@@ -286,6 +304,7 @@ void http_stop(struct http *h)
         CHECK(eventfd_write(h->stop_fd, 1) == 0);
         pthread_join(h->thread, NULL);
     }
+    http_secure_stop(h->secure);
     if (h->daemon != NULL)
         MHD_stop_daemon(h->daemon);
     if (h->listen_fd >= 0) {
@@ -303,4 +322,9 @@ void http_stop(struct http *h)
 uint16_t http_port(const struct http *h)
 {
     return h->port;
+}
+
+uint16_t http_tls_port(const struct http *h)
+{
+    return h->secure == NULL ? 0 : http_secure_port(h->secure);
 }

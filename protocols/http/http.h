@@ -12,9 +12,13 @@
 #include "base/buf.h"
 
 struct http;
+struct tls;
 
 struct http_options {
-    const char *address; /* as in listener.h */
+    const char *address; /* as in listener.h; NULL: none */
+    const char *tls_address; /* the same over TLS */
+    struct tls *tls;         /* borrowed; for tls_address */
+    bool *ret_tls_failed;    /* set when an error of http_start is that of tls_address; may be NULL */
     /* What /metrics shows; on the HTTP thread. */
     void (*metrics)(void *arg, struct buf *out);
     /* True when the node serves; the body, a JSON object, says what it waits for otherwise. On the HTTP
@@ -28,6 +32,7 @@ struct http_options {
 /* ERR_* of listener_bind, ERR_LIMIT when no thread can be started. */
 int http_start(const struct http_options *options, struct http **ret);
 void http_stop(struct http *h); /* NULL is fine */
-uint16_t http_port(const struct http *h);
+uint16_t http_port(const struct http *h); /* 0: none, as the next */
+uint16_t http_tls_port(const struct http *h);
 
 #endif

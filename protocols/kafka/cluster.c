@@ -35,7 +35,7 @@ bool kafka_endpoint_of_node(const struct kafka_session *s, int32_t node, struct 
         return true;
     }
     n = node <= 0 ? NULL : topo_node_find(kafka_view(s), (uint32_t)node);
-    return n != NULL && topo_node_address(n, TOPO_KAFKA, ret->host, sizeof(ret->host), &ret->port);
+    return n != NULL && topo_node_address(n, conn_is_tls(s->conn) ? TOPO_KAFKA_TLS : TOPO_KAFKA, ret->host, sizeof(ret->host), &ret->port);
 }
 
 static bool look_for_room(const struct topo_node *n, void *arg)

@@ -38,9 +38,10 @@ bool cluster_node_address(struct session *s, const struct topo_node *n, char *ho
                           uint16_t *ret_port)
 {
     const struct resp_front *f = s->w->front;
+    bool tls = conn_is_tls(s->c);
 
     if (n->id == topology_node_id(f->o.topology) &&
-        (f->o.config == NULL || f->o.config->resp_advertise[0] == '\0')) {
+        (f->o.config == NULL || (f->o.config->resp_advertise[0] == '\0' && (!tls || f->o.config->resp_tls_advertise[0] == '\0')))) {
         struct address local;
         char text[160];
 
@@ -52,7 +53,7 @@ bool cluster_node_address(struct session *s, const struct topo_node *n, char *ho
             return true;
         }
     }
-    return topo_node_address(n, TOPO_RESP, host, size, ret_port);
+    return topo_node_address(n, tls ? TOPO_RESP_TLS : TOPO_RESP, host, size, ret_port);
 }
 
 /* ---- waiting for a partition that is being opened ---- */

@@ -245,11 +245,15 @@ static void shards_node(struct exec *x, const struct topology *v, const struct t
     bool known = cluster_node_address(x->s, n, host, sizeof(host), &port);
 
     redis_id(v, n->id, false, id);
-    reply_map(&x->r, 7);
+    reply_map(&x->r, conn_is_tls(x->s->c) ? 8 : 7);
     reply_bulk_str(&x->r, "id");
     reply_bulk_str(&x->r, id);
     reply_bulk_str(&x->r, "port");
     reply_int(&x->r, port);
+    if (conn_is_tls(x->s->c)) { /* some clients look here, others take "port" */
+        reply_bulk_str(&x->r, "tls-port");
+        reply_int(&x->r, port);
+    }
     reply_bulk_str(&x->r, "ip");
     reply_bulk_str(&x->r, known ? host : "?");
     reply_bulk_str(&x->r, "endpoint");

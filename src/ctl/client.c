@@ -15,6 +15,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "ctl/dev.h"
+#include "ctl/tunnel.h"
 
 enum { CONNECT_MS = 5000, USUAL_PORT = 6379, PASSWORD_MAX = 1024 };
 #define SERVICE_DIR "/var/lib/gomsg"
@@ -75,7 +76,7 @@ static redisContext *try_address(struct search *s)
 {
     int ms = s->options->timeout_ms != 0 ? s->options->timeout_ms : CONNECT_MS;
     const char *text = s->options->server;
-    char *full = mem_printf("%s:%d", text, USUAL_PORT);
+    char *full = mem_printf("%s:%d", text, USUAL_PORT), *why = NULL;
     struct address a;
     redisContext *c;
 
@@ -86,9 +87,12 @@ static redisContext *try_address(struct search *s)
     mem_free(full);
     c = a.is_unix ? redisConnectUnixWithTimeout(a.host, time_of(ms))
                   : redisConnectWithTimeout(a.host[0] == '\0' ? "localhost" : a.host, a.port, time_of(ms));
-    if (c != NULL && c->err == 0)
+    if (c != NULL && c->err == 0 && s->options->tls)
+        why = tunnel_open(s->options, c->fd, a.is_unix || a.host[0] == '\0' ? "localhost" : a.host, ms);
+    if (c != NULL && c->err == 0 && why == NULL)
         return c;
-    note(s, text, c == NULL ? "out of memory" : c->errstr);
+    note(s, text, why != NULL ? why : c == NULL ? "out of memory" : c->errstr);
+    mem_free(why);
     redisFree(c);
     return NULL;
 }
@@ -291,9 +295,14 @@ static int said_error(const redisContext *c, const redisReply *r, int ms)
 struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int *ret_code)
 {
     int ms = o->timeout_ms != 0 ? o->timeout_ms : ANSWER_MS;
-    redisContext *c = reach(o, quiet);
+    redisContext *c;
     redisReply *r;
 
+    if (o->tls && o->server == NULL) {
+        fprintf(stderr, "gomsgctl: TLS is for -s HOST:PORT; a control socket has none\n");
+        exit(EXIT_USAGE);
+    }
+    c = reach(o, quiet);
     *ret_code = c == NULL ? EXIT_UNREACHABLE : EXIT_DONE;
     if (c == NULL)
         return NULL;

@@ -1,10 +1,11 @@
 /* A development cluster: N nodes from one gomsg.yaml, as in production, each with its own ports and data directory.
  *
  *   DIR/gomsg.yaml         written by the first `dev up`; may be edited
+ *   DIR/tls/               certificates, of a cluster made with --tls
  *   DIR/n1/data            node 1's data directory; whether it runs is told by the lock on its gomsgd.pid
  *   DIR/n1/gomsgd.log      its diagnostics
  *
- * Node i listens on 127.0.0.1: on the usual ports, plus i - 1, or, with a base port, on BASE + 10 * (i - 1) and the four behind it for RESP, Kafka, AMQP, HTTP, bus. The base port is
+ * Node i listens on 127.0.0.1: on the usual ports, plus i - 1, or, with a base port, on BASE + 10 * (i - 1) and the four behind it for RESP, Kafka, AMQP, HTTP, bus, and the first four again with TLS. The base port is
  * remembered in DIR/base-port (0: the usual ports). */
 #include "ctl/dev.h"
 
@@ -33,6 +34,7 @@
 #include "base/mem.h"
 #include "base/port_holder.h"
 #include "base/rand.h"
+#include "ctl/authority.h"
 #include "ctl/render.h"
 #include "ctl/verbs.h"
 
@@ -43,15 +45,22 @@ struct dev {
     unsigned nodes;     /* directories n1..nN */
     unsigned base_port; /* 0: the usual ports */
     bool json;
+    bool tls;
     struct render_style style;
 };
 
 enum dev_state { DEV_STOPPED, DEV_RUNNING, DEV_PAUSED };
 static const char *const state_names[] = {"stopped", "running", "paused"};
 
+/* The number of a node's listeners, which are in the order of port_of. */
+static unsigned listeners_of(const struct dev *d)
+{
+    return d->tls ? 9 : 5;
+}
+
 static unsigned port_of(const struct dev *d, unsigned node, unsigned which)
 {
-    static const unsigned usual[] = {6379, 9092, 5672, 15672, 9000};
+    static const unsigned usual[] = {6379, 9092, 5672, 15672, 9000, 6479, 9192, 5772, 15772};
 
     if (d->base_port == 0)
         return usual[which] + node - 1;
@@ -90,7 +99,7 @@ static bool is_free(unsigned port)
 static unsigned taken_port(const struct dev *d, unsigned last)
 {
     for (unsigned node = 1; node <= last; node++)
-        for (unsigned i = 0; i < 5; i++)
+        for (unsigned i = 0; i < listeners_of(d); i++)
             if (!is_free(port_of(d, node, i)))
                 return port_of(d, node, i);
     return 0;
@@ -127,6 +136,9 @@ static void look(struct dev *d)
             d->base_port = port;
         fclose(f);
     }
+    mem_free(path);
+    path = mem_printf("%s/tls/node.crt", d->dir);
+    d->tls = access(path, F_OK) == 0;
     mem_free(path);
     for (d->nodes = 0; d->nodes < DEV_NODES_MAX; d->nodes++) {
         bool there;
@@ -182,6 +194,24 @@ static int write_text(const char *path, const struct buf *b)
     return 0;
 }
 
+static bool add_tls(const struct dev *d, struct buf *config)
+{
+    static const char *const files[][2] = {{"certificate", "node.crt"}, {"key", "node.key"}, {"ca", "ca.crt"}};
+    char *whole = realpath(d->dir, NULL), *dir = mem_printf("%s/tls", whole == NULL ? d->dir : whole);
+    bool ok = authority_init(dir, 0, NULL);
+
+    buf_put_str(config, "  tls: required\ntls:\n  client_certificates: optional\n");
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        buf_printf(config, "  %s: '", files[i][0]);
+        for (const char *p = dir; *p != '\0'; p++)
+            buf_printf(config, "%s%c", *p == '\'' ? "'" : "", *p);
+        buf_printf(config, "/%s'\n", files[i][1]);
+    }
+    mem_free(dir);
+    free(whole);
+    return ok;
+}
+
 static int write_config(const struct dev *d)
 {
     char *path = mem_printf("%s/gomsg.yaml", d->dir);
@@ -196,7 +226,7 @@ static int write_config(const struct dev *d)
     buf_printf(&b, "\n  seeds:\n");
     for (unsigned i = 1; i <= d->nodes; i++)
         buf_printf(&b, "    - 127.0.0.1:%u\n", port_of(d, i, 4));
-    code = write_text(path, &b);
+    code = d->tls && !add_tls(d, &b) ? 1 : write_text(path, &b);
     mem_free(path);
     buf_clear(&b);
     buf_printf(&b, "%u\n", d->base_port);
@@ -233,7 +263,7 @@ static char *daemon_path(void)
 
 static void exec_daemon(const struct dev *d, unsigned node)
 {
-    static const char *const protocols[] = {"resp", "kafka", "amqp", "http", "cluster"};
+    static const char *const protocols[] = {"resp", "kafka", "amqp", "http", "cluster", "resp", "kafka", "amqp", "http"};
     char *log = node_path(d, node, "gomsgd.log"), *program = daemon_path();
     int fd = open(log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640), null = open("/dev/null", O_RDONLY | O_CLOEXEC);
     char *argv[4 + ARRAY_LEN(protocols) + 1], *whole = realpath(d->dir, NULL);
@@ -245,8 +275,8 @@ static void exec_daemon(const struct dev *d, unsigned node)
     argv[n++] = mem_printf("--config=%s/gomsg.yaml", whole == NULL ? d->dir : whole); /* dir_of_process looks for these two */
     argv[n++] = mem_printf("--node.name=n%u", node);
     argv[n++] = mem_printf("--node.data_dir=%s/n%u/data", d->dir, node);
-    for (unsigned i = 0; i < ARRAY_LEN(protocols); i++)
-        argv[n++] = mem_printf("--%s.listen=127.0.0.1:%u", protocols[i], port_of(d, node, i));
+    for (unsigned i = 0; i < listeners_of(d); i++)
+        argv[n++] = mem_printf("--%s.%slisten=127.0.0.1:%u", protocols[i], i < 5 ? "" : "tls_", port_of(d, node, i));
     argv[n] = NULL;
     execvp(program, argv);
     fprintf(stderr, "cannot run %s: %s\n", program, strerror(errno));
@@ -374,7 +404,7 @@ static int signal_node(const struct dev *d, unsigned node, int number)
 
 static int show_status(const struct dev *d)
 {
-    static const char *const names[] = {"resp", "kafka", "amqp", "http", "bus"};
+    static const char *const names[] = {"resp", "kafka", "amqp", "http", "bus", "resp_tls", "kafka_tls", "amqp_tls", "http_tls"};
     json_t *rows = json_array();
 
     for (unsigned node = 1; node <= d->nodes; node++) {
@@ -382,7 +412,7 @@ static int show_status(const struct dev *d)
         enum dev_state state = node_state(d, node, &pid);
         json_t *row = json_pack("{s:i,s:s,s:i}", "node", (int)node, "state", state_names[state], "pid", (int)pid);
 
-        for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
+        for (unsigned i = 0; i < listeners_of(d); i++) {
             char *address = mem_printf("127.0.0.1:%u", port_of(d, node, i));
 
             json_object_set_new(row, names[i], json_string(address));
@@ -395,6 +425,10 @@ static int show_status(const struct dev *d)
         putchar('\n');
     } else {
         render_table(rows, "node:NODE:n|state:STATE:s|pid:PID:n-|resp:REDIS:s|kafka:KAFKA:s|amqp:RABBITMQ:s|http:HTTP:s", d->style);
+        if (d->tls && !d->style.bare) {
+            printf("\nWith TLS; the CA is %s/tls/ca.crt:\n", d->dir);
+            render_table(rows, "node:NODE:n|resp_tls:REDIS:s|kafka_tls:KAFKA:s|amqp_tls:RABBITMQ:s|http_tls:HTTP:s", d->style);
+        }
     }
     json_decref(rows);
     return 0;
@@ -414,7 +448,7 @@ static bool choose_ports(struct dev *d)
     return false;
 }
 
-static int up(struct dev *d, unsigned wanted, unsigned base_port, bool choose)
+static int up(struct dev *d, unsigned wanted, unsigned base_port, bool choose, bool tls)
 {
     bool fresh = d->nodes == 0;
     unsigned taken;
@@ -429,6 +463,7 @@ static int up(struct dev *d, unsigned wanted, unsigned base_port, bool choose)
         }
         d->nodes = wanted != 0 ? wanted : 3;
         d->base_port = base_port;
+        d->tls = tls;
         if (choose && !choose_ports(d)) {
             fprintf(stderr, "gomsgctl: no free ports were found\n");
             return 1;
@@ -445,6 +480,9 @@ static int up(struct dev *d, unsigned wanted, unsigned base_port, bool choose)
         code = write_config(d);
     } else if ((base_port != 0 && base_port != d->base_port) || (wanted != 0 && wanted < d->nodes)) {
         fprintf(stderr, "gomsgctl: %s has a cluster of %u nodes, the first on port %u; dev down --delete removes it\n", d->dir, d->nodes, port_of(d, 1, 0));
+        return 1;
+    } else if (tls && !d->tls) {
+        fprintf(stderr, "gomsgctl: %s has a cluster without TLS; dev down --delete removes it\n", d->dir);
         return 1;
     } else if (wanted > d->nodes) {
         d->nodes = wanted; /* further nodes join by the same seeds */
@@ -595,7 +633,7 @@ static const char *value_of(const char *name, int argc, char **argv, int *i)
 
 struct wish {
     unsigned nodes, base_port; /* 0: not said */
-    bool choose, delete;
+    bool choose, delete, tls;
 };
 
 static int act(struct dev *d, const struct verb *verb, char **words, const struct wish *wish)
@@ -604,7 +642,7 @@ static int act(struct dev *d, const struct verb *verb, char **words, const struc
 
     look(d);
     if (strcmp(words[1], "up") == 0)
-        return up(d, wish->nodes, wish->base_port, wish->choose);
+        return up(d, wish->nodes, wish->base_port, wish->choose, wish->tls);
     if (d->nodes == 0) {
         fprintf(stderr, "gomsgctl: there is no cluster in %s; gomsgctl dev up makes one\n", d->dir);
         return 1;
@@ -620,11 +658,11 @@ static int act(struct dev *d, const struct verb *verb, char **words, const struc
     return one_node(d, words[1], node);
 }
 
-int dev_main(int argc, char **argv, bool json, struct render_style style)
+int dev_main(int argc, char **argv, bool json, bool tls, struct render_style style)
 {
     struct dev d = {.json = json, .style = style};
     const unsigned port_max = 65535 - DEV_NODES_MAX * PORTS_PER_NODE;
-    struct wish wish = {0};
+    struct wish wish = {.tls = tls};
     char *words[3] = {(char[]){"dev"}};
     const struct verb *verb;
     const char *value, *odd = NULL;

@@ -7,7 +7,7 @@
 #include "ctl/render.h"
 
 /* argv behind "dev". Returns the exit code. */
-int dev_main(int argc, char **argv, bool json, struct render_style style);
+int dev_main(int argc, char **argv, bool json, bool tls, struct render_style style);
 
 enum { DEV_NODES_MAX = 15 };
 /* Where the cluster of `dev up` is that is meant when nobody says which: in this directory, or elsewhere the only one

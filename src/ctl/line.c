@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "base/near.h"
 
-enum what { SERVER, DATA_DIR, USER, PASSWORD_FILE, TIMEOUT, JSON, NO_HEADER, WIDE, HELP, SHOW_VERSION };
+enum what { SERVER, DATA_DIR, USER, PASSWORD_FILE, TLS, CACERT, CERT, KEY, TIMEOUT, JSON, NO_HEADER, WIDE, HELP, SHOW_VERSION };
 
 /* The manual page gomsgctl(1) has the same; a test compares. */
 static const struct known {
@@ -20,6 +20,10 @@ static const struct known {
     [DATA_DIR] = {"data-dir", 'd', "DIR", "the data directory whose ctl.sock to use"},
     [USER] = {"user", 'u', "NAME", "log in; the password: $GOMSG_PASSWORD or typed"},
     [PASSWORD_FILE] = {"password-file", 0, "FILE", "or in this file's first line; -: standard input"},
+    [TLS] = {"tls", 0, NULL, "connect with TLS; the next three say so, too"},
+    [CACERT] = {"cacert", 0, "FILE", "the CA of the node's certificate; else the system's"},
+    [CERT] = {"cert", 0, "FILE", "a certificate to show"},
+    [KEY] = {"key", 0, "FILE", "its key, unless that is in the same file"},
     [TIMEOUT] = {"timeout", 0, "TIME", "how long to wait: 30, 500ms, 2m"},
     [JSON] = {"json", 0, NULL, "the server's answer as it is"},
     [NO_HEADER] = {"no-header", 0, NULL, "tables without their first line"},
@@ -77,6 +81,15 @@ static bool take(struct ctl_options *o, enum what what, const char *value)
     case PASSWORD_FILE:
         o->password_file = value;
         break;
+    case TLS:
+        o->tls = true;
+        break;
+    case CACERT:
+    case CERT:
+    case KEY:
+        *(what == CACERT ? &o->cacert : what == CERT ? &o->cert : &o->key) = value;
+        o->tls = true;
+        break;
     case TIMEOUT:
         if (!read_time(value, &o->timeout_ms)) {
             fprintf(stderr, "gomsgctl: --timeout is a time such as 30, 500ms or 2m, not \"%s\"\n", value);
@@ -120,7 +133,7 @@ static int find(const char *word, bool in_front, const char **ret_value)
             *ret_value = word[2] == '\0' ? NULL : word + 2;
             return i;
         }
-        if (strncmp(word + 2, k->name, len - 2) != 0 || (k->name[len - 2] != '\0' && !in_front))
+        if (strncmp(word + 2, k->name, len - 2) != 0 || (k->name[len - 2] != '\0' && (!in_front || i == TLS))) /* --t is --timeout */
             continue;
         if (found >= 0)
             return -1; /* short for two */

@@ -16,6 +16,8 @@ struct ctl_options {
     const char *user;
     const char *password_file; /* "-": standard input */
     int timeout_ms;            /* 0: not given */
+    const char *cacert, *cert, *key; /* files */
+    bool tls;                  /* to `server` */
     bool json, help, version;
     struct render_style style; /* of tables */
 };

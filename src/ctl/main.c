@@ -121,6 +121,27 @@ static int run_health(const struct call *c)
     }
 }
 
+/* For probes: 1 unless every certificate is ok. */
+static int run_check(const struct call *c)
+{
+    int code;
+    char *text = client_ask(c->options, c->argc, c->argv, false, &code);
+    json_t *rows = text == NULL ? NULL : json_loads(text, 0, NULL), *row;
+    size_t i;
+
+    if (text != NULL)
+        code = show(c, text);
+    json_array_foreach (rows, i, row) {
+        const char *state = json_string_value(json_object_get(row, "state"));
+
+        if (state == NULL || strcmp(state, "ok") != 0)
+            code = EXIT_REFUSED;
+    }
+    json_decref(rows);
+    mem_free(text);
+    return code;
+}
+
 static int number_of(const json_t *row, const char *name)
 {
     return (int)json_integer_value(json_object_get(row, name));
@@ -248,7 +269,7 @@ static int run(const struct ctl_line *l)
     } else if (l->options.help) {
         code = help_about(n, plain);
     } else if (n > 0 && strcmp(plain[0], "dev") == 0) {
-        code = dev_main(l->argc - 1, l->argv + 1, l->options.json, l->options.style);
+        code = dev_main(l->argc - 1, l->argv + 1, l->options.json, l->options.tls, l->options.style);
     } else if (c.verb == NULL) {
         code = help_unknown(n, plain);
     } else if (!arrange(l, words, &c)) {
@@ -259,6 +280,8 @@ static int run(const struct ctl_line *l)
         code = logdump_main(c.argc - 2, c.argv + 2, l->options.json);
     } else if (strncmp(c.verb->words, "tls ", 4) == 0) {
         code = authority_main(c.argc - 1, c.argv + 1);
+    } else if (is(c.verb, "check certificates")) {
+        code = run_check(&c);
     } else if (is(c.verb, "import rdb")) {
         code = import_rdb_main(c.options, c.argc - 2, c.argv + 2);
     } else if (is(c.verb, "import redis")) {

@@ -28,7 +28,7 @@
 struct conn;
 struct tls_conn;
 
-enum conn_protocol { CONN_RESP, CONN_KAFKA, CONN_AMQP, CONN_CTL, CONN_BUS, CONN_PROTOCOLS };
+enum conn_protocol { CONN_RESP, CONN_KAFKA, CONN_AMQP, CONN_CTL, CONN_BUS, CONN_HTTP, CONN_PROTOCOLS };
 
 enum conn_foresight { FORESEE_FIRST, FORESEE_REST };
 

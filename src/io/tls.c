@@ -381,7 +381,6 @@ int tls_reload(struct tls *tls, struct buf *why)
     ok = read_files(set, &tls->options, why) && make_contexts(set, &tls->options, why);
     atomic_store(&tls->stale, !ok);
     if (!ok) {
-        atomic_fetch_add(&tls->reloads_failed, 1);
         tls_set_unref(set);
         return ERR_INVALID;
     }
@@ -504,11 +503,13 @@ void tls_each_certificate(struct tls *tls, tls_certificate_fn *fn, void *arg)
     tls_set_unref(set);
 }
 
-bool tls_names_host(struct tls *tls, const char *host)
+bool tls_names_host(struct tls *tls, const char *host, bool sni)
 {
     struct tls_set *set = current_set(tls);
-    bool names = names_host(set->own[0].leaf, host);
+    bool names = false;
 
+    for (unsigned i = 0; i < (sni ? set->own_count : 1); i++)
+        names = names || names_host(set->own[i].leaf, host);
     tls_set_unref(set);
     return names;
 }
@@ -520,7 +521,6 @@ void tls_get_stats(struct tls *tls, struct tls_stats *ret)
         .resumed = atomic_load(&tls->resumed),
         .failed = atomic_load(&tls->failed),
         .in_kernel = atomic_load(&tls->in_kernel),
-        .reloads_failed = atomic_load(&tls->reloads_failed),
         .stale = atomic_load(&tls->stale),
     };
 }

@@ -56,13 +56,12 @@ struct tls_certificate {
 typedef void tls_certificate_fn(void *arg, const struct tls_certificate *certificate);
 /* Those in use; what `fn` gets is borrowed for the call. */
 void tls_each_certificate(struct tls *tls, tls_certificate_fn *fn, void *arg);
-/* Whether the node's certificate is valid for a host name or an address. */
-bool tls_names_host(struct tls *tls, const char *host);
+/* Whether the node's certificate, or with `sni` one of those, is valid for a name or address. */
+bool tls_names_host(struct tls *tls, const char *host, bool sni);
 
 struct tls_stats {
     uint64_t full, resumed, failed; /* handshakes */
     uint64_t in_kernel;             /* of the first two: the kernel encrypts what is sent */
-    uint64_t reloads_failed;
     bool stale; /* the last reload failed */
 };
 void tls_get_stats(struct tls *tls, struct tls_stats *ret);

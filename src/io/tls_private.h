@@ -14,7 +14,7 @@ struct tls {
     struct tls_options options;
     struct mutex lock;
     struct tls_set *set GUARDED_BY(lock); /* counted */
-    _Atomic uint64_t full, resumed, failed, in_kernel, reloads_failed;
+    _Atomic uint64_t full, resumed, failed, in_kernel;
     _Atomic bool stale;
 };
 

@@ -57,6 +57,7 @@ static const struct verb {
     {{"cluster", "undrain"}, 1, 1, true, false, admin_cluster_undrain},
     {{"cluster", "remove"}, 1, 1, true, false, admin_cluster_remove},
     {{"doctor"}, 0, 0, false, true, admin_doctor},
+    {{"check", "certificates"}, 0, 1, false, true, admin_check_certificates},
     {{"config", "get"}, 0, 1, false, true, admin_config_get},
     {{"config", "set"}, 2, 2, true, true, admin_config_set},
     {{"vhost", "list"}, 0, 0, false, true, admin_vhost_list},

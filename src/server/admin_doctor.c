@@ -57,7 +57,7 @@ static bool count_bus(const struct topo_node *n, void *arg)
 
 static bool check_node_addresses(const struct topo_node *n, void *arg)
 {
-    static const char *const names[TOPO_LISTENERS] = {"resp", "kafka", "amqp", "http", "cluster"};
+    static const char *const names[TOPO_LISTENERS] = {"resp", "kafka", "amqp", "http", "cluster", "resp", "kafka", "amqp", "http"};
     struct address_walk *walk = arg;
     bool all_local = walk->loopback_buses == walk->nodes;
 
@@ -377,6 +377,7 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     check_partitions(s, out);
     check_disk(s, out);
     check_limits(s, out);
+    server_check_tls(s, out);
     check_settings(s, out);
     return out;
 }

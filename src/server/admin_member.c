@@ -233,6 +233,10 @@ static bool add_node(const struct topo_node *n, void *arg)
     json_object_set_new(row, "kafka", address_json(n, TOPO_KAFKA));
     json_object_set_new(row, "amqp", address_json(n, TOPO_AMQP));
     json_object_set_new(row, "http", address_json(n, TOPO_HTTP));
+    json_object_set_new(row, "resp_tls", address_json(n, TOPO_RESP_TLS));
+    json_object_set_new(row, "kafka_tls", address_json(n, TOPO_KAFKA_TLS));
+    json_object_set_new(row, "amqp_tls", address_json(n, TOPO_AMQP_TLS));
+    json_object_set_new(row, "http_tls", address_json(n, TOPO_HTTP_TLS));
     json_object_set_new(row, "leads", json_integer(leads));
     json_object_set_new(row, "replicas", json_integer(replicas));
     json_object_set_new(row, "notes", json_string(notes));

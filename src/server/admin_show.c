@@ -64,9 +64,11 @@ static json_t *listeners_json(struct server *s)
     json_t *a = json_object();
 
     for (unsigned i = 0; i < count; i++) {
-        const char *protocol = s->listeners[i].protocol;
-        json_t *list = json_object_get(a, protocol);
+        char protocol[32];
+        json_t *list;
 
+        snprintf(protocol, sizeof(protocol), "%s%s", s->listeners[i].protocol, s->listeners[i].tls ? "_tls" : "");
+        list = json_object_get(a, protocol);
         if (list == NULL) {
             list = json_array();
             json_object_set_new(a, protocol, list);

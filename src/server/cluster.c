@@ -122,6 +122,8 @@ int server_open_bus(struct server *s)
         .advertise = advertise,
         .secret = s->config->cluster_secret,
         .former_secret = s->config->cluster_former_secret,
+        .tls = s->config->cluster_tls == CONFIG_BUS_TLS_OFF ? NULL : s->tls,
+        .plain_too = s->config->cluster_tls == CONFIG_BUS_TLS_OPTIONAL,
         .total_partitions = (uint32_t)s->config->cluster_total_partitions,
         .level_min = 1,
         .level_max = EFFECT_LEVEL_MAX,
@@ -150,12 +152,12 @@ int server_open_bus(struct server *s)
 
 /* ---- addresses ----------------------------------------------------------------------------------------------------- */
 
-static uint16_t port_of(struct server *s, const char *protocol, const struct config_list *listen)
+static uint16_t port_of(struct server *s, const char *protocol, bool tls, const struct config_list *listen)
 {
     struct address a;
 
     for (unsigned i = 0; i < s->listener_count; i++) {
-        if (strcmp(s->listeners[i].protocol, protocol) == 0 && !s->listeners[i].tls)
+        if (strcmp(s->listeners[i].protocol, protocol) == 0 && s->listeners[i].tls == tls)
             return listener_port(s->listeners[i].listener);
     }
     return listen->count > 0 && address_parse(listen->items[0], &a) == 0 && !a.is_unix ? a.port : 0;
@@ -172,18 +174,30 @@ static bool is_local(const struct config_list *listen)
     return true;
 }
 
+/* Without an advertised address of its own a listener with TLS has the host of the plain one. */
+static void set_tls_endpoint(struct topo_endpoint *e, const struct topo_endpoint *plain, const char *advertise, uint16_t port)
+{
+    set_endpoint(e, port == 0 ? "" : advertise, port);
+    if (port != 0 && advertise[0] == '\0')
+        e->host = plain->host;
+}
+
 /* Borrowed from the configuration. The hosts that stay empty are this node's in cluster.seeds. */
 void server_endpoints(struct server *s, struct topo_endpoint ret[TOPO_LISTENERS])
 {
     const struct config *c = s->config;
 
     memset(ret, 0, sizeof(ret[0]) * TOPO_LISTENERS);
-    set_endpoint(&ret[TOPO_RESP], c->resp_advertise, port_of(s, "resp", &c->resp_listen));
-    set_endpoint(&ret[TOPO_KAFKA], c->kafka_advertise, port_of(s, "kafka", &c->kafka_listen));
-    set_endpoint(&ret[TOPO_AMQP], c->amqp_advertise, port_of(s, "amqp", &c->amqp_listen));
+    set_endpoint(&ret[TOPO_RESP], c->resp_advertise, port_of(s, "resp", false, &c->resp_listen));
+    set_endpoint(&ret[TOPO_KAFKA], c->kafka_advertise, port_of(s, "kafka", false, &c->kafka_listen));
+    set_endpoint(&ret[TOPO_AMQP], c->amqp_advertise, port_of(s, "amqp", false, &c->amqp_listen));
     set_endpoint(&ret[TOPO_HTTP], c->http_advertise, c->http_listen.count == 0 || s->http == NULL ? 0 : http_port(s->http));
     if (c->http_advertise[0] == '\0' && is_local(&c->http_listen) && !is_local(&c->cluster_listen))
         ret[TOPO_HTTP].port = 0; /* others would find nobody there */
+    set_tls_endpoint(&ret[TOPO_RESP_TLS], &ret[TOPO_RESP], c->resp_tls_advertise, port_of(s, "resp", true, &c->resp_tls_listen));
+    set_tls_endpoint(&ret[TOPO_KAFKA_TLS], &ret[TOPO_KAFKA], c->kafka_tls_advertise, port_of(s, "kafka", true, &c->kafka_tls_listen));
+    set_tls_endpoint(&ret[TOPO_AMQP_TLS], &ret[TOPO_AMQP], "", port_of(s, "amqp", true, &c->amqp_tls_listen));
+    set_tls_endpoint(&ret[TOPO_HTTP_TLS], &ret[TOPO_HTTP], "", s->http == NULL ? 0 : http_tls_port(s->http));
     if (s->bus != NULL)
         set_endpoint(&ret[TOPO_BUS], c->cluster_advertise, bus_port(s->bus));
 }

@@ -183,6 +183,10 @@ void server_listen_failed(const char *protocol, bool tls, const char *address, i
 /* ---- tls.c ---------------------------------------------------------------------------------------------------------------- */
 int server_open_tls(struct server *s);
 void server_reload_tls(struct server *s);
+void server_register_tls_gauges(struct server *s);
+/* admin_tls.c */
+json_t *admin_check_certificates(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+void server_check_tls(struct server *s, json_t *out); /* the doctor's findings */
 
 /* ---- gauges.c ------------------------------------------------------------------------------------------------------------- */
 void server_register_gauges(struct server *s);

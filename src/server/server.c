@@ -195,7 +195,7 @@ static int open_resp(struct server *s)
         return err;
     err = open_listeners(s, "resp", &s->config->resp_listen, &s->config->resp_tls_listen, resp_front_ops(s->resp), s->resp,
                          (uint32_t)s->config->resp_max_connections, resp_refuse_text);
-    if (err == 0 && s->listener_count > 1)
+    if (err == 0 && s->config->resp_listen.count > 0)
         resp_front_set_port(s->resp, listener_port(s->listeners[1].listener));
     return err;
 }
@@ -375,23 +375,31 @@ static bool render_ready(void *arg, struct buf *out)
     return ready;
 }
 
+static void say_http(const char *protocol, const char *address, uint16_t port)
+{
+    if (address != NULL)
+        diag_info("listening", "protocol=%s address=%.*s:%u", protocol, (int)(strrchr(address, ':') - address), address, port);
+}
+
 static int open_http(struct server *s)
 {
     struct http_options o = {.metrics = render_metrics, .ready = render_ready, .arg = s};
-    char *host;
+    bool tls_failed = false;
     int err;
 
-    if (s->config->http_listen.count == 0)
+    if (s->config->http_listen.count + s->config->http_tls_listen.count == 0)
         return 0;
-    o.address = s->config->http_listen.items[0];
+    o.address = s->config->http_listen.count == 0 ? NULL : s->config->http_listen.items[0];
+    o.tls_address = s->config->http_tls_listen.count == 0 ? NULL : s->config->http_tls_listen.items[0];
+    o.tls = s->tls;
+    o.ret_tls_failed = &tls_failed;
     err = http_start(&o, &s->http);
     if (err < 0) {
-        server_listen_failed("http", false, o.address, err);
+        server_listen_failed("http", tls_failed, tls_failed || o.address == NULL ? o.tls_address : o.address, err);
         return err;
     }
-    host = mem_strdup_slice(slice_of(o.address, (size_t)(strrchr(o.address, ':') - o.address)));
-    diag_info("listening", "protocol=http address=%s:%u", host, http_port(s->http));
-    mem_free(host);
+    say_http("http", o.address, http_port(s->http));
+    say_http("http_tls", o.tls_address, http_tls_port(s->http));
     return 0;
 }
 
@@ -792,6 +800,7 @@ static int start(struct server *s)
     if (err < 0)
         return err;
     server_register_gauges(s);
+    server_register_tls_gauges(s);
     s->memory_there = budget_of_system();
     budget_set((uint64_t)s->config->node_memory_limit);
     io_timer_init(&s->memory_timer, look_at_memory);

@@ -9,6 +9,7 @@ integration_tests = \
 	%D%/recipe_test.py \
 	%D%/reload_test.py \
 	%D%/tls_test.py \
+	%D%/cluster_tls_test.py \
 	%D%/cluster_form_test.py \
 	%D%/cluster_member_test.py \
 	%D%/cluster_resp_test.py \

@@ -21,6 +21,10 @@ def gomsgctl(*words: str) -> "subprocess.CompletedProcess[str]":
     )
 
 
+def openssl(*words: str) -> None:
+    subprocess.run(["openssl", *words], check=True, capture_output=True)
+
+
 class Authority:
     """A folder that `gomsgctl tls init` filled."""
 
@@ -37,6 +41,17 @@ class Authority:
     def make(self, verb: str, *words: str) -> None:
         done = gomsgctl("tls", verb, self.dir, *words)
         assert done.returncode == 0, done.stderr
+
+    def sign(self, name: str, subject: str, days: int, extensions: str = "") -> None:
+        """A certificate that gomsgctl would not make."""
+        key, request, more = (self.file(name + end) for end in (".key", ".csr", ".ext"))
+        with open(more, "w") as f:
+            f.write(extensions)
+        curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
+        openssl("req", "-new", *curve, "-nodes", "-subj", subject, "-keyout", key, "-out", request)
+        issuer = ["-CA", self.file("ca.crt"), "-CAkey", self.file("ca.key")]
+        rest = ["-days", str(days), "-extfile", more, "-out", self.file(name + ".crt")]
+        openssl("x509", "-req", "-in", request, *issuer, *rest)
 
     def file(self, name: str) -> str:
         return os.path.join(self.dir, name)

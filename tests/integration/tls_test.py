@@ -1,17 +1,17 @@
 #!/usr/bin/env python3
 """TLS on the listeners of one node."""
 
+import json
 import os
 import re
 import shutil
 import socket
 import ssl
 import stat
-import struct
-import subprocess
+from http.client import HTTPSConnection
 
 from node import Node, StartError, eventually, run_tests
-from secure import Authority, gomsgctl, reload, secure_node
+from secure import Authority, gomsgctl, openssl, reload, secure_node
 from wire import Amqp, Kafka, Resp, RespError, Stream, batch, batch_values
 
 
@@ -22,22 +22,6 @@ def refused(port, context, **kwargs):
     except ssl.SSLError as e:
         return str(e)
     raise AssertionError("it was served")
-
-
-def openssl(*words):
-    subprocess.run(["openssl", *words], check=True, capture_output=True)
-
-
-def sign(ca, name, subject, days, extensions=""):
-    """A certificate that gomsgctl would not make."""
-    key, request = ca.file(name + ".key"), ca.file(name + ".csr")
-    with open(ca.file("extensions"), "w") as f:
-        f.write(extensions)
-    curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
-    openssl("req", "-new", *curve, "-nodes", "-subj", subject, "-keyout", key, "-out", request)
-    issuer = ["-CA", ca.file("ca.crt"), "-CAkey", ca.file("ca.key")]
-    rest = ["-days", str(days), "-extfile", ca.file("extensions"), "-out", ca.file(name + ".crt")]
-    openssl("x509", "-req", "-in", request, *issuer, *rest)
 
 
 def serial(port, context, **kwargs):
@@ -198,7 +182,7 @@ def client_certificates_are_judged():
     with Authority() as ca, Authority() as foreign:
         stranger = ca.context()
         stranger.load_cert_chain(foreign.file("client.crt"), foreign.file("client.key"))
-        sign(ca, "expired", "/CN=expired", -1)
+        ca.sign("expired", "/CN=expired", -1)
         with secure_node(ca, "--tls.client_certificates=optional") as node:
             port = node.start().ports["resp_tls"]
             assert Resp(port, tls=ca.context()).call("PING") == b"PONG"
@@ -265,12 +249,12 @@ def versions_ciphers_and_resumption():
 def the_host_that_is_asked_for_chooses_the_certificate():
     with Authority() as ca:
         os.mkdir(ca.file("more"))
-        sign(ca, "more/a", "/CN=a", 90, "subjectAltName=DNS:a.example")
+        ca.sign("more/a", "/CN=a", 90, "subjectAltName=DNS:a.example")
         with secure_node(ca, "--tls.sni_dir=" + ca.file("more")) as node:
             port, tls = node.start().ports["resp_tls"], ca.context()
             assert serial(port, tls, name="a.example") != serial(port, tls, name="localhost")
             assert "mismatch" in refused(port, tls, name="x.b.example")
-            sign(ca, "more/b", "/CN=b", 90, "subjectAltName=DNS:*.b.example")
+            ca.sign("more/b", "/CN=b", 90, "subjectAltName=DNS:*.b.example")
             reload(node)
             assert Resp(port, tls=tls, name="x.b.example").call("PING") == b"PONG"
 
@@ -291,6 +275,98 @@ def sighup_takes_new_certificates_and_no_bad_ones():
         assert re.search("the former stay in use.*node.crt: .*cut short", node.log())
         assert serial(port, tls) == second
         assert stays.call("PING") == b"PONG"
+
+
+def monitoring_over_tls():
+    with Authority() as ca, secure_node(ca, "--tls.client_certificates=required") as node:
+        port = node.start().ports["http_tls"]
+        files = node.open_files()
+        c = HTTPSConnection("localhost", port, context=ca.context("client"), timeout=20)
+        for _ in range(3):
+            c.request("GET", "/metrics")
+            assert b'gomsg_tls_handshakes_total{result="full"} 1\n' in c.getresponse().read()
+        c.close()
+        s = Stream(port, tls=ca.context("client"))
+        ask = b"GET /metrics HTTP/1.1\r\nHost: x\r\n"
+        s.send((ask + b"\r\n") * 50 + ask + b"Connection: close\r\n\r\n")
+        assert s.at_end() and s.buffer.count(b"HTTP/1.1 200 OK") == 51
+        s.close()
+        assert "CERTIFICATE_REQUIRED" in refused(port, ca.context())
+        plain = Stream(port)
+        plain.send(ask + b"\r\n")
+        assert plain.at_end() and re.match(rb"(?s)HTTP/1.1 400.*port speaks TLS", plain.buffer)
+        plain.close()
+        eventually(lambda: node.open_files() <= files)
+
+
+def the_end_of_a_certificate_is_told_in_time():
+    def check(*days):
+        done = gomsgctl("-d", node.data, "--json", "check", "certificates", *days)
+        return done.returncode, [(r["role"], r["state"]) for r in json.loads(done.stdout)]
+
+    def doctor():
+        rows = json.loads(gomsgctl("-d", node.data, "--json", "doctor").stdout)
+        return [r["level"] for r in rows if r["check"] == "tls"]
+
+    with Authority() as ca, secure_node(ca) as node:
+        node.start()
+        assert check() == (0, [("node", "ok"), ("ca", "ok")]) and doctor() == ["ok"]
+        assert check("1000") == (1, [("node", "expires soon"), ("ca", "ok")])
+        ca.sign("node", '/CN=a "b"', 10, "subjectAltName=IP:127.0.0.1")
+        reload(node)
+        assert check()[0] == 1 and check("5")[0] == 0 and doctor() == ["warn"]
+        end = Stream(node.ports["resp_tls"], tls=ca.context()).sock.getpeercert()["notAfter"]
+        series = r'expiry_timestamp_seconds{role="node",serial="\w+",subject="(.*)"} (\d+)'
+        told = re.search(series, node.http("/metrics")).groups()
+        assert told == (r'CN=a \\\"b\\\"', str(ssl.cert_time_to_seconds(end))), told
+        os.remove(ca.file("node.key"))
+        reload(node)
+        assert check("5") == (1, [("node", "reload failed"), ("ca", "ok")])
+        assert node.metric("gomsg_tls_reload_failed") == 1
+        ca.sign("node", "/CN=a", -1)
+        reload(node)
+        assert check("0") == (1, [("node", "expired"), ("ca", "ok")]) and doctor() == ["bad"]
+        assert node.metric("gomsg_tls_reload_failed") == 0
+
+
+def gomsgctl_connects_with_tls():
+    with Authority() as ca, secure_node(ca, "--tls.client_certificates=required") as node:
+        node.start()
+        server = ["-s", f"localhost:{node.ports['resp_tls']}"]
+        trust = ["--cacert", ca.file("ca.crt")]
+        show = ["--cert", ca.file("client.crt"), "--key", ca.file("client.key")]
+        status = json.loads(gomsgctl(*server, *trust, *show, "--json", "status").stdout)
+        assert status["listeners"]["resp_tls"] == [f"127.0.0.1:{node.ports['resp_tls']}"]
+        r, big = Resp(node.ports["resp"]), os.urandom(4 << 20)
+        r.call("SET", "big", big)
+        for verb in ("export", "import"):
+            done = gomsgctl(*server, *trust, *show, verb, "rdb", ca.file("dump"))
+            assert done.returncode == 0, done.stderr
+            assert r.call("GETDEL", "big") == big
+        for options, words in (
+            (server, "this port speaks TLS"),
+            ([*server, *show], "not trusted"),
+            ([*server, *trust], "certificate required"),
+            (["-s", f"localhost:{node.ports['resp']}", *trust], "resp.tls_listen"),
+            ([*server, "--cacert", ca.file("none")], "No such file"),
+        ):
+            done = gomsgctl(*options, "status")
+            assert done.returncode > 0 and words in done.stderr, (options, done)
+        ca.sign("node", "/CN=a", 10, "subjectAltName=DNS:elsewhere")
+        reload(node)
+        assert "hostname mismatch" in gomsgctl(*server, *trust, *show, "status").stderr
+
+
+def handshakes_that_stand_still_keep_nobody_out():
+    with Authority() as ca, secure_node(ca, "--node.threads=1", "--tls.handshake_timeout=10m") as node:
+        port = node.start().ports["resp_tls"]
+        served = Resp(port, tls=ca.context())
+        stuck = [Stream(port) for _ in range(520)]  # a worker has 512 places
+        for s in stuck:
+            s.send(b"\x16\x03\x01")
+        assert served.call("PING") == b"PONG"
+        eventually(lambda: "many others wait" in node.log())
+        assert Resp(port, tls=ca.context()).call("PING") == b"PONG"
 
 
 def a_start_with_bad_settings_says_what_is_wrong():
@@ -341,6 +417,10 @@ if __name__ == "__main__":
             versions_ciphers_and_resumption,
             the_host_that_is_asked_for_chooses_the_certificate,
             sighup_takes_new_certificates_and_no_bad_ones,
+            monitoring_over_tls,
+            the_end_of_a_certificate_is_told_in_time,
+            gomsgctl_connects_with_tls,
+            handshakes_that_stand_still_keep_nobody_out,
             a_start_with_bad_settings_says_what_is_wrong,
             the_authority_keeps_what_it_has,
         ]

@@ -38,6 +38,7 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_CLUSTER_SETTINGS: topo_cmd_cluster_settings(b, 3, 2); break;
     case TOPO_CMD_NODE_ENDPOINTS: topo_cmd_node_endpoints(b, 1, 1, n.endpoints); break;
     case TOPO_CMD_NODE_DRAIN: topo_cmd_node_drain(b, 1, TOPO_DRAIN_NONE); break;
+    case TOPO_CMD_NODE_TLS_ENDPOINTS: topo_cmd_node_tls_endpoints(b, 1, 1, n.endpoints); break;
     case TOPO_CMD_VHOST_ADD: topo_cmd_vhost_add(b, s); break;
     case TOPO_CMD_VHOST_DELETE: topo_cmd_vhost_delete(b, slash); break;
     case TOPO_CMD_USER_PUT: topo_cmd_user_put(b, &user); break;

@@ -1,0 +1,236 @@
+"""TLS in a cluster: the ports that clients are sent to, and the connections between nodes."""
+
+import json
+import os
+import re
+import socket
+import ssl
+import struct
+import tempfile
+import threading
+
+from cluster_form_test import Cluster
+from node import eventually, run_tests
+from secure import Authority, add_listeners, gomsgctl, reload
+from wire import Amqp, Kafka, Resp, RespError, Stream, batch
+
+
+def secure_cluster(ca, *args):
+    cluster = Cluster(3, "--kv.ack=quorum", *args, start=False)
+    for m in cluster.members:
+        add_listeners(m, ca)
+    return cluster
+
+
+def healthy(member):
+    eventually(lambda: member.gomsg("cluster", "health")["healthy"], timeout=30)
+
+
+def findings(member, check):
+    rows = member.gomsg("doctor")
+    return " ".join(r["finding"] for r in rows if r["check"] == check and r["level"] != "ok")
+
+
+def follow(port, tls, *command):
+    """One command, at the node that MOVED names."""
+    for _ in range(10):
+        try:
+            return Resp(port, tls=tls).call(*command)
+        except RespError as e:
+            assert str(e).startswith("MOVED"), e
+            port = int(str(e).rsplit(":", 1)[1])
+    raise AssertionError("sent round and round")
+
+
+def ports_in(answer):
+    """Of the brokers in an answer of Kafka."""
+    return {struct.unpack(">i", p)[0] for p in re.findall(rb"(?s)127\.0\.0\.1(....)", answer)}
+
+
+def told_ports(member, tls):
+    """The ports that a node tells a client, by what they are asked with."""
+    kind = "_tls" if tls else ""
+    r = Resp(member.ports["resp" + kind], tls=tls)
+    moved = [str(x) for x in r.pipeline([("GET", i) for i in range(100)]) if x is not None]
+    shards = [dict(zip(n[::2], n[1::2])) for s in r.call("CLUSTER", "SHARDS") for n in s[3]]
+    resp = [
+        {int(x.rsplit(":", 1)[1]) for x in moved} | {member.ports["resp" + kind]},
+        {n[1] for entry in r.call("CLUSTER", "SLOTS") for n in entry[2:]},
+        {n[b"tls-port" if tls else b"port"] for n in shards},
+        {int(p) for p in re.findall(rb":(\d+)@", r.call("CLUSTER", "NODES"))},
+    ]
+    k = Kafka(member.ports["kafka" + kind], tls=tls)
+
+    def ask(api, version, body):
+        k.request(api, version, body)
+        return ports_in(k.response())
+
+    kafka = [
+        ask(3, 1, struct.pack(">i", 0)),  # Metadata
+        ask(60, 0, b"\0\0\0"),  # DescribeCluster
+        set().union(*(ask(10, 0, k.string(f"g{i}")) for i in range(40))),  # FindCoordinator
+    ]
+    a = Stream(member.ports["amqp" + kind], tls=tls)
+    a.send(b"AMQP\0\0\x09\x01")
+    start = a.read(struct.unpack(">I", a.read(7)[3:])[0])
+    amqp = [{int(p) for p in re.findall(rb"127\.0\.0\.1:(\d+)", start)}]
+    return {"resp" + kind: resp, "kafka" + kind: kafka, "amqp" + kind: amqp}
+
+
+def clients_stay_on_their_kind_of_port_and_survive_a_node():
+    def all_told_rightly():
+        for m in c.members:
+            for name, answers in {**told_ports(m, None), **told_ports(m, tls)}.items():
+                expected = {x.ports[name] for x in c.members}
+                assert all(a == expected for a in answers), (name, answers, expected)
+        return True
+
+    with Authority() as ca, secure_cluster(ca, "--cluster.tls=required") as c:
+        tls, big = ca.context(), os.urandom(3 << 20)
+        c.form()
+        first, second, third = c.members
+        healthy(first)
+        eventually(all_told_rightly)
+        assert findings(first, "tls") == ""
+
+        for i in range(8):
+            follow(first.ports["resp_tls"], tls, "SET", i, big[i:])
+        assert Kafka(first.ports["kafka_tls"], tls=tls).create_topic("t", 1, 3) == 0
+        brokers = [Kafka(m.ports["kafka_tls"], tls=tls) for m in c.members]
+        data = batch([b"kept"])
+        at = eventually(lambda: [i for i in range(3) if brokers[i].produce("t", 0, data)[0] == 0])
+        victim = c.members[at[0]]
+        other = second if victim is first else first
+        a = Amqp(victim.ports["amqp_tls"], tls=tls)
+        a.declare("q")
+        a.confirm_select()
+        a.publish("q", b"kept")
+        assert a.confirmed()[0]
+
+        victim.kill()
+        for i in range(8):
+            assert eventually(lambda: follow(other.ports["resp_tls"], tls, "GET", i)) == big[i:]
+        del brokers[at[0]]
+        eventually(lambda: any(b"kept" in k.fetch("t", 0, 0)[2] for k in brokers))
+        assert Amqp(other.ports["amqp_tls"], tls=tls).get("q")[3] == b"kept"
+
+        add_listeners(victim, ca)  # it comes back on other ports
+        victim.start()
+        healthy(third)
+        eventually(all_told_rightly, timeout=30)
+
+
+class Writer(threading.Thread):
+    """Counts up at level quorum as a client of a cluster does. Any error but MOVED is a failure,
+    and so is a lost connection to a node that is not the one that restarts."""
+
+    def __init__(self, cluster):
+        super().__init__(daemon=True)
+        self.ports = [m.ports["resp"] for m in cluster.members]
+        self.restarting, self.done = None, threading.Event()
+        self.counts, self.failures = [0] * 16, []
+
+    def count(self, key):
+        port = next(p for p in self.ports if p != self.restarting)
+        if follow(port, None, "INCR", key) != self.counts[key] + 1:
+            self.failures.append(f"{key} is not {self.counts[key] + 1}")
+        self.counts[key] += 1
+
+    def run(self):
+        while not self.done.wait(0.01):
+            try:
+                self.count(sum(self.counts) % len(self.counts))
+            except (AssertionError, OSError, EOFError) as e:
+                self.failures.append(repr(e))
+
+
+def the_bus_changes_to_tls_one_node_at_a_time():
+    with Authority() as ca, secure_cluster(ca) as c:
+        c.form()
+        healthy(c.members[0])
+        assert "8 of 8 connections are without" in findings(c.members[0], "tls")
+        writer = Writer(c)
+        writer.start()
+        for mode in ("optional", "required"):
+            for m in c.members:
+                node, other = str(m.status()["node_id"]), c.members[m is c.members[0]]
+                assert gomsgctl("-d", m.data, "cluster", "drain", node, "--wait").returncode == 0
+                writer.restarting, before = m.ports["resp"], sum(writer.counts)
+                eventually(lambda: writer.failures or sum(writer.counts) > before + 1)
+                m.stop()
+                m.args.append("--cluster.tls=" + mode)
+                m.start()
+                assert gomsgctl("-d", other.data, "cluster", "undrain", node).returncode == 0
+                healthy(other)
+                assert writer.failures == []
+            if mode == "optional":
+                for m in c.members:
+                    eventually(lambda: "0 of 8 connections are without" in findings(m, "tls"))
+        writer.done.set()
+        writer.join()
+        assert writer.failures == [] and min(writer.counts) > 0, writer.counts
+
+
+def bus_answer(member, context):
+    """What a node's bus says to somebody with this certificate who says nothing: None is silence."""
+    with context.wrap_socket(
+        socket.create_connection(("127.0.0.1", member.bus), 20), server_hostname="localhost"
+    ) as s:
+        try:
+            return s.recv(1) or None
+        except ssl.SSLError as e:
+            return str(e)
+
+
+def only_nodes_get_onto_the_bus():
+    with Authority() as ca, Authority() as foreign:
+        ca.sign("any", "/CN=any", 90, "subjectAltName=IP:127.0.0.1")
+        ca.sign("far", "/CN=far", 90, "subjectAltName=DNS:far\nextendedKeyUsage=serverAuth")
+        with secure_cluster(ca, "--cluster.tls=required") as c:
+            a, b, plain = c.members
+            b.args += ca.options("far")
+            plain.args.append("--cluster.tls=off")
+            for m in c.members:
+                m.begin()
+            stranger = ca.context()
+            stranger.load_cert_chain(foreign.file("node.crt"), foreign.file("node.key"))
+            assert "CERTIFICATE_REQUIRED" in bus_answer(a, ca.context())
+            assert "UNKNOWN_CA" in bus_answer(a, stranger)
+            assert "UNSUPPORTED_CERTIFICATE" in bus_answer(a, ca.context("client"))
+            assert "UNSUPPORTED_CERTIFICATE" in bus_answer(a, ca.context("any"))
+            eventually(lambda: "IP address mismatch" in findings(a, "peers"))
+            eventually(lambda: "is cluster.tls off there?" in findings(a, "peers"))
+            assert 'msg="a client without TLS on a TLS port" protocol=bus' in a.log()
+            assert "cluster.tls is off here" in plain.log()
+            assert not any(m.is_ready() for m in c.members)
+
+            ca.make("node", "far")
+            reload(b)
+            plain.stop()
+            plain.args.append("--cluster.tls=required")
+            plain.start()
+
+
+def a_cluster_for_development_has_tls_if_asked():
+    with tempfile.TemporaryDirectory(prefix="gomsg-it-") as top:
+        at = ["--dir", os.path.join(top, "it's here"), "--json"]
+        try:
+            done = gomsgctl("dev", "up", "-n", "2", "--tls", "--base-port", "auto", *at)
+            assert done.returncode == 0, done.stderr
+            trust = ["--cacert", os.path.join(at[1], "tls", "ca.crt")]
+            for node in json.loads(gomsgctl("dev", "status", *at).stdout):
+                done = gomsgctl("-s", node["resp_tls"], *trust, "--json", "config", "get", "*.tls")
+                assert json.loads(done.stdout)[0]["value"] == "required"
+        finally:
+            gomsgctl("dev", "down", *at)
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            clients_stay_on_their_kind_of_port_and_survive_a_node,
+            the_bus_changes_to_tls_one_node_at_a_time,
+            only_nodes_get_onto_the_bus,
+            a_cluster_for_development_has_tls_if_asked,
+        ]
+    )
