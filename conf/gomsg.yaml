@@ -196,8 +196,7 @@ cluster:
   # Time between the controller's heartbeats. In a cluster
   raft_heartbeat: 30ms
 
-# Kafka clients never log in, and Redis clients only once there is a password, so listeners stay on
-# loopback unless this says otherwise.
+# Clients of other machines log in, on every protocol, as users that gomsgctl user add made.
 security:
   # Clients of other machines need not log in, and nodes need no cluster.secret: for a network on which everybody is trusted. Reloadable
   allow_unauthenticated: false

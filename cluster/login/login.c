@@ -67,7 +67,7 @@ static void tell(const struct login *l, const char *mechanism, struct slice user
     char peer[LOGIN_PEER_MAX];
 
     conn_peer_text(l->conn, peer, sizeof(peer));
-    logins_tell(l->all, &(struct login_event){l->conn->ops->name, peer, mechanism, user, why});
+    logins_tell(&(struct login_event){l->conn->ops->name, peer, mechanism, user, why});
 }
 
 /* ---- waiting ---- */

@@ -80,9 +80,8 @@ static void say_refused(const struct login_event *e)
               e->protocol, e->peer, name, e->why, e->mechanism, (unsigned long long)left_out);
 }
 
-void logins_tell(struct logins *all, const struct login_event *e)
+void logins_tell(const struct login_event *e)
 {
-    (void)all;
     audit_login(e->protocol, e->peer, e->user, e->mechanism, e->why);
     metrics_add(e->why == NULL ? METRIC_LOGINS : METRIC_LOGINS_REFUSED, 1);
     if (e->why != NULL)
@@ -282,7 +281,7 @@ enum login_verdict logins_check(struct logins *all, const char *peer, bool from_
         return LOGIN_REFUSED;
     if (logins_wait_us(all, from) != 0) {
         e.why = "too many logins from this address have failed";
-        logins_tell(all, &e);
+        logins_tell(&e);
         return LOGIN_WAIT;
     }
     e.why = look(all, &c, &given, ret_rights);
@@ -295,6 +294,6 @@ enum login_verdict logins_check(struct logins *all, const char *peer, bool from_
     }
     if (e.why != NULL)
         logins_charge(all, from, false);
-    logins_tell(all, &e);
+    logins_tell(&e);
     return e.why == NULL ? LOGIN_OK : LOGIN_REFUSED;
 }

@@ -38,7 +38,7 @@ struct login_event {
     const char *why;   /* NULL: logged in */
 };
 /* Every verdict of every protocol passes here, once. */
-void logins_tell(struct logins *all, const struct login_event *e);
+void logins_tell(const struct login_event *e);
 
 /* The count of connections from this peer's address that have yet to log in. */
 uint32_t *logins_pending_of(struct logins *all, const char *peer);

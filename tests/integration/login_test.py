@@ -31,20 +31,24 @@ def refusal(attempt, *args, **kwargs):
     return None
 
 
+def host_of(node):
+    return getattr(node, "host", "127.0.0.1")
+
+
 def resp(node, *login):
-    c = Resp(node.ports["resp"])
+    c = Resp(node.ports["resp"], host=host_of(node))
     if login:
         assert c.call("AUTH", *login) == b"OK"
     return c
 
 
 def kafka(node, *login, **kwargs):
-    c = SaslKafka(node.ports["kafka"])
+    c = SaslKafka(node.ports["kafka"], host=host_of(node))
     return c.login(*login, **kwargs) if login else c
 
 
 def amqp(node, *login):
-    return SaslAmqp(node.ports["amqp"], *login)
+    return SaslAmqp(node.ports["amqp"], *login, host=host_of(node))
 
 
 def metrics(node, *login, path="/metrics"):

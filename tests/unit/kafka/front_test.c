@@ -227,6 +227,16 @@ static void plain_fields(const struct kafka_field *fields, int version, bool fle
         buf_put_u8(b, 0);
 }
 
+/* A handshake that names no mechanism is answered, and ends the connection. */
+static void read_answer(int key, int version)
+{
+    client_read(&c, key, version);
+    if (key == KAFKA_API_SASL_HANDSHAKE) {
+        client_close(&c);
+        client_open(&c, &n);
+    }
+}
+
 Test(front, every_version_of_every_api_is_answered_in_its_form)
 {
     begin();
@@ -240,13 +250,13 @@ Test(front, every_version_of_every_api_is_answered_in_its_form)
             client_send(&c, &out);
             if (api->key == KAFKA_API_PRODUCE) /* acks 0: no answer */
                 continue;
-            client_read(&c, api->key, version);
+            read_answer(api->key, version);
             /* librdkafka from 2.1 on sends spare bytes behind some requests */
             client_begin(&c, &out, NULL, api->key, version);
             plain_fields(api->request->fields, version, kafka_is_flexible(api->request, version), &out);
             buf_put(&out, (uint8_t[]){0, 1, 0, 0}, 4);
             client_send(&c, &out);
-            client_read(&c, api->key, version);
+            read_answer(api->key, version);
         }
     end();
 }
@@ -316,7 +326,7 @@ Test(front, random_but_well_formed_requests_are_answered_in_form, .timeout = 120
                 random_fields(api->request->fields, version, kafka_is_flexible(api->request, version), &r,
                               &out);
                 client_send(&c, &out);
-                client_read(&c, api->key, version);
+                read_answer(api->key, version);
             }
     end();
 }
