@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
+#include "protocols/resp/blocked.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/strmap.h"
 
@@ -328,6 +329,8 @@ static void follow(struct conn *c, void *arg)
         return;
     /* Who came while the users were not known has to come again where a login is asked for. */
     gone = !settle(s) || (m->known && !s->ctl && (!is_open(m->w) || !s->authenticated));
+    if (!gone)
+        blocked_ask_rules(s);
     if (!gone && (s->acl == NULL || pubsub_all(s, may_hear, s)))
         return;
     if (gone) {

@@ -50,6 +50,9 @@ void acl_log_free(struct acl_log *l);
 void acl_log_add(struct session *s, enum acl_denied why, enum acl_context context, const char *user,
                  struct slice object);
 void acl_log_reset(struct acl_log *l);
+uint32_t acl_log_max(const struct acl_log *l);
+void acl_log_set_max(struct acl_log *l, uint32_t max); /* holds from the next entry on, as in Redis */
+uint64_t acl_log_denied(const struct acl_log *l, enum acl_denied why); /* how often, for INFO */
 void acl_log_reply(struct acl_log *l, struct reply *r, uint64_t max);
 
 #endif

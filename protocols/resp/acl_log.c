@@ -2,7 +2,7 @@
 #include "base/mem.h"
 #include "protocols/resp/acl.h"
 
-enum { ENTRIES_MAX = 128, COMPARED = 10, SAME_MS = 60000, OBJECT_MAX = 1024 };
+enum { ENTRIES_AT_FIRST = 128, COMPARED = 10, SAME_MS = 60000, OBJECT_MAX = 1024 };
 
 struct entry {
     struct list node; /* latest first */
@@ -17,6 +17,8 @@ struct acl_log {
     struct mutex mutex;
     struct list entries;
     uint32_t count;
+    uint32_t max;                         /* atomic */
+    uint64_t denied[ACL_NO_CHANNEL + 1]; /* atomic: since the start, by enum acl_denied */
     uint64_t next_id;
 };
 
@@ -26,6 +28,7 @@ struct acl_log *acl_log_new(void)
 
     mutex_init(&l->mutex);
     list_init(&l->entries);
+    l->max = ENTRIES_AT_FIRST;
     return l;
 }
 
@@ -48,6 +51,21 @@ void acl_log_reset(struct acl_log *l)
     mutex_lock(&l->mutex);
     trim(l, 0);
     mutex_unlock(&l->mutex);
+}
+
+uint32_t acl_log_max(const struct acl_log *l)
+{
+    return __atomic_load_n(&l->max, __ATOMIC_RELAXED);
+}
+
+void acl_log_set_max(struct acl_log *l, uint32_t max)
+{
+    __atomic_store_n(&l->max, max, __ATOMIC_RELAXED);
+}
+
+uint64_t acl_log_denied(const struct acl_log *l, enum acl_denied why)
+{
+    return __atomic_load_n(&l->denied[why], __ATOMIC_RELAXED);
 }
 
 void acl_log_free(struct acl_log *l)
@@ -87,6 +105,7 @@ void acl_log_add(struct session *s, enum acl_denied why, enum acl_context contex
 
     object.len = MIN_OF(object.len, (size_t)OBJECT_MAX);
     session_describe(s, &client);
+    __atomic_add_fetch(&l->denied[why], 1, __ATOMIC_RELAXED);
     client.len--; /* the line's end */
     mutex_lock(&l->mutex);
     e = find_same(l, why, context, slice_str(user), object, now);
@@ -94,7 +113,6 @@ void acl_log_add(struct session *s, enum acl_denied why, enum acl_context contex
         list_remove(&e->node);
         buf_fini(&e->client);
     } else {
-        trim(l, ENTRIES_MAX - 1);
         e = mem_zalloc(sizeof(*e));
         e->why = why;
         e->context = context;
@@ -108,6 +126,7 @@ void acl_log_add(struct session *s, enum acl_denied why, enum acl_context contex
     e->last_ms = now;
     e->client = client;
     list_push_front(&l->entries, &e->node);
+    trim(l, acl_log_max(l));
     mutex_unlock(&l->mutex);
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/resp/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/number.h"
@@ -29,6 +30,8 @@ struct blocked {
     uint32_t slot; /* in a cluster: of its keys */
     uint32_t db;
     uint16_t command;
+    struct slice *argv; /* owned, with the bytes behind it: rules may change while it waits; NULL: it has no keys */
+    uint32_t argc;
     struct blocked_pop pop; /* `take` NULL: it waits for time and answers `answer` */
     int64_t answer;
     /* of one whose element goes to another partition */
@@ -150,6 +153,7 @@ static void finish(struct blocked *b)
     buf_fini(&b->reply);
     mem_free((void *)b->key.data);
     mem_free(b->pop.request);
+    mem_free(b->argv);
     if (!b->leaks)
         mem_free(b);
 }
@@ -350,6 +354,26 @@ void blocked_redirect(struct session *s, uint32_t partition)
     settle(b);
 }
 
+void blocked_ask_rules(struct session *s)
+{
+    struct blocked *b = s->blocked;
+    struct exec x;
+    uint32_t at;
+
+    if (b == NULL || b->argv == NULL || s->acl == NULL)
+        return;
+    x = (struct exec){.s = s, .w = s->w, .cmd = &command_table[b->command], .argv = b->argv, .argc = b->argc};
+    if (acl_rules_check(s->acl, s->host, x.cmd, x.argv, x.argc, &at) == ACL_ALLOWED || !leave_waiting(b, ENDED))
+        return;
+    x.r = session_reply(s);
+    CHECK(acl_refuse(&x));
+    session_count_error(s->w, (const uint8_t *)"NOPERM ", 7);
+    metrics_count(s->w->front->failed, b->command, 1);
+    detach(b);
+    session_unblock(s);
+    settle(b);
+}
+
 static void timed_out(struct worker *w, struct io_timer *t)
 {
     struct blocked *b = CONTAINER_OF(t, struct blocked, timer);
@@ -450,6 +474,22 @@ static void remember_names(struct blocked *b, struct exec *x, struct slice key)
     b->apart = b->to_index != exec_index_of_key(x, key);
 }
 
+static void remember_words(struct blocked *b, const struct exec *x)
+{
+    size_t bytes = sizeof(b->argv[0]) * x->argc;
+    uint8_t *p;
+
+    for (uint32_t i = 0; i < x->argc; i++)
+        bytes += x->argv[i].len;
+    b->argv = mem_alloc(bytes);
+    p = (uint8_t *)(b->argv + x->argc);
+    for (; b->argc < x->argc; p += b->argv[b->argc++].len) {
+        b->argv[b->argc] = slice_of(p, x->argv[b->argc].len);
+        if (x->argv[b->argc].len != 0)
+            memcpy(p, x->argv[b->argc].data, x->argv[b->argc].len);
+    }
+}
+
 void blocked_wait(struct exec *x, const struct command_keys *keys, const struct blocked_pop *pop, uint64_t timeout_ms)
 {
     uint32_t count = 0;
@@ -462,6 +502,7 @@ void blocked_wait(struct exec *x, const struct command_keys *keys, const struct 
     b->proto = x->r.proto;
     b->slot = x->slot;
     b->db = x->s->db;
+    remember_words(b, x);
     if (pop->to.data != NULL)
         remember_names(b, x, x->argv[keys->first]);
     EACH_KEY(i, keys) {

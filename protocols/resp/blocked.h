@@ -51,6 +51,8 @@ void blocked_wait(struct exec *x, const struct command_keys *keys, const struct 
 void blocked_on_time(struct exec *x, uint64_t timeout_ms, int64_t answer);
 /* The database of the keys that it waits for is another's now: it is unblocked with an error. */
 void blocked_leave_database(struct session *s);
+/* The user's rules changed: a command that they refuse now ends with their error, and takes nothing. */
+void blocked_ask_rules(struct session *s);
 /* This node no longer leads the partition: who waits there is told who does. */
 void blocked_redirect(struct session *s, uint32_t partition);
 /* Waits for a condition; who made it ends the wait by blocked_end(c->session, false) when it is met. At the end, also

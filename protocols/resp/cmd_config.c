@@ -98,6 +98,24 @@ static const char *set_tracking_max(struct exec *x, struct slice value, bool app
     return NULL;
 }
 
+static void get_acl_log_max(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", acl_log_max(x->w->front->acl_log));
+}
+
+static const char *set_acl_log_max(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+
+    if (!slice_to_i64(value, &v))
+        return NOT_A_NUMBER;
+    if (v < 0 || v > 100000)
+        return OUT_OF_RANGE;
+    if (apply)
+        acl_log_set_max(x->w->front->acl_log, (uint32_t)v);
+    return NULL;
+}
+
 static void get_slow_max(struct exec *x, char *text, size_t size)
 {
     snprintf(text, size, "%u", slowlog_max(x->w->front->slowlog));

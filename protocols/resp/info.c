@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "config/config.h"
 #include "kv/snapshot.h"
+#include "protocols/resp/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/exec.h"
@@ -414,6 +415,10 @@ static void section_stats(struct exec *x, const struct keyspace *ks, struct buf 
     field(b, "tracking_total_items", tracking.items);
     field(b, "tracking_total_prefixes", tracking.prefixes);
     field(b, "total_error_replies", since_reset(f, BASE_ERRORS, SUM(f, error_replies)));
+    field(b, "acl_access_denied_auth", acl_log_denied(f->acl_log, ACL_NO_LOGIN));
+    field(b, "acl_access_denied_cmd", acl_log_denied(f->acl_log, ACL_NO_COMMAND));
+    field(b, "acl_access_denied_key", acl_log_denied(f->acl_log, ACL_NO_KEY));
+    field(b, "acl_access_denied_channel", acl_log_denied(f->acl_log, ACL_NO_CHANNEL));
 }
 
 /* A node leads some partitions and follows others: as a master it has the followers of those it leads, and its offset is

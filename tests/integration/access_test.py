@@ -355,10 +355,18 @@ def a_changed_rule_holds_for_open_connections():
         r, subscriber, rabbit = redis(node, "ada"), redis(node, "ada"), Rabbit(node, "ada")
         subscriber.call("PSUBSCRIBE", "n*")
         r.call("SET", "secret", "1")
+        popper = redis(node, "ada")
+        popper.send(popper.encode("BLPOP", "jobs", 0))
+        eventually(lambda: b"blocked_clients:1" in r.call("INFO"))
+        admin("acl add --deny ada write key:jobs")
+        assert admin.call("LPUSH", "jobs", "x") == 1 and "NOPERM" in str(popper.reply())
+        assert admin.call("LLEN", "jobs") == 1 and b"acl_access_denied_key:1" in r.call("INFO")
+        r.call("CONFIG", "SET", "acllog-max-len", 1)
         admin("acl add --deny * read key:secret from 127.0.0.0/8")
         admin("acl add --deny * read channel:news")
         assert "NOPERM" in refusal(r.call, "GET", "secret")
         assert "denied" in refusal(r.call, "SORT", "list", "GET", "*")
+        assert "NOPERM" in refusal(r.call, "SUBSCRIBE", "news") and len(r.call("ACL", "LOG")) == 1
         assert subscriber.at_end()
         rabbit.send_to("amq.topic", "eu")
         admin("permission set-topic ada / amq.topic ^{username}$ .*")
@@ -385,6 +393,9 @@ def administrators_stay_in_and_nobody_becomes_one():
         for line in "acl add ada all cluster", "vhost add v ada", "user tags ada administrator":
             assert "NOPERM" in refusal(redis(node, "ada").call, "GOMSG", *line.split())
         admin("acl add bob all cluster")
+        admin("config set security.trust_loopback false")
+        assert "beyond Redis" in refusal(redis(node, "ada").call, "ACL", "SETUSER", "bob", "on", ">mine")
+        admin("config set security.trust_loopback true")
         admin("acl add ada alter cluster")
         assert Client(node, "ada").code(51, 0, "bibc", b"\0\2", compact("root"), b"\1\0\1\0") == 31
         admin("acl add * run verb:*")
