@@ -253,7 +253,8 @@ void login_look_again(struct login *l)
         return;
     why = topo_user_barred(view_of(l), l->user, true);
     if (why != NULL)
-        lapse(l, topo_user_find(view_of(l), l->user) == NULL ? "the user was deleted" : "the user was disabled");
+        lapse(l,
+              topo_user_find(view_of(l), l->user) == NULL ? "the user was deleted" : "the user was disabled");
 }
 
 bool login_skip(struct login *l)
@@ -378,7 +379,8 @@ static enum login_verdict attempt(struct login *l, struct login_claim *c, bool m
 
 enum login_verdict login_password(struct login *l, struct slice user, struct slice password, bool may_wait)
 {
-    struct login_claim c = {.proof = LOGIN_BY_PASSWORD, .mechanism = "password", .user = user, .secret = password};
+    struct login_claim c = {
+        .proof = LOGIN_BY_PASSWORD, .mechanism = "password", .user = user, .secret = password};
 
     return attempt(l, &c, may_wait, NULL);
 }

@@ -31,7 +31,8 @@ static void own_salt(const struct topology *v, struct slice name, enum sasl_mech
 
     if (v != NULL)
         memcpy(key + 1, v->cluster_id, sizeof(v->cluster_id));
-    *ret = (struct scram_verifier){.mechanism = m, .iterations = SCRAM_ITERATIONS_MIN, .salt_len = SALT_BYTES};
+    *ret =
+        (struct scram_verifier){.mechanism = m, .iterations = SCRAM_ITERATIONS_MIN, .salt_len = SALT_BYTES};
     CHECK(HMAC(EVP_sha256(), key, sizeof(key), name.data, name.len, ret->salt, NULL) != NULL);
 }
 
@@ -93,8 +94,8 @@ void login_verifiers_derive(struct login_verifiers *d, struct buf *command)
             scram_derive(&v, buf_slice(&d->ring[at].password));
             buf_clear(&bytes);
             scram_verifier_put(&bytes, &v);
-            topo_verifier_put(&all, &(struct topo_verifier){(uint8_t)v.mechanism, buf_slice(&d->ring[at].hash),
-                                                            buf_slice(&bytes)});
+            topo_verifier_put(&all, &(struct topo_verifier){(uint8_t)v.mechanism,
+                                                            buf_slice(&d->ring[at].hash), buf_slice(&bytes)});
         }
         wipe(&d->ring[at].hash);
         wipe(&d->ring[at].password);

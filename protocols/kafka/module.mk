@@ -12,5 +12,5 @@ libkafka_a_SOURCES = \
 	%D%/messages/leave_group.c %D%/messages/list_groups.c %D%/messages/list_offsets.c %D%/messages/metadata.c \
 	%D%/messages/offset_commit.c %D%/messages/offset_delete.c %D%/messages/offset_fetch.c %D%/messages/offset_for_leader_epoch.c \
 	%D%/messages/alter_user_scram_credentials.c %D%/messages/describe_user_scram_credentials.c \
-	%D%/messages/sasl_authenticate.c %D%/messages/sasl_handshake.c \
+	%D%/messages/describe_client_quotas.c %D%/messages/sasl_authenticate.c %D%/messages/sasl_handshake.c \
 	%D%/messages/produce.c %D%/messages/sync_group.c

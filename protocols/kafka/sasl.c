@@ -125,7 +125,8 @@ int kafka_handle_sasl_authenticate(struct kafka_session *s, struct kafka_request
     struct kin in;
 
     if (s->sasl == KAFKA_SASL_NONE) {
-        reply(s, rq, KAFKA_ERR_ILLEGAL_SASL_STATE, kafka_error_text(KAFKA_ERR_ILLEGAL_SASL_STATE), SLICE_NONE, 0);
+        reply(s, rq, KAFKA_ERR_ILLEGAL_SASL_STATE, kafka_error_text(KAFKA_ERR_ILLEGAL_SASL_STATE), SLICE_NONE,
+              0);
         return KAFKA_DONE;
     }
     kin_init(&in, rq->api->request, rq->version, rq->body);

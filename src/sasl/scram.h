@@ -39,10 +39,10 @@ bool scram_verifier_read(struct scram_verifier *ret, enum sasl_mechanism m, stru
 struct scram_exchange {
     enum sasl_mechanism mechanism;
     struct buf user;
-    struct buf header;      /* the client's first words, which it repeats at the end */
-    struct buf nonce;       /* the client's, then ours */
+    struct buf header; /* the client's first words, which it repeats at the end */
+    struct buf nonce;  /* the client's, then ours */
     size_t client_nonce_len;
-    struct buf said;        /* AuthMessage */
+    struct buf said; /* AuthMessage */
     struct buf proof;
 };
 void scram_exchange_fini(struct scram_exchange *x);

@@ -8,12 +8,9 @@ static const struct kafka_field request_deletions[] = {
 };
 
 static const struct kafka_field request_upsertions[] = {
-    KAFKA_FIELD("Name", STRING, 0, KAFKA_ALL),
-    KAFKA_FIELD("Mechanism", I8, 0, KAFKA_ALL),
-    KAFKA_FIELD("Iterations", I32, 0, KAFKA_ALL),
-    KAFKA_FIELD("Salt", BYTES, 0, KAFKA_ALL),
-    KAFKA_FIELD("SaltedPassword", BYTES, 0, KAFKA_ALL),
-    KAFKA_END,
+    KAFKA_FIELD("Name", STRING, 0, KAFKA_ALL),          KAFKA_FIELD("Mechanism", I8, 0, KAFKA_ALL),
+    KAFKA_FIELD("Iterations", I32, 0, KAFKA_ALL),       KAFKA_FIELD("Salt", BYTES, 0, KAFKA_ALL),
+    KAFKA_FIELD("SaltedPassword", BYTES, 0, KAFKA_ALL), KAFKA_END,
 };
 
 static const struct kafka_field request[] = {
@@ -35,5 +32,7 @@ static const struct kafka_field response[] = {
     KAFKA_END,
 };
 
-const struct kafka_message kafka_alter_user_scram_credentials_request = {"AlterUserScramCredentialsRequest", 0, request};
-const struct kafka_message kafka_alter_user_scram_credentials_response = {"AlterUserScramCredentialsResponse", 0, response};
+const struct kafka_message kafka_alter_user_scram_credentials_request = {"AlterUserScramCredentialsRequest",
+                                                                         0, request};
+const struct kafka_message kafka_alter_user_scram_credentials_response = {"AlterUserScramCredentialsResponse",
+                                                                          0, response};

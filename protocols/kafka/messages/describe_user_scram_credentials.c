@@ -33,5 +33,7 @@ static const struct kafka_field response[] = {
     KAFKA_END,
 };
 
-const struct kafka_message kafka_describe_user_scram_credentials_request = {"DescribeUserScramCredentialsRequest", 0, request};
-const struct kafka_message kafka_describe_user_scram_credentials_response = {"DescribeUserScramCredentialsResponse", 0, response};
+const struct kafka_message kafka_describe_user_scram_credentials_request = {
+    "DescribeUserScramCredentialsRequest", 0, request};
+const struct kafka_message kafka_describe_user_scram_credentials_response = {
+    "DescribeUserScramCredentialsResponse", 0, response};

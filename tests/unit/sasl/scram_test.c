@@ -81,8 +81,8 @@ Test(scram, the_messages_of_rfc_5802)
 Test(scram, first_messages_are_read_strictly)
 {
     static const char *const wrong[] = {
-        "",           "n,,",          "n,,n=,r=a",        "n,,n=u,r=",       "n,,r=a,n=u",
-        "n,,n=u",     "n,,n=u=,r=a",  "n,,n=u=2c,r=a",    "n,,m=x,n=u,r=a",  "p=tls-unique,,n=u,r=a",
+        "",           "n,,",          "n,,n=,r=a",        "n,,n=u,r=",      "n,,r=a,n=u",
+        "n,,n=u",     "n,,n=u=,r=a",  "n,,n=u=2c,r=a",    "n,,m=x,n=u,r=a", "p=tls-unique,,n=u,r=a",
         "x,,n=u,r=a", "n,,n=u,r=a b", "n,a=root,n=u,r=a", "n,root,n=u,r=a",
     };
 

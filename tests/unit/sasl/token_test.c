@@ -64,8 +64,9 @@ static void put_number(struct buf *out, const char *member, EVP_PKEY *key, const
 
     cr_assert_eq(EVP_PKEY_get_bn_param(key, param, &n), 1);
     buf_printf(out, "\",\"%s\":\"", member);
-    put_url(out, bytes, (size_t)(EVP_PKEY_is_a(key, "EC") ? BN_bn2binpad(n, bytes, (int)half_of(key))
-                                                          : BN_bn2bin(n, bytes)));
+    put_url(
+        out, bytes,
+        (size_t)(EVP_PKEY_is_a(key, "EC") ? BN_bn2binpad(n, bytes, (int)half_of(key)) : BN_bn2bin(n, bytes)));
     BN_free(n);
 }
 
@@ -155,8 +156,13 @@ Test(token, every_algorithm_with_keys_of_both_forms)
 Test(token, what_is_not_signed_by_us_for_us_and_for_now_is_refused)
 {
     static const char *const headers[] = {
-        "{\"alg\":\"none\"}", "{\"alg\":\"HS256\"}", "{\"alg\":\"RS256\"}", "{}", "[",
-        "{\"alg\":\"ES256\",\"kid\":\"two\"}", "{\"alg\":\"ES256\",\"crit\":[\"b64\"]}",
+        "{\"alg\":\"none\"}",
+        "{\"alg\":\"HS256\"}",
+        "{\"alg\":\"RS256\"}",
+        "{}",
+        "[",
+        "{\"alg\":\"ES256\",\"kid\":\"two\"}",
+        "{\"alg\":\"ES256\",\"crit\":[\"b64\"]}",
     };
     static const char *const claims[] = {
         "{\"sub\":\"ada\",\"iss\":\"us\",\"aud\":\"gomsg\"}",
