@@ -220,12 +220,11 @@ security:
   # The claim of a token that names its user
   token_user_claim: sub
 
-# The audit stream: who did what from where, and with which verdict.
+# Logins, refusals, changes and admin verbs as lines of JSON: who, from where, what, verdict.
 audit:
-  # File that gets logins, refusals, changes and admin verbs as lines of JSON; opened again on
-  # SIGHUP; empty: none
+  # File for the lines of the audit stream, opened again on SIGHUP; empty: none
   file: ""
-  # Write those lines to the topic __gomsg_audit
+  # Write the audit stream to the topic __gomsg_audit
   topic: false
 
 # Diagnostics, one line an event on stderr.

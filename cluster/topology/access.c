@@ -72,10 +72,11 @@ static void prepare_name(struct entry *e, struct slice user)
         }
     } else if (r->form == RULE_GLOB) {
         e->fixed = fixed_part(r->name);
-        e->test = e->fixed.len == r->name.len                                           ? WHOLE
+        e->test = e->fixed.len == r->name.len                                            ? WHOLE
                   : e->fixed.len + 1 == r->name.len && r->name.data[e->fixed.len] == '*' ? BEGINNING
                                                                                          : GLOB;
-    } else if (r->form == RULE_LITERAL && slice_eq(r->name, RULE_ANY) && !(e->of_permission && r->kind == RULE_VHOST)) {
+    } else if (r->form == RULE_LITERAL && slice_eq(r->name, RULE_ANY) &&
+               !(e->of_permission && r->kind == RULE_VHOST)) {
         e->fixed.len = 0;
         e->test = BEGINNING;
     } else {
@@ -114,8 +115,7 @@ static bool take(const struct topo_rule *rule, void *arg)
 {
     struct access_rights *r = arg;
 
-    if ((slice_eq(rule->user, r->user) || slice_eq(rule->user, RULE_ANY)) &&
-        !(rule->deny && r->tagged == TOPO_ADMINISTERS))
+    if (!rule->deny || r->tagged != TOPO_ADMINISTERS)
         add(r, rule, 0, false);
     return true;
 }
@@ -143,7 +143,8 @@ struct access_rights *access_rights_new(const struct topology *v, struct slice u
     topo_key_permission(&key, user, SLICE_NONE);
     pmap_each_prefix(&v->permissions, buf_slice(&key), take_permission, r);
     buf_fini(&key);
-    topo_each_rule(v, take, r);
+    topo_each_rule_of(v, r->user, take, r);
+    topo_each_rule_of(v, RULE_ANY, take, r);
     return r;
 }
 
@@ -252,7 +253,8 @@ static struct access_verdict usual_of_kafka(const struct access_rights *r, const
 }
 
 /* As in RabbitMQ, a user's first topic permission on an exchange ends the freedom there. */
-static struct access_verdict usual_of_routing_keys(const struct access_rights *r, const struct access_question *q)
+static struct access_verdict usual_of_routing_keys(const struct access_rights *r,
+                                                   const struct access_question *q)
 {
     const struct entries *list = &r->allowed[RULE_ROUTING_KEY];
 
@@ -300,7 +302,8 @@ struct access_verdict access_decide(const struct access_rights *r, const struct 
     for (uint32_t i = 0; i < allowed->count && q->verb != ACCESS_GRANTS; i++) {
         const struct entry *e = &allowed->items[i];
         /* In Redis' line one pattern has to allow all that a command does with a key. */
-        bool helps = e->selector != 0 ? (e->operations & q->operations) == q->operations : (e->operations & missing) != 0;
+        bool helps = e->selector != 0 ? (e->operations & q->operations) == q->operations
+                                      : (e->operations & missing) != 0;
 
         if (!helps || !applies(e, q))
             continue;
@@ -312,7 +315,8 @@ struct access_verdict access_decide(const struct access_rights *r, const struct 
 }
 
 /* Tries a name for each rule that allows, and one that only a rule for all names matches. */
-bool access_allows_some(const struct access_rights *r, const struct topology *v, const struct access_question *q)
+bool access_allows_some(const struct access_rights *r, const struct topology *v,
+                        const struct access_question *q)
 {
     const struct entries *allowed = &r->allowed[q->kind];
     struct access_question one = *q;
@@ -330,7 +334,8 @@ bool access_allows_some(const struct access_rights *r, const struct topology *v,
     return access_decide(r, v, &one).allowed;
 }
 
-bool access_is_granted(const struct access_rights *r, const struct topology *v, const struct access_question *q)
+bool access_is_granted(const struct access_rights *r, const struct topology *v,
+                       const struct access_question *q)
 {
     struct access_verdict d = access_decide(r, v, q);
 
@@ -354,7 +359,8 @@ void access_cache_fini(struct access_cache *c)
     *c = (struct access_cache){0};
 }
 
-const struct access_rights *access_cache_get(struct access_cache *c, const struct topology *v, struct slice user)
+const struct access_rights *access_cache_get(struct access_cache *c, const struct topology *v,
+                                             struct slice user)
 {
     struct access_rights *r = c->rights_index == v->rights_index ? pmap_get(&c->users, user) : NULL;
     struct pmap_retired replaced = {0};

@@ -47,9 +47,11 @@ struct access_verdict {
 struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
                                     const struct access_question *q);
 /* The same for some resource of the kind, whatever its name. */
-bool access_allows_some(const struct access_rights *r, const struct topology *v, const struct access_question *q);
+bool access_allows_some(const struct access_rights *r, const struct topology *v,
+                        const struct access_question *q);
 /* Whether the operation was given to the user, rather than being open to all. */
-bool access_is_granted(const struct access_rights *r, const struct topology *v, const struct access_question *q);
+bool access_is_granted(const struct access_rights *r, const struct topology *v,
+                       const struct access_question *q);
 
 /* The rights of the users that a worker has seen lately. Zeros are an empty one. */
 struct access_cache {
@@ -57,7 +59,8 @@ struct access_cache {
     uint64_t rights_index;
 };
 /* Valid until the next call. */
-const struct access_rights *access_cache_get(struct access_cache *c, const struct topology *v, struct slice user);
+const struct access_rights *access_cache_get(struct access_cache *c, const struct topology *v,
+                                             struct slice user);
 void access_cache_fini(struct access_cache *c);
 
 #endif

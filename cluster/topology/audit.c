@@ -121,8 +121,8 @@ static void put_head(struct buf *out, const char *event)
     struct tm t;
 
     gmtime_r(&seconds, &t);
-    buf_printf(out, "{\"time\":\"%04d-%02d-%02dT%02d:%02d:%02d.%03dZ\"", t.tm_year + 1900, t.tm_mon + 1, t.tm_mday,
-               t.tm_hour, t.tm_min, t.tm_sec, (int)(now_ms % 1000));
+    buf_printf(out, "{\"time\":\"%04d-%02d-%02dT%02d:%02d:%02d.%03dZ\"", t.tm_year + 1900, t.tm_mon + 1,
+               t.tm_mday, t.tm_hour, t.tm_min, t.tm_sec, (int)(now_ms % 1000));
     put_field(out, "node", slice_str(queue.node));
     put_field(out, "event", slice_str(event));
 }
@@ -172,7 +172,8 @@ static void tell(const char *event, const struct audit_who *who, const char *act
     add(&line, room);
 }
 
-void audit_login(const char *protocol, const char *peer, struct slice user, const char *mechanism, const char *refusal)
+void audit_login(const char *protocol, const char *peer, struct slice user, const char *mechanism,
+                 const char *refusal)
 {
     struct audit_who who = {.protocol = protocol, .user = user};
 
@@ -184,7 +185,8 @@ void audit_login(const char *protocol, const char *peer, struct slice user, cons
 
 void audit_refusal(const struct conn *c, struct slice user, const struct access_question *q)
 {
-    struct topo_rule asked = {.kind = q->kind, .form = RULE_GLOB, .name = q->name, .vhost = q->vhost, .exchange = q->exchange};
+    struct topo_rule asked = {
+        .kind = q->kind, .form = RULE_GLOB, .name = q->name, .vhost = q->vhost, .exchange = q->exchange};
     struct buf action = {0}, resource = {0};
     struct audit_who who;
 
@@ -247,7 +249,8 @@ void audit_proposal_of(struct topology_proposal *p, const struct topology *v, co
     audit_describe(v, buf_slice(&p->command), note, &(struct noting){&p->audit, who});
 }
 
-void audit_proposal(struct topology_proposal *p, const struct topology *v, const struct conn *c, struct slice user)
+void audit_proposal(struct topology_proposal *p, const struct topology *v, const struct conn *c,
+                    struct slice user)
 {
     struct audit_who who;
 

@@ -23,14 +23,16 @@ struct audit_who audit_who_of(const struct conn *c, struct slice user);
 
 bool audit_is_on(void);
 /* `refusal`: why it failed; NULL: it did not. */
-void audit_login(const char *protocol, const char *peer, struct slice user, const char *mechanism, const char *refusal);
+void audit_login(const char *protocol, const char *peer, struct slice user, const char *mechanism,
+                 const char *refusal);
 void audit_refusal(const struct conn *c, struct slice user, const struct access_question *q);
 /* A change that is no proposal. */
 void audit_change(const struct conn *c, struct slice user, const char *action, struct slice resource);
 /* Whether the value of an option, ours or Redis', must be left out. */
 bool audit_is_secret_option(struct slice name);
 /* Before the proposal is made: its line follows with the answer. */
-void audit_proposal(struct topology_proposal *p, const struct topology *v, const struct conn *c, struct slice user);
+void audit_proposal(struct topology_proposal *p, const struct topology *v, const struct conn *c,
+                    struct slice user);
 void audit_proposal_of(struct topology_proposal *p, const struct topology *v, const struct audit_who *who);
 void audit_answered(struct topology_proposal *p);
 /* `err`: 0, ERR_ACCESS, or why it failed. */

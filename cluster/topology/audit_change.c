@@ -1,10 +1,10 @@
-/* What a client's command of the topology does, in the words of the audit stream. Of users and
- * settings only the name is read: what follows it may be secret. */
+/* What a client's command of the topology does, in the words of the audit stream. Of settings
+ * and of users' credentials only the name is read: what follows it may be secret. */
 #include <ctype.h>
 
 #include "base/check.h"
 #include "cluster/topology/audit.h"
-#include "cluster/topology/commands.h"
+#include "cluster/topology/object.h"
 
 static void put_named(struct buf *out, const char *kind, struct slice name)
 {
@@ -43,6 +43,24 @@ static void put_binding(struct buf *out, const struct topology *v, struct reader
     }
 }
 
+static void put_user_rules(struct buf *out, struct reader *r)
+{
+    put_named(out, "user:", reader_lslice(r));
+    (void)reader_u8(r);
+    (void)reader_lslice(r); /* as they were */
+    buf_put_u8(out, ' ');
+    topo_rules_without_passwords(out, reader_lslice(r));
+}
+
+static void put_topic_configs(struct buf *out, struct reader *r)
+{
+    put_named(out, "topic:", reader_lslice(r));
+    for (struct reader pairs = reader_of(reader_lslice(r)); reader_left(&pairs) > 0;) {
+        put_named(out, " ", reader_lslice(&pairs));
+        put_named(out, "=", reader_lslice(&pairs));
+    }
+}
+
 static void put_resource(struct buf *out, const struct topology *v, unsigned command, struct reader *r)
 {
     const char *name = topo_command_name(command);
@@ -53,6 +71,10 @@ static void put_resource(struct buf *out, const struct topology *v, unsigned com
         put_queue(out, topo_queue_by_id(v, reader_be64(r)));
     else if (command == TOPO_CMD_QUEUE_DECLARE)
         put_scoped(out, "queue:", r);
+    else if (command == TOPO_CMD_USER_RULES)
+        put_user_rules(out, r);
+    else if (command == TOPO_CMD_TOPIC_CONFIGS)
+        put_topic_configs(out, r);
     else if (strncmp(name, "EXCHANGE_", 9) == 0)
         put_scoped(out, "exchange:", r);
     else if (strncmp(name, "TOPIC_", 6) == 0)

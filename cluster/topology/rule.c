@@ -44,7 +44,8 @@ bool rule_hosts_read(struct slice text, struct rule_hosts *ret)
         width = 128;
     }
     bits = width;
-    if (slash != NULL && (!slice_to_i64(slice_of(slash + 1, text.len - n - 1), &bits) || bits < 0 || bits > width))
+    if (slash != NULL &&
+        (!slice_to_i64(slice_of(slash + 1, text.len - n - 1), &bits) || bits < 0 || bits > width))
         return false;
     ret->bits = (unsigned)(128 - width + bits);
     return true;
@@ -135,6 +136,12 @@ void rule_key(struct buf *out, const struct topo_rule *r)
     put_rest(out, r);
 }
 
+void rule_key_by_user(struct buf *out, const struct topo_rule *r)
+{
+    buf_put_lslice(out, r->user);
+    rule_key(out, r);
+}
+
 /* be32 count, then so many of: u8 whether it is added, the rule. */
 void topo_cmd_rules_change(struct buf *out, bool add, const struct topo_rule *r)
 {
@@ -147,7 +154,8 @@ void topo_cmd_rules_change(struct buf *out, bool add, const struct topo_rule *r)
     rule_put(out, r);
 }
 
-void topo_rules_change_each(struct slice command, void (*fn)(bool add, const struct topo_rule *r, void *arg), void *arg)
+void topo_rules_change_each(struct slice command, void (*fn)(bool add, const struct topo_rule *r, void *arg),
+                            void *arg)
 {
     struct reader in = reader_of(command);
 
@@ -179,6 +187,17 @@ static bool visit_rule(struct slice key, void *value, void *arg)
 void topo_each_rule(const struct topology *v, bool (*fn)(const struct topo_rule *r, void *arg), void *arg)
 {
     pmap_each_prefix(&v->rules, SLICE_NONE, visit_rule, &(struct visit){fn, arg});
+}
+
+void topo_each_rule_of(const struct topology *v, struct slice user,
+                       bool (*fn)(const struct topo_rule *r, void *arg), void *arg)
+{
+    struct buf key = {0};
+
+    if (user.data != NULL)
+        buf_put_lslice(&key, user);
+    pmap_each_prefix(&v->rules_by_user, buf_slice(&key), visit_rule, &(struct visit){fn, arg});
+    buf_fini(&key);
 }
 
 bool topo_rule_exists(const struct topology *v, const struct topo_rule *r)
@@ -233,8 +252,12 @@ void topo_permission_rules(const struct topo_permission *p, bool (*fn)(const str
 {
     static const uint32_t operations[] = {MAY_CONFIGURE, MAY_WRITE, MAY_READ};
     const struct slice patterns[] = {p->configure, p->write, p->read};
-    struct topo_rule r = {.user = p->user, .name = p->vhost, .host = RULE_ANY, .kind = RULE_VHOST,
-                          .form = RULE_LITERAL, .operations = MAY_USE};
+    struct topo_rule r = {.user = p->user,
+                          .name = p->vhost,
+                          .host = RULE_ANY,
+                          .kind = RULE_VHOST,
+                          .form = RULE_LITERAL,
+                          .operations = MAY_USE};
     uint32_t told = 0;
 
     (void)fn(&r, arg);

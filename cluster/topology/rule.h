@@ -39,7 +39,7 @@ extern const struct rule_kind_row rule_kinds[RULE_KINDS];
  * the literal name "*" stands for all. */
 enum rule_form { RULE_LITERAL = 3, RULE_PREFIX = 4, RULE_GLOB = 16, RULE_REGEX = 17 };
 
-#define RULE_ANY SLICE_LIT("*")                 /* user, host, vhost, exchange, or literal name */
+#define RULE_ANY SLICE_LIT("*")                      /* user, host, vhost, exchange, or literal name */
 #define RULE_CLUSTER_NAME SLICE_LIT("kafka-cluster") /* of the one resource of its kind */
 enum { RULES_IN_TABLE_MAX = 100000, RULE_TEXT_MAX = 1024 };
 
@@ -60,21 +60,25 @@ void rule_put(struct buf *out, const struct topo_rule *r);
 void rule_read(struct reader *in, struct topo_rule *ret); /* strings are borrowed */
 /* Its key in the table: kind, form, name and a zero, then the rest, with the operation last. */
 void rule_key(struct buf *out, const struct topo_rule *r);
+void rule_key_by_user(struct buf *out, const struct topo_rule *r); /* the user in front of that */
 
 /* RULES_CHANGE is a list of additions and removals that are applied together, in order. Each call
  * appends one to the command in `out`, which is empty at first. What is so already is no error.
  * Answers: ERR_INVALID (rule_check), ERR_LIMIT (the table would be too long). From level 3 on. */
 void topo_cmd_rules_change(struct buf *out, bool add, const struct topo_rule *r);
 /* Goes through such a command, which this process made. */
-void topo_rules_change_each(struct slice command, void (*fn)(bool add, const struct topo_rule *r, void *arg), void *arg);
-void topo_each_rule(const struct topology *v, bool (*fn)(const struct topo_rule *r, void *arg),
-                    void *arg);
+void topo_rules_change_each(struct slice command, void (*fn)(bool add, const struct topo_rule *r, void *arg),
+                            void *arg);
+void topo_each_rule(const struct topology *v, bool (*fn)(const struct topo_rule *r, void *arg), void *arg);
+/* Those that have this name as their user; data NULL: all. */
+void topo_each_rule_of(const struct topology *v, struct slice user,
+                       bool (*fn)(const struct topo_rule *r, void *arg), void *arg);
 bool topo_rule_exists(const struct topology *v, const struct topo_rule *r);
 /* Whether a literal or prefixed rule, of whatever user, matches the resource. */
 bool topo_rules_name(const struct topology *v, enum rule_kind kind, struct slice name);
 /* The rules that a permission of RabbitMQ's stands for. */
-void topo_permission_rules(const struct topo_permission *p,
-                           bool (*fn)(const struct topo_rule *r, void *arg), void *arg);
+void topo_permission_rules(const struct topo_permission *p, bool (*fn)(const struct topo_rule *r, void *arg),
+                           void *arg);
 
 /* ---- hosts: addresses are IPv6's, with IPv4 as ::ffff:a.b.c.d ---- */
 struct rule_hosts {
@@ -92,7 +96,7 @@ bool rule_parse(const struct slice *words, unsigned count, bool question, struct
 void rule_write_operations(struct buf *out, uint32_t operations);
 void rule_write_resource(struct buf *out, const struct topo_rule *r); /* with "on" and "in" */
 void rule_write(struct buf *out, const struct topo_rule *r);          /* "allow ada read topic:a" */
-void rule_write_regex(struct buf *out, const struct topo_rule *r); /* its name, for RabbitMQ */
+void rule_write_regex(struct buf *out, const struct topo_rule *r);    /* its name, for RabbitMQ */
 bool rule_regex_check(struct slice pattern, struct buf *why);
 /* As regcomp, with RabbitMQ's {username} and {vhost} filled in. */
 int rule_regex_compile(regex_t *ret, struct slice pattern, struct slice user, struct slice vhost);

@@ -115,10 +115,12 @@ static bool read_operations(struct slice list, struct topo_rule *r, struct buf *
         struct slice word = cut(&list, ',');
         unsigned i = 0;
 
-        while (i < ARRAY_LEN(operation_words) && (operation_words[i] == NULL || !slice_ieq(word, operation_words[i])))
+        while (i < ARRAY_LEN(operation_words) &&
+               (operation_words[i] == NULL || !slice_ieq(word, operation_words[i])))
             i++;
         if (i == ARRAY_LEN(operation_words)) {
-            buf_printf(why, "\"%.*s\" is no operation; those on %s are ", SHOWN(word), rule_kinds[r->kind].word);
+            buf_printf(why, "\"%.*s\" is no operation; those on %s are ", SHOWN(word),
+                       rule_kinds[r->kind].word);
             rule_write_operations(why, rule_kinds[r->kind].operations | MAY_ALL);
             return false;
         }
@@ -132,7 +134,9 @@ bool rule_regex_check(struct slice pattern, struct buf *why)
 {
     char *text = mem_strdup_slice(pattern), reason[200];
     regex_t compiled;
-    int err = pattern.len > RULE_TEXT_MAX || strlen(text) != pattern.len ? REG_ESPACE : rule_regex_compile(&compiled, pattern, SLICE_LIT("user"), SLICE_LIT("vhost"));
+    int err = pattern.len > RULE_TEXT_MAX || strlen(text) != pattern.len
+                  ? REG_ESPACE
+                  : rule_regex_compile(&compiled, pattern, SLICE_LIT("user"), SLICE_LIT("vhost"));
 
     if (err == 0) {
         regfree(&compiled);
@@ -178,15 +182,15 @@ static bool read_clauses(const struct slice *words, unsigned count, struct topo_
 
     r->vhost = in_vhost ? SLICE_LIT("/") : SLICE_NONE;
     for (unsigned i = 0; i < count; i += 2) {
-        struct slice *value = slice_ieq(words[i], "from")                              ? &r->host
-                              : slice_ieq(words[i], "in") && in_vhost                  ? &r->vhost
+        struct slice *value = slice_ieq(words[i], "from")                                ? &r->host
+                              : slice_ieq(words[i], "in") && in_vhost                    ? &r->vhost
                               : slice_ieq(words[i], "on") && r->kind == RULE_ROUTING_KEY ? &r->exchange
                                                                                          : NULL;
 
         if (value == NULL || i + 1 == count) {
-            buf_printf(why, "behind %s:NAME may stand %s%s\"from HOST\", not \"%.*s\"%s", rule_kinds[r->kind].word,
-                       r->kind == RULE_ROUTING_KEY ? "\"on EXCHANGE\", " : "", in_vhost ? "\"in VHOST\" and " : "",
-                       SHOWN(words[i]), value == NULL ? "" : " alone");
+            buf_printf(why, "behind %s:NAME may stand %s%s\"from HOST\", not \"%.*s\"%s",
+                       rule_kinds[r->kind].word, r->kind == RULE_ROUTING_KEY ? "\"on EXCHANGE\", " : "",
+                       in_vhost ? "\"in VHOST\" and " : "", SHOWN(words[i]), value == NULL ? "" : " alone");
             return false;
         }
         *value = words[i + 1];

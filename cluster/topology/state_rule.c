@@ -10,6 +10,9 @@ void topo_insert_rule(struct topo_state *s, const struct topo_rule *from)
 
     rule_key(&key, o);
     topo_retire_object(s, pmap_put(&s->v.rules, buf_slice(&key), o, &s->retired.nodes));
+    buf_clear(&key);
+    rule_key_by_user(&key, o);
+    (void)pmap_put(&s->v.rules_by_user, buf_slice(&key), o, &s->retired.nodes);
     buf_fini(&key);
 }
 
@@ -17,6 +20,9 @@ static void remove_rule(struct topo_state *s, const struct topo_rule *r)
 {
     struct buf key = {0};
 
+    rule_key_by_user(&key, r);
+    topo_map_remove(s, &s->v.rules_by_user, buf_slice(&key));
+    buf_clear(&key);
     rule_key(&key, r);
     topo_retire_object(s, pmap_remove(&s->v.rules, buf_slice(&key), &s->retired.nodes));
     buf_fini(&key);
@@ -70,7 +76,8 @@ static bool remove_if_left(const struct topo_rule *r, void *arg)
     bool by_user = l->user.data != NULL;
     struct slice gone = by_user ? l->user : l->vhost;
 
-    if (rule_kinds[r->kind].face != FACE_KAFKA && slice_eq(by_user ? r->user : vhost, gone) && !slice_eq(gone, RULE_ANY))
+    if (rule_kinds[r->kind].face != FACE_KAFKA && slice_eq(by_user ? r->user : vhost, gone) &&
+        !slice_eq(gone, RULE_ANY))
         remove_rule(l->state, r);
     return true;
 }
@@ -79,5 +86,5 @@ void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice 
 {
     const struct topology before = s->v; /* what is retired stays readable */
 
-    topo_each_rule(&before, remove_if_left, &(struct leaving){s, user, vhost});
+    topo_each_rule_of(&before, user, remove_if_left, &(struct leaving){s, user, vhost});
 }

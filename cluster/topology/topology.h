@@ -201,7 +201,7 @@ struct topology {
     uint32_t replication_factor, min_insync; /* as the cluster keeps them; 0: the defaults, 3 and rule 12's */
     struct pmap nodes, vhosts, users, permissions, exchanges, exchanges_by_id, queues, queues_by_id, bindings, bindings_by_destination, topics,
         topics_by_id, configs;
-    struct pmap rules;     /* rule.h */
+    struct pmap rules, rules_by_user; /* rule.h */
     uint64_t rights_index; /* is another whenever users, permissions or rules are; not stored */
 };
 

@@ -9,19 +9,22 @@
 static const char *const words[] = {"configure", "write", "read"};
 static const uint32_t operations[] = {MAY_CONFIGURE, MAY_WRITE, MAY_READ};
 
-static bool decide(struct amqp_session *s, struct access_question *q)
+static struct access_verdict decide(struct amqp_session *s, struct access_question *q)
 {
     const struct topology *v = amqp_session_view(s);
     const struct access_rights *rights = access_cache_get(&s->aw->rights, v, s->user);
     struct access_question entry = {.kind = RULE_VHOST, .operations = MAY_USE, .name = q->vhost, .host = s->host};
+    struct access_verdict d;
 
     q->host = s->host;
-    return (q->kind == RULE_VHOST || access_decide(rights, v, &entry).allowed) && access_decide(rights, v, q).allowed;
+    if (q->kind != RULE_VHOST && !(d = access_decide(rights, v, &entry)).allowed)
+        return d;
+    return access_decide(rights, v, q);
 }
 
 static bool ask(struct amqp_session *s, struct access_question *q)
 {
-    bool allowed = decide(s, q);
+    bool allowed = decide(s, q).allowed;
 
     if (!allowed)
         audit_refusal(s->conn, s->user, q);
@@ -67,12 +70,43 @@ bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct sli
     for (enum amqp_permission p = AMQP_CONFIGURE; p <= AMQP_READ; p++) {
         struct access_question q = question(s, p, kind, name);
 
-        if (p == AMQP_READ ? ask(s, &q) : decide(s, &q))
+        if (p == AMQP_READ ? ask(s, &q) : decide(s, &q).allowed)
             return true;
     }
     amqp_fail(ch, AMQP_ACCESS_REFUSED, "access to %s refused for user '%.*s'", amqp_rs(text, kind, name, s->vhost),
               SLICE_FMT(s->user));
     return false;
+}
+
+/* A consumer that merely lost its permission goes on, as in RabbitMQ. */
+static void end_if_denied(struct amqp_channel *ch, uint64_t queue_id)
+{
+    const struct topo_queue *queue = topo_queue_by_id(amqp_session_view(ch->session), queue_id);
+    struct access_question q;
+    struct access_verdict d;
+
+    if (queue == NULL)
+        return;
+    q = question(ch->session, AMQP_READ, AMQP_QUEUE, queue->name);
+    d = decide(ch->session, &q);
+    if (!d.allowed && d.rule != NULL)
+        (void)amqp_permitted(ch, AMQP_READ, AMQP_QUEUE, queue->name);
+}
+
+void amqp_end_denied_consumers(struct amqp_session *s)
+{
+    const struct topology *v = amqp_session_view(s);
+
+    if (v->rules.count == 0 || v->rights_index == s->rights_index)
+        return;
+    s->rights_index = v->rights_index;
+    for (uint32_t i = 0; i < s->channel_count; i++) {
+        struct amqp_channel *ch = s->channels[i];
+
+        for (uint32_t k = 0; k < ch->source_cap && ch->state == AMQP_CHANNEL_OPEN; k++)
+            if (ch->sources[k].used && ch->sources[k].consumer != NULL)
+                end_if_denied(ch, ch->sources[k].queue_id);
+    }
 }
 
 /* False: q->name is the key that is refused. */

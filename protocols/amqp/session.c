@@ -376,6 +376,8 @@ void amqp_session_tick(struct conn *c, uint64_t now_us)
     login_tick(&s->login, now_us);
     if (s->login.expires_ms != 0 && worker_wall_ms(c->worker) >= s->login.expires_ms)
         login_lapsed(&s->login, "credential expired");
+    if (s->state == AMQP_RUNNING)
+        amqp_end_denied_consumers(s);
     switch (s->state) {
     case AMQP_HEADER:
     case AMQP_STARTING:

@@ -215,6 +215,7 @@ struct amqp_session {
     enum sasl_mechanism mechanism;  /* of the login */
     enum amqp_secure secure;
     struct slice user, vhost;       /* owned */
+    uint64_t rights_index;          /* of the view by which its consumers were looked at last */
     uint8_t host[16];               /* the client's address, for rules */
     struct amqp_channel **channels; /* sorted by number; owned */
     uint32_t channel_count, channel_cap;
@@ -443,6 +444,8 @@ bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct sli
 /* The same for a routing key, and those of CC and BCC in `headers`; only topic exchanges ask. */
 bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
                           struct slice routing_key, struct slice headers);
+/* Closes the channels of consumers that a rule denies their queue by now; once a second. */
+void amqp_end_denied_consumers(struct amqp_session *s);
 bool amqp_may_enter(struct amqp_session *s, struct slice vhost);
 
 #endif

@@ -36,7 +36,8 @@ static const struct access_rights *rights_of(struct kafka_session *s)
 {
     struct slice user = kafka_user(s);
 
-    return access_cache_get(&kafka_scratch_of(s)->rights, kafka_view(s), user.len == 0 ? ACCESS_NOBODY_OF_KAFKA : user);
+    return access_cache_get(&kafka_scratch_of(s)->rights, kafka_view(s),
+                            user.len == 0 ? ACCESS_NOBODY_OF_KAFKA : user);
 }
 
 /* Without rules only the audit topic and changes of the cluster are not open to all. */
@@ -49,7 +50,11 @@ static struct access_question question(const struct kafka_session *s, uint8_t ho
                                        uint32_t operation, struct slice name)
 {
     conn_peer_ip(s->conn, host);
-    return (struct access_question){.kind = kind, .operations = operation, .name = name, .host = host, .local = login_is_local(&s->login)};
+    return (struct access_question){.kind = kind,
+                                    .operations = operation,
+                                    .name = name,
+                                    .host = host,
+                                    .local = login_is_local(&s->login)};
 }
 
 bool kafka_allows(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
@@ -94,19 +99,21 @@ int16_t kafka_refuse(struct kafka_session *s, enum rule_kind kind, uint32_t oper
 {
     if (audit_is_on()) {
         struct kafka_access *a = access_of(s);
-        uint64_t what = hash_bytes(name.len == 0 ? (const void *)"" : name.data, name.len) + ((uint64_t)kind << 32 | operation);
+        uint64_t what = hash_bytes(name.len == 0 ? (const void *)"" : name.data, name.len) +
+                        ((uint64_t)kind << 32 | operation);
         uint64_t now_us = worker_now_us(s->conn->worker);
 
         if (what != a->refused || now_us - a->refused_us >= SAME_REFUSAL_US) {
             a->refused = what;
             a->refused_us = now_us;
-            audit_refusal(s->conn, kafka_user(s), &(struct access_question){.kind = kind, .operations = operation, .name = name});
+            audit_refusal(s->conn, kafka_user(s),
+                          &(struct access_question){.kind = kind, .operations = operation, .name = name});
         }
     }
-    return kind == RULE_TOPIC     ? KAFKA_ERR_TOPIC_AUTHORIZATION_FAILED
-           : kind == RULE_GROUP   ? KAFKA_ERR_GROUP_AUTHORIZATION_FAILED
+    return kind == RULE_TOPIC              ? KAFKA_ERR_TOPIC_AUTHORIZATION_FAILED
+           : kind == RULE_GROUP            ? KAFKA_ERR_GROUP_AUTHORIZATION_FAILED
            : kind == RULE_TRANSACTIONAL_ID ? KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-                                  : KAFKA_ERR_CLUSTER_AUTHORIZATION_FAILED;
+                                           : KAFKA_ERR_CLUSTER_AUTHORIZATION_FAILED;
 }
 
 int16_t kafka_refusal(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
@@ -145,7 +152,8 @@ int16_t kafka_known_topic_refusal(struct kafka_session *s, uint32_t operation, u
     return a->topics[slot].allowed & operation ? 0 : kafka_refuse(s, RULE_TOPIC, operation, name);
 }
 
-int16_t kafka_topic_refusal(struct kafka_session *s, uint32_t operation, const struct topo_topic *t, struct slice name)
+int16_t kafka_topic_refusal(struct kafka_session *s, uint32_t operation, const struct topo_topic *t,
+                            struct slice name)
 {
     if (t != NULL)
         return kafka_known_topic_refusal(s, operation, t->id, t->name);

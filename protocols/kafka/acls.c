@@ -52,8 +52,9 @@ static bool begins_with(struct slice text, struct slice first)
 /* Empty: it is no user. */
 static struct slice user_of(struct slice principal)
 {
-    return begins_with(principal, PRINCIPAL) ? slice_of(principal.data + PRINCIPAL.len, principal.len - PRINCIPAL.len)
-                                             : SLICE_NONE;
+    return begins_with(principal, PRINCIPAL)
+               ? slice_of(principal.data + PRINCIPAL.len, principal.len - PRINCIPAL.len)
+               : SLICE_NONE;
 }
 
 static bool pattern_matches(const struct acl *filter, const struct topo_rule *r)
@@ -69,8 +70,8 @@ static bool pattern_matches(const struct acl *filter, const struct topo_rule *r)
 
 static bool matches(const struct acl *filter, const struct topo_rule *r)
 {
-    return rule_kinds[r->kind].face == FACE_KAFKA && (filter->type == ANY || filter->type == (int8_t)r->kind) &&
-           pattern_matches(filter, r) &&
+    return rule_kinds[r->kind].face == FACE_KAFKA &&
+           (filter->type == ANY || filter->type == (int8_t)r->kind) && pattern_matches(filter, r) &&
            (filter->principal.data == NULL || slice_eq(user_of(filter->principal), r->user)) &&
            (filter->host.data == NULL || slice_eq(filter->host, r->host)) &&
            (filter->operation == ANY || r->operations == 1u << filter->operation) &&
@@ -111,7 +112,8 @@ static bool put_described(const struct topo_rule *r, void *arg)
 
     if (!matches(&d->filter, r))
         return true;
-    if (d->last == NULL || d->last->kind != r->kind || d->last->form != r->form || !slice_eq(d->last->name, r->name)) {
+    if (d->last == NULL || d->last->kind != r->kind || d->last->form != r->form ||
+        !slice_eq(d->last->name, r->name)) {
         if (d->last != NULL)
             kout_array_end(d->o);
         kout_item(d->o);
@@ -154,7 +156,8 @@ int kafka_handle_describe_acls(struct kafka_session *s, struct kafka_request *rq
 /* ---- CreateAcls and DeleteAcls ---- */
 
 /* `prepare` writes the command for an entry of the request, or says what is wrong with it. */
-static int change(struct kafka_session *s, const struct kafka_request *rq, bool filters, kafka_admin_fn *finish,
+static int change(struct kafka_session *s, const struct kafka_request *rq, bool filters,
+                  kafka_admin_fn *finish,
                   const char *(*prepare)(const struct topology *v, const struct acl *a, struct buf *command))
 {
     int16_t code = kafka_cluster_refusal(s, MAY_ALTER);
@@ -186,9 +189,13 @@ static int change(struct kafka_session *s, const struct kafka_request *rq, bool 
 
 static const char *prepare_creation(const struct topology *v, const struct acl *a, struct buf *command)
 {
-    struct topo_rule r = {.user = user_of(a->principal), .name = a->name, .host = a->host,
-                          .kind = (enum rule_kind)a->type, .form = (enum rule_form)a->pattern,
-                          .operations = 1u << a->operation, .deny = a->permission == PERMISSION_DENY};
+    struct topo_rule r = {.user = user_of(a->principal),
+                          .name = a->name,
+                          .host = a->host,
+                          .kind = (enum rule_kind)a->type,
+                          .form = (enum rule_form)a->pattern,
+                          .operations = 1u << a->operation,
+                          .deny = a->permission == PERMISSION_DENY};
     const char *why = r.user.len == 0 ? "a principal is written as User:NAME" : rule_check(&r);
 
     (void)v;

@@ -1,6 +1,8 @@
 /* Redis' line of a user as rules of the one model (cluster/topology/access.h), and back. */
 #include "protocols/resp/acl_rules.h"
 
+#define NO_SUCH_RULE "there is no such rule, or it is in a selector, which ACL SETUSER changes"
+
 struct telling {
     acl_rule_fn *fn;
     void *arg;
@@ -71,22 +73,6 @@ bool acl_rules_of(struct acl_rules *r, const struct topology *v, struct slice na
     return u != NULL || is_default;
 }
 
-/* Commands are a set of bits in each selector, which needs no search. */
-static void give(const struct topo_rule *rule, uint32_t selector, void *arg)
-{
-    if (rule->kind != RULE_COMMAND)
-        access_rights_give(arg, rule, selector);
-}
-
-void acl_rules_bind(struct acl_rules *r, const struct topology *v, struct slice user)
-{
-    access_rights_free(r->rights);
-    r->rights = access_rights_new(v, user);
-    acl_rules_each(r, user, give, r->rights);
-    r->some_keys_denied = access_rights_deny_some(r->rights, RULE_KEY);
-    r->some_channels_denied = access_rights_deny_some(r->rights, RULE_CHANNEL);
-}
-
 /* ---- writing ---- */
 
 /* ACL_MAY_…; 0: the line has no words for these operations. */
@@ -102,7 +88,8 @@ static unsigned may_of(const struct topo_rule *rule)
 
 bool acl_has_words_for(const struct topo_rule *rule)
 {
-    if (rule_kinds[rule->kind].face != FACE_REDIS || slice_eq(rule->user, RULE_ANY) || !slice_eq(rule->host, RULE_ANY))
+    if (rule_kinds[rule->kind].face != FACE_REDIS || slice_eq(rule->user, RULE_ANY) ||
+        !slice_eq(rule->host, RULE_ANY))
         return false;
     for (size_t i = 0; i < rule->name.len; i++)
         if (rule->name.data[i] <= ' ')
@@ -146,6 +133,26 @@ static bool take_away(struct buf *patterns, bool of_keys, struct slice name, uns
     return found;
 }
 
+/* The commands are said again without it: "+name" could allow what the user never had. */
+static bool take_back_denial(struct acl_rules *r, struct slice name)
+{
+    struct buf said = r->selectors[0].said;
+    bool found = false;
+
+    r->selectors[0].said = (struct buf){0};
+    (void)say(r, r->selectors[0].all_commands ? "+" : "-", SLICE_LIT("@all"));
+    for (size_t at = 0, end; at < said.len; at = end + 1) {
+        for (end = at; end < said.len && said.data[end] != ' '; end++)
+            ;
+        if (said.data[at] == '-' && slice_eq(slice_of(said.data + at + 1, end - at - 1), name))
+            found = true;
+        else
+            (void)acl_rules_change(r, slice_of(said.data + at, end - at));
+    }
+    buf_fini(&said);
+    return found;
+}
+
 const char *acl_rules_edit(struct acl_rules *r, bool add, const struct topo_rule *rule)
 {
     static const char *const marks[] = {"", "%R~", "%W~", "~"};
@@ -153,8 +160,10 @@ const char *acl_rules_edit(struct acl_rules *r, bool add, const struct topo_rule
     bool of_keys = rule->kind == RULE_KEY, *all = of_keys ? &s->all_keys : &s->all_channels;
     unsigned may = may_of(rule), rest = (ACL_MAY_READ | ACL_MAY_WRITE) & ~may;
 
+    if (rule->kind == RULE_COMMAND && !add && rule->deny)
+        return take_back_denial(r, rule->name) ? NULL : NO_SUCH_RULE;
     if (rule->kind == RULE_COMMAND)
-        return say(r, add != rule->deny ? "+" : "-", rule->name);
+        return say(r, add && !rule->deny ? "+" : "-", rule->name);
     if (add && *all && slice_eq(rule->name, RULE_ANY))
         return NULL;
     if (add && *all)
@@ -166,7 +175,5 @@ const char *acl_rules_edit(struct acl_rules *r, bool add, const struct topo_rule
         *all = false;
         return rest == 0 ? NULL : say(r, marks[rest], RULE_ANY);
     }
-    return take_away(of_keys ? &s->keys : &s->channels, of_keys, rule->name, may)
-               ? NULL
-               : "there is no such rule, or it is in a selector, which ACL SETUSER changes";
+    return take_away(of_keys ? &s->keys : &s->channels, of_keys, rule->name, may) ? NULL : NO_SUCH_RULE;
 }

@@ -17,7 +17,7 @@ struct acl_log {
     struct mutex mutex;
     struct list entries;
     uint32_t count;
-    uint32_t max;                         /* atomic */
+    uint32_t max;                        /* atomic */
     uint64_t denied[ACL_NO_CHANNEL + 1]; /* atomic: since the start, by enum acl_denied */
     uint64_t next_id;
 };

@@ -506,21 +506,39 @@ static void read_key_flags(void)
         const struct command *c = &command_table[i];
 
         for (uint32_t k = 0; k < 2 && c->first > 0; k++)
-            operations_by_command[i][k] = (uint16_t)operations_of(command_key_flags(c, (uint32_t)c->first + k));
+            operations_by_command[i][k] =
+                (uint16_t)operations_of(command_key_flags(c, (uint32_t)c->first + k));
     }
 }
 
-uint32_t acl_operations(const struct command *c, const struct slice *argv, uint32_t argc, uint32_t i, bool of_key)
+/* Commands are a set of bits in each selector, which needs no search. */
+static void give(const struct topo_rule *rule, uint32_t selector, void *arg)
+{
+    if (rule->kind != RULE_COMMAND)
+        access_rights_give(arg, rule, selector);
+}
+
+void acl_rules_bind(struct acl_rules *r, const struct topology *v, struct slice user)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
 
+    CHECK(pthread_once(&once, read_key_flags) == 0);
+    access_rights_free(r->rights);
+    r->rights = access_rights_new(v, user);
+    acl_rules_each(r, user, give, r->rights);
+    r->some_keys_denied = access_rights_deny_some(r->rights, RULE_KEY);
+    r->some_channels_denied = access_rights_deny_some(r->rights, RULE_CHANNEL);
+}
+
+uint32_t acl_operations(const struct command *c, const struct slice *argv, uint32_t argc, uint32_t i,
+                        bool of_key)
+{
     if (!of_key)
         return c->id == COMMAND_PUBLISH || c->id == COMMAND_SPUBLISH ? MAY_WRITE : MAY_READ;
     if (c->id == COMMAND_SET && argc == 3)
         return MAY_WRITE;
     if (command_key_flags_vary(c))
         return operations_of(command_key_flags_of(c, argv, argc, i));
-    CHECK(pthread_once(&once, read_key_flags) == 0);
     return operations_by_command[c->id][i != (uint32_t)c->first];
 }
 
@@ -531,10 +549,15 @@ struct asking {
     const uint8_t *host;
 };
 
-static bool may_use(const struct asking *a, enum rule_kind kind, uint32_t operations, struct slice name, bool is_pattern)
+static bool may_use(const struct asking *a, enum rule_kind kind, uint32_t operations, struct slice name,
+                    bool is_pattern)
 {
-    const struct access_question q = {.kind = kind, .operations = operations, .name = name, .host = a->host,
-                                      .selector = a->selector + 1, .is_pattern = is_pattern};
+    const struct access_question q = {.kind = kind,
+                                      .operations = operations,
+                                      .name = name,
+                                      .host = a->host,
+                                      .selector = a->selector + 1,
+                                      .is_pattern = is_pattern};
 
     return access_decide(a->rules->rights, NULL, &q).allowed;
 }
@@ -589,7 +612,8 @@ static enum acl_denied check_selector(const struct asking *a, const struct comma
         }
     }
     for (uint32_t i = 1, last = last_channel(c, argc); i <= last; i++) {
-        if (!may_use(a, RULE_CHANNEL, acl_operations(c, argv, argc, i, false), argv[i], c->id == COMMAND_PSUBSCRIBE)) {
+        if (!may_use(a, RULE_CHANNEL, acl_operations(c, argv, argc, i, false), argv[i],
+                     c->id == COMMAND_PSUBSCRIBE)) {
             *ret_at = i;
             return ACL_NO_CHANNEL;
         }
@@ -597,8 +621,8 @@ static enum acl_denied check_selector(const struct asking *a, const struct comma
     return ACL_ALLOWED;
 }
 
-enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c, const struct slice *argv,
-                                uint32_t argc, uint32_t *ret_at)
+enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c,
+                                const struct slice *argv, uint32_t argc, uint32_t *ret_at)
 {
     enum acl_denied worst = ACL_NO_COMMAND;
 
@@ -623,12 +647,14 @@ bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const st
     uint32_t at;
 
     for (struct asking a = {r, 0, host}; a.selector < r->count; a.selector++)
-        if (may_use(&a, RULE_KEY, MAY_READ, RULE_ANY, true) && check_selector(&a, c, argv, argc, &at) == ACL_ALLOWED)
+        if (may_use(&a, RULE_KEY, MAY_READ, RULE_ANY, true) &&
+            check_selector(&a, c, argv, argc, &at) == ACL_ALLOWED)
             return true;
     return false;
 }
 
-bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name, bool is_pattern)
+bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name,
+                             bool is_pattern)
 {
     for (struct asking a = {r, 0, host}; a.selector < r->count; a.selector++)
         if (may_use(&a, RULE_CHANNEL, MAY_READ, name, is_pattern))
@@ -656,7 +682,8 @@ bool acl_rules_allow_all(const struct acl_rules *r)
 
         while (id < COMMANDS && may_run(s, id))
             id++;
-        if (id == COMMANDS && s->all_keys && s->all_channels && !r->some_keys_denied && !r->some_channels_denied)
+        if (id == COMMANDS && s->all_keys && s->all_channels && !r->some_keys_denied &&
+            !r->some_channels_denied)
             return true;
     }
     return false;

@@ -52,26 +52,29 @@ void acl_write_channels(const struct acl_selector *s, struct buf *out);
 /* ---- as rules of the one model (acl_face.c) ---- */
 /* The rules of a user as the view (NULL: none) has them. False: there is no such user, and they are a new one's. */
 bool acl_rules_of(struct acl_rules *r, const struct topology *v, struct slice name);
-typedef void acl_rule_fn(const struct topo_rule *rule, uint32_t selector, void *arg); /* selectors count from 1 */
+typedef void acl_rule_fn(const struct topo_rule *rule, uint32_t selector,
+                         void *arg); /* selectors count from 1 */
 void acl_rules_each(const struct acl_rules *r, struct slice user, acl_rule_fn *fn, void *arg);
 bool acl_has_words_for(const struct topo_rule *rule);
 /* Adds such a rule to the user's own selector, or takes it out. NULL, or what is wrong. */
 const char *acl_rules_edit(struct acl_rules *r, bool add, const struct topo_rule *rule);
-/* Joins them with the table's rules for this user; before they are asked anything. */
-void acl_rules_bind(struct acl_rules *r, const struct topology *v, struct slice user);
 
 /* ---- asking; `host` is the client's address, as conn_peer_ip has it ---- */
+/* Joins them with the table's rules for this user; before they are asked anything. */
+void acl_rules_bind(struct acl_rules *r, const struct topology *v, struct slice user);
 /* In the order in which Redis prefers one to tell. */
 enum acl_denied { ACL_ALLOWED, ACL_NO_COMMAND, ACL_NO_KEY, ACL_NO_LOGIN, ACL_NO_CHANNEL };
 /* Whether the command may run; *ret_at is the argument that is denied. */
-enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c, const struct slice *argv,
-                                uint32_t argc, uint32_t *ret_at);
+enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c,
+                                const struct slice *argv, uint32_t argc, uint32_t *ret_at);
 /* The same for one that reads keys that no argument names. */
-bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const struct command *c, const struct slice *argv,
-                        uint32_t argc);
-bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name, bool is_pattern);
+bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const struct command *c,
+                        const struct slice *argv, uint32_t argc);
+bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name,
+                             bool is_pattern);
 /* What the command does with the key or channel that argv[i] is: MAY_…. */
-uint32_t acl_operations(const struct command *c, const struct slice *argv, uint32_t argc, uint32_t i, bool of_key);
+uint32_t acl_operations(const struct command *c, const struct slice *argv, uint32_t argc, uint32_t i,
+                        bool of_key);
 const char *acl_rules_explain_command(const struct acl_rules *r, struct slice name, bool *ret_allowed);
 /* Nothing is ever denied. */
 bool acl_rules_allow_all(const struct acl_rules *r);

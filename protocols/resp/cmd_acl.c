@@ -64,7 +64,7 @@ static bool may_change(struct exec *x, struct slice name)
         return true;
     topo_each_permission(v, is_of_user, &s);
     if (!s.found) /* Kafka's rules may be there before their user */
-        topo_each_rule(v, is_rule_of_user, &s);
+        topo_each_rule_of(v, name, is_rule_of_user, &s);
     if (tags.len == 0 && !s.found)
         return true;
     me = x->s->user == NULL ? NULL : topo_user_find(v, slice_str(x->s->user));

@@ -56,10 +56,10 @@ static bool add_row(const struct topo_rule *r, void *arg)
         return true;
     rule_write_operations(&operations, r->operations);
     rule_write_resource(&resource, r);
-    json_array_append_new(l->rows, json_pack("{s:s, s:o, s:o, s:o, s:o, s:s}", "effect", r->deny ? "deny" : "allow",
-                                             "user", admin_json_slice(r->user), "operations", take_text(&operations),
-                                             "resource", take_text(&resource), "host", admin_json_slice(r->host),
-                                             "kept", l->kept));
+    json_array_append_new(
+        l->rows, json_pack("{s:s, s:o, s:o, s:o, s:o, s:s}", "effect", r->deny ? "deny" : "allow", "user",
+                           admin_json_slice(r->user), "operations", take_text(&operations), "resource",
+                           take_text(&resource), "host", admin_json_slice(r->host), "kept", l->kept));
     return true;
 }
 
@@ -138,18 +138,21 @@ static const char *edit_table(bool add, const struct topo_rule *rule, struct buf
     return NULL;
 }
 
-static const char *edit_line(const struct topology *v, bool add, const struct topo_rule *rule, struct buf *command)
+static const char *edit_line(const struct topology *v, bool add, const struct topo_rule *rule,
+                             struct buf *command)
 {
     const struct topo_user *u = topo_user_find(v, rule->user);
     struct acl_rules line;
     struct buf text = {0};
-    const char *wrong = acl_rules_of(&line, v, rule->user) ? acl_rules_edit(&line, add, rule) : "no such user";
+    const char *wrong =
+        acl_rules_of(&line, v, rule->user) ? acl_rules_edit(&line, add, rule) : "no such user";
 
     acl_rules_write(&line, &text);
     if (wrong == NULL && text.len > ACL_TEXT_MAX)
         wrong = "the rules of this user are longer than 256 KiB";
     if (wrong == NULL)
-        topo_cmd_user_rules(command, rule->user, u == NULL ? SLICE_NONE : u->rules, buf_slice(&text), line.keeps_password);
+        topo_cmd_user_rules(command, rule->user, u == NULL ? SLICE_NONE : u->rules, buf_slice(&text),
+                            line.keeps_password);
     buf_fini(&text);
     acl_rules_fini(&line);
     return wrong;
@@ -161,7 +164,8 @@ static bool is_for_permission(const struct topo_rule *r)
 }
 
 /* "use" lets the user in, and "all" gives it every queue and exchange there, too. */
-static const char *edit_entry(const struct topology *v, bool add, const struct topo_rule *rule, struct buf *command)
+static const char *edit_entry(const struct topology *v, bool add, const struct topo_rule *rule,
+                              struct buf *command)
 {
     struct slice pattern = rule->operations & MAY_ALL ? EVERYTHING : SLICE_NONE;
     bool has = topo_permission_find(v, rule->user, rule->name) != NULL;
@@ -175,12 +179,14 @@ static const char *edit_entry(const struct topology *v, bool add, const struct t
     if (!add)
         topo_cmd_permission_delete(command, rule->user, rule->name);
     else if (!has || pattern.len != 0)
-        topo_cmd_permission_put(command, &(struct topo_permission){rule->user, rule->name, pattern, pattern, pattern});
+        topo_cmd_permission_put(command,
+                                &(struct topo_permission){rule->user, rule->name, pattern, pattern, pattern});
     return NULL;
 }
 
 /* One pattern of a permission is the rule for queues and that for exchanges, so both go. */
-static const char *delete_from_permission(const struct topology *v, const struct topo_rule *rule, struct buf *command)
+static const char *delete_from_permission(const struct topology *v, const struct topo_rule *rule,
+                                          struct buf *command)
 {
     static const uint32_t operations[] = {MAY_CONFIGURE, MAY_WRITE, MAY_READ};
     const struct topo_permission *was = topo_permission_find(v, rule->user, rule->vhost);
@@ -192,7 +198,8 @@ static const char *delete_from_permission(const struct topology *v, const struct
         return NO_SUCH_RULE;
     now = *was;
     for (size_t i = 0; i < ARRAY_LEN(operations); i++) {
-        if ((rule->operations & (operations[i] | MAY_ALL)) && slice_eq(*patterns[i], all ? EVERYTHING : rule->name)) {
+        if ((rule->operations & (operations[i] | MAY_ALL)) &&
+            slice_eq(*patterns[i], all ? EVERYTHING : rule->name)) {
             *patterns[i] = SLICE_NONE;
             found = true;
         }
@@ -209,7 +216,8 @@ static const char *edit(const struct topology *v, bool add, const struct topo_ru
         return edit_line(v, add, r, command);
     if (r->kind == RULE_COMMAND)
         return "commands are in Redis' line of one user, and hold for all hosts";
-    if (r->kind == RULE_VHOST && is_for_permission(r) && r->form == RULE_LITERAL && !slice_eq(r->name, RULE_ANY))
+    if (r->kind == RULE_VHOST && is_for_permission(r) && r->form == RULE_LITERAL &&
+        !slice_eq(r->name, RULE_ANY))
         return edit_entry(v, add, r, command);
     if (add)
         return edit_table(true, r, command);
@@ -245,7 +253,8 @@ static json_t *change(struct server *s, bool add, unsigned argc, const struct sl
 
     if (argc - deny < 3) {
         buf_put_str(why, "a rule is USER OPERATION RESOURCE");
-    } else if (rule_parse(argv + deny, argc - deny, false, &space, &rule, why) && (!add || makes_sense(&rule, MAY_ALL, why))) {
+    } else if (rule_parse(argv + deny, argc - deny, false, &space, &rule, why) &&
+               (!add || makes_sense(&rule, MAY_ALL, why))) {
         const char *wrong;
 
         rule.deny = deny;
@@ -270,9 +279,11 @@ json_t *admin_acl_delete(struct server *s, unsigned argc, const struct slice *ar
 /* ---- acl explain ---- */
 
 /* As the protocols ask: Redis selector by selector, AMQP for the virtual host first. */
-static struct access_verdict decide(const struct topology *v, const struct acl_rules *line, struct access_question *q)
+static struct access_verdict decide(const struct topology *v, const struct acl_rules *line,
+                                    struct access_question *q)
 {
-    struct access_question entry = {.kind = RULE_VHOST, .operations = MAY_USE, .name = q->vhost, .host = q->host};
+    struct access_question entry = {
+        .kind = RULE_VHOST, .operations = MAY_USE, .name = q->vhost, .host = q->host};
     struct access_verdict d = {0};
 
     if (q->kind == RULE_COMMAND) {
@@ -312,8 +323,12 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
         return NULL;
     /* Without "from" the client is on some other machine, which no rule names. */
     (void)rule_hosts_read(slice_eq(r.host, RULE_ANY) ? SLICE_LIT("::") : r.host, &hosts);
-    q = (struct access_question){.kind = r.kind, .operations = r.operations, .name = r.name, .vhost = r.vhost,
-                                 .exchange = r.exchange, .host = hosts.address};
+    q = (struct access_question){.kind = r.kind,
+                                 .operations = r.operations,
+                                 .name = r.name,
+                                 .vhost = r.vhost,
+                                 .exchange = r.exchange,
+                                 .host = hosts.address};
     q.local = is_loopback(q.host) && CONFIG_GET(s->config, security_trust_loopback);
     if (r.kind == RULE_VERB)
         (void)admin_has_verb(r.name, false, &q.verb);
@@ -326,8 +341,8 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
         rule_write(&rule, d.rule);
     else
         buf_put_str(&rule, d.why);
-    answer = json_pack("{s:s, s:o}", "verdict", d.allowed ? "allowed" : "denied", d.rule != NULL ? "rule" : "because",
-                       take_text(&rule));
+    answer = json_pack("{s:s, s:o}", "verdict", d.allowed ? "allowed" : "denied",
+                       d.rule != NULL ? "rule" : "because", take_text(&rule));
     acl_rules_fini(&line);
     return answer;
 }
@@ -342,7 +357,8 @@ struct topics {
 
 static bool is_chosen(const struct topics *t, const struct topo_rule *r)
 {
-    return r->kind == RULE_ROUTING_KEY && is_for_permission(r) && (t->user.data == NULL || slice_eq(t->user, r->user)) &&
+    return r->kind == RULE_ROUTING_KEY && is_for_permission(r) &&
+           (t->user.data == NULL || slice_eq(t->user, r->user)) &&
            (t->vhost.data == NULL || slice_eq(t->vhost, r->vhost)) &&
            (t->exchange.data == NULL || slice_eq(t->exchange, r->exchange));
 }
@@ -375,8 +391,9 @@ static bool show_topic_rule(const struct topo_rule *r, void *arg)
 
     if (!is_chosen(t, r))
         return true;
-    id = json_pack("{s:o, s:o, s:o, s:s, s:s}", "user", admin_json_slice(r->user), "vhost", admin_json_slice(r->vhost),
-                   "exchange", admin_json_slice(r->exchange), "write", "", "read", "");
+    id = json_pack("{s:o, s:o, s:o, s:s, s:s}", "user", admin_json_slice(r->user), "vhost",
+                   admin_json_slice(r->vhost), "exchange", admin_json_slice(r->exchange), "write", "", "read",
+                   "");
     key = json_dumps(id, JSON_COMPACT);
     CHECK(key != NULL);
     if (json_object_get(t->rows, key) == NULL)
@@ -391,7 +408,8 @@ static bool show_topic_rule(const struct topo_rule *r, void *arg)
     return true;
 }
 
-json_t *admin_permission_list_topic(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+json_t *admin_permission_list_topic(struct server *s, unsigned argc, const struct slice *argv,
+                                    struct buf *why)
 {
     struct topics t = {.user = argc > 0 ? argv[0] : SLICE_NONE, .rows = json_object()};
     json_t *rows = json_array();
@@ -406,22 +424,28 @@ json_t *admin_permission_list_topic(struct server *s, unsigned argc, const struc
 }
 
 /* Begins the command that takes the topic permissions away. NULL, or what is wrong. */
-static const char *clear_topics(struct server *s, unsigned argc, const struct slice *argv, struct buf *command)
+static const char *clear_topics(struct server *s, unsigned argc, const struct slice *argv,
+                                struct buf *command)
 {
     const struct topology *v = topology_pin(s->topology);
     const char *wrong = topo_user_find(v, argv[0]) == NULL    ? "no such user"
                         : topo_vhost_find(v, argv[1]) == NULL ? "no such virtual host"
                                                               : NULL;
 
-    topo_each_rule(v, remove_topic_rule, &(struct topics){argv[0], argv[1], argc > 2 ? argv[2] : SLICE_NONE, command, NULL});
+    topo_each_rule(v, remove_topic_rule,
+                   &(struct topics){argv[0], argv[1], argc > 2 ? argv[2] : SLICE_NONE, command, NULL});
     topology_unpin(s->topology);
     return wrong;
 }
 
 json_t *admin_permission_set_topic(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    struct topo_rule r = {.user = argv[0], .vhost = argv[1], .exchange = argv[2], .host = RULE_ANY,
-                          .kind = RULE_ROUTING_KEY, .form = RULE_REGEX};
+    struct topo_rule r = {.user = argv[0],
+                          .vhost = argv[1],
+                          .exchange = argv[2],
+                          .host = RULE_ANY,
+                          .kind = RULE_ROUTING_KEY,
+                          .form = RULE_REGEX};
     struct topology_proposal p = {0};
     const char *wrong;
 
@@ -436,7 +460,8 @@ json_t *admin_permission_set_topic(struct server *s, unsigned argc, const struct
     return carry_out(s, &p, wrong, why);
 }
 
-json_t *admin_permission_clear_topic(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+json_t *admin_permission_clear_topic(struct server *s, unsigned argc, const struct slice *argv,
+                                     struct buf *why)
 {
     struct topology_proposal p = {0};
     const char *wrong = clear_topics(s, argc, argv, &p.command);

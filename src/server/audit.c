@@ -51,7 +51,8 @@ static int open_file(const char *path)
     int fd = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK, 0600);
 
     if (fd < 0)
-        diag_error("the audit file cannot be opened", "file=%s option=audit.file err=\"%s\"", path, strerror(errno));
+        diag_error("the audit file cannot be opened", "file=%s option=audit.file err=\"%s\"", path,
+                   strerror(errno));
     return fd;
 }
 
@@ -87,7 +88,8 @@ static int write_file(struct server_audit *a, struct buf *backlog)
 
 static int create_topic(struct server *s)
 {
-    struct topo_topic t = {.name = AUDIT_TOPIC, .partitions = partitions_count(s->partitions), .replication_factor = -1};
+    struct topo_topic t = {
+        .name = AUDIT_TOPIC, .partitions = partitions_count(s->partitions), .replication_factor = -1};
     struct topology_proposal p = {0};
     int err;
 
@@ -132,7 +134,8 @@ static int append_batch(struct server_audit *a, struct stream *st, struct slice 
     while (end < lines.len && end - *at < BATCH_BYTES) {
         const uint8_t *line = lines.data + end, *last = memchr(line, '\n', lines.len - end);
 
-        batch_add(&a->batch, now_ms, slice_str(a->server->config->node_name), slice_of(line, (size_t)(last - line)));
+        batch_add(&a->batch, now_ms, slice_str(a->server->config->node_name),
+                  slice_of(line, (size_t)(last - line)));
         end += (size_t)(last - line) + 1;
     }
     batch = batch_finish(&a->batch);
@@ -191,7 +194,8 @@ static void count_dropped(const char *where, uint64_t count)
     if (count == 0)
         return;
     metrics_add(METRIC_AUDIT_DROPPED, count);
-    DIAG_EVERY(DIAG_WARN, "lines of the audit stream were dropped", "where=%s count=%llu", where, (unsigned long long)count);
+    DIAG_EVERY(DIAG_WARN, "lines of the audit stream were dropped", "where=%s count=%llu", where,
+               (unsigned long long)count);
 }
 
 static void feed(struct server_audit *a, struct sink *k, struct slice lines)
@@ -213,7 +217,8 @@ static void feed(struct server_audit *a, struct sink *k, struct slice lines)
         err = k->write(a, &k->backlog);
     }
     if (err != 0 && err != ERR_AGAIN)
-        DIAG_EVERY(DIAG_WARN, "lines of the audit stream wait", "where=%s bytes=%zu err=\"%s\"", k->name, k->backlog.len, err_text(err));
+        DIAG_EVERY(DIAG_WARN, "lines of the audit stream wait", "where=%s bytes=%zu err=\"%s\"", k->name,
+                   k->backlog.len, err_text(err));
     if (k->backlog.len == 0)
         buf_fini(&k->backlog);
 }

@@ -260,6 +260,9 @@ def what_one_face_writes_the_others_show():
         assert admin("acl explain ada read key:b")["rule"] == "allow ada read,write key:b"
         admin("acl delete ada read queue:~^c")
         assert [(p["configure"], p["read"]) for p in admin("permission list ada")] == [("^c", "")]
+        assert "no such rule" in refusal(admin, "acl delete --deny ada run command:get")
+        admin("acl delete --deny ada run command:flushall")
+        assert b" +@all (~b " in r.call("ACL", "LIST")[0]
         admin("acl delete ada read key:a:*")
         assert b" %W~a:* " in r.call("ACL", "LIST")[0]
         ctl = [os.path.join(BUILD, "gomsgctl"), "-d", node.data, "acl"]
@@ -379,7 +382,12 @@ def a_changed_rule_holds_for_open_connections():
         rabbit.send(rabbit.frame(2, 1, b"\0\x3c\0\0" + i64(0) + b"\x20\0" + copies))
         assert said in refusal(rabbit.sync)
         admin("permission clear-topic ada /")
-        Rabbit(node, "ada").send_to("amq.topic", "eu")
+        rabbit = Rabbit(node, "ada")
+        rabbit.send_to("amq.topic", "eu")
+        rabbit.declare("q")
+        rabbit.consume("q")
+        admin("acl add --deny ada read queue:q")
+        assert "read access to queue 'q' in vhost '/' refused" in refusal(rabbit.delivery)
 
 
 def administrators_stay_in_and_nobody_becomes_one():

@@ -47,6 +47,7 @@ def all_is_told_in_file_and_topic_but_no_password():
         root, ada, r, rabbit = Client(node, "root"), Client(node, "ada"), redis(node, "ada"), Rabbit(node, "ada")
         assert root.create_topic("t", 1) == 0
         assert root.create_acls((TOPIC, "t", LITERAL, "User:bob", "::1", READ, ALLOW)) == [0]
+        assert root.code(33, 0, "ii", [(b"\2", "t", [("retention.ms", "5")])], b"\0") == 0
         assert write(ada, "t") == 29
         rabbit.declare("q")
         rabbit.bind("q", "amq.topic", "k")
@@ -71,10 +72,11 @@ def all_is_told_in_file_and_topic_but_no_password():
             "login | amqp | ada | PLAIN |  | ok",
             "change | kafka | root | topic-create | topic:t | ok",
             "change | kafka | root | rule-add | allow bob read topic:t from ::1 | ok",
+            "change | kafka | root | topic-configs | topic:t retention.ms=5 | ok",
             "refusal | kafka | ada | write | topic:t | denied",
             "change | amqp | ada | queue-declare | queue:q in / | ok",
             "change | amqp | ada | bind | routing-key:k on amq.topic to queue:q in / | ok",
-            "change | resp | ada | user-rules | user:eve | ok",
+            "change | resp | ada | user-rules | user:eve off sanitize-payload resetchannels -@all | ok",
             "change | resp | ada | config-set | option:maxmemory=1gb | ok",
             "verb | ctl |  | acl.add | --deny ada all key:* | ok",
             'refusal | resp | ada | read | key:"\n\xffé | denied',
@@ -85,7 +87,7 @@ def all_is_told_in_file_and_topic_but_no_password():
             "login | amqp | ada | PLAIN |  | ok",
             "refusal | amqp | ada | use | vhost:/ | denied",
             "change | resp | ada | config-set | option:requirepass | ok",
-            "change | resp | ada | user-rules | user:default | ok",
+            "change | resp | ada | user-rules | user:default on sanitize-payload ~* &* +@all | ok",
         ]
         eventually(lambda: b"user:default" in path.read_bytes())
         lines = path.read_bytes().splitlines()

@@ -241,7 +241,7 @@ def a_shell_completes_verbs_and_options():
 
     assert completed("pa") == ["partitions"]
     assert completed("cluster h") == ["health"] and completed("--json cluster health --wa") == ["--wait"]
-    assert {"list", "set", "clear"} == set(completed("permission ''"))
+    assert {"list", "set", "clear", "list-topic", "set-topic", "clear-topic"} == set(completed("permission ''"))
     assert completed("queues --js") == ["--json"] and completed("queues --w") == ["--wide"]
 
 

@@ -65,7 +65,7 @@ Test(acl, rules_are_told_as_they_were_said_and_read_back)
         "resetchannels &ch* -@all +@read +config|get +get +select|0 (%W~x resetchannels -@all +set)");
     acl_rules_read(&copy, slice_str(text_of(&r)));
     for (int i = 0; i < 2; i++) {
-        const struct acl_rules *u = i == 0 ? &r : &copy;
+        struct acl_rules *u = i == 0 ? &r : &copy;
 
         cr_assert_eq(ask(u, "get k1"), 'A');
         cr_assert_eq(ask(u, "get r1"), 'A');

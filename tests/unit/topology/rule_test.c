@@ -28,8 +28,12 @@ static void form(struct topo_state *s, uint32_t level)
 
 static struct topo_rule on_topic(const char *name)
 {
-    return (struct topo_rule){.user = SLICE_LIT("ada"), .name = slice_str(name), .host = RULE_ANY,
-                              .kind = RULE_TOPIC, .form = RULE_LITERAL, .operations = MAY_READ};
+    return (struct topo_rule){.user = SLICE_LIT("ada"),
+                              .name = slice_str(name),
+                              .host = RULE_ANY,
+                              .kind = RULE_TOPIC,
+                              .form = RULE_LITERAL,
+                              .operations = MAY_READ};
 }
 
 static int add(struct topo_state *s, struct topo_rule r)
