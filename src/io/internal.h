@@ -211,6 +211,7 @@ bool tls_look_at_handshake(struct conn_impl *c, uint64_t now); /* once a second;
 ssize_t tls_read(struct conn_impl *c, void *data, size_t n, bool peek);
 ssize_t tls_write(struct conn_impl *c, struct iovec *iov, int count, int file, uint64_t pos, bool more);
 void tls_read_on(struct conn_impl *c); /* the read watcher was started: it will not tell of what OpenSSL holds */
+bool tls_has_room_to_end(const struct conn_impl *c); /* false: the socket is full */
 void tls_say_end(struct conn_impl *c); /* close_notify, once */
 struct tls_conn *tls_detach(struct conn_impl *c, int fd); /* the session goes on with this descriptor of the socket */
 void tls_attach(struct conn_impl *c, struct tls_conn *t);

@@ -542,6 +542,10 @@ static void flush_and_follow_up(struct conn_impl *c)
             c->pub.ops->writable(&c->pub);
     }
     if (GM_UNLIKELY(c->closing) && !c->dead && c->sent == output_end(c)) {
+        if (c->tls != NULL && !tls_has_room_to_end(c)) {
+            block_write(c);
+            return;
+        }
         if (c->eof) {
             conn_abort(&c->pub, c->reason);
             return;

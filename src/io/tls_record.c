@@ -8,6 +8,7 @@
  * of the output, so the next write begins with the same ones and has at least as many, which is
  * what OpenSSL demands. Where the kernel encrypts, output goes the plain way, sendfile included. */
 #include <errno.h>
+#include <poll.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -67,6 +68,13 @@ void tls_attach(struct conn_impl *c, struct tls_conn *t)
     c->tls = t;
     t->conn = c;
     tls_read_on(c);
+}
+
+/* A full socket would lose close_notify. The kernel's TLS also takes a last record that it cannot
+ * send yet, and shutdown(2) would cut that off. */
+bool tls_has_room_to_end(const struct conn_impl *c)
+{
+    return poll(&(struct pollfd){.fd = c->fd, .events = POLLOUT}, 1, 0) != 0;
 }
 
 void tls_say_end(struct conn_impl *c)

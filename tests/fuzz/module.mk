@@ -130,6 +130,21 @@ EXTRA_DIST += \
 	%D%/corpus/bus_frame/cut %D%/corpus/bus_frame/frames %D%/corpus/bus_frame/giant %D%/corpus/bus_frame/hello \
 	%D%/corpus/bus_frame/hello-bare %D%/corpus/bus_frame/hello-later %D%/corpus/bus_frame/hostile %D%/corpus/bus_frame/sum
 
+check_PROGRAMS += fuzz-tls_hello
+if !FUZZ
+TESTS += fuzz-tls_hello
+endif
+fuzz_tls_hello_SOURCES = %D%/fuzz_tls_hello.c src/ctl/authority.c $(FUZZ_MAIN)
+fuzz_tls_hello_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"tls_hello\"
+fuzz_tls_hello_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
+fuzz_tls_hello_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_tls_hello_LDADD = libio.a libbase.a $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
+EXTRA_DIST += \
+	%D%/corpus/tls_hello/bus-hello %D%/corpus/tls_hello/bus-plain %D%/corpus/tls_hello/giant \
+	%D%/corpus/tls_hello/hello %D%/corpus/tls_hello/hello-1.2 %D%/corpus/tls_hello/hello-address \
+	%D%/corpus/tls_hello/hello-in-pieces %D%/corpus/tls_hello/hello-twice %D%/corpus/tls_hello/http \
+	%D%/corpus/tls_hello/resp
+
 check_PROGRAMS += fuzz-raft_message
 if !FUZZ
 TESTS += fuzz-raft_message

@@ -51,7 +51,7 @@ def told_ports(member, tls):
     """The ports that a node tells a client, by what they are asked with."""
     kind = "_tls" if tls else ""
     r = Resp(member.ports["resp" + kind], tls=tls)
-    moved = [str(x) for x in r.pipeline([("GET", i) for i in range(100)]) if x is not None]
+    moved = [str(x) for x in r.pipeline([("GET", f"no{i}") for i in range(100)]) if x is not None]
     shards = [dict(zip(n[::2], n[1::2])) for s in r.call("CLUSTER", "SHARDS") for n in s[3]]
     resp = [
         {int(x.rsplit(":", 1)[1]) for x in moved} | {member.ports["resp" + kind]},

@@ -712,6 +712,36 @@ Test(cluster, addresses_fall_back_to_the_bus_host_and_are_never_wildcards, .init
     cr_assert_eq(apply(), ERR_FENCED);
 }
 
+Test(cluster, ports_of_tls_wait_for_level_3_and_outlast_restarts_and_snapshots, .init = three, .fini = teardown)
+{
+    struct topo_endpoint ports[TOPO_LISTENERS] = {[TOPO_KAFKA_TLS] = {slice_str("secure.example"), 9093}}, none[TOPO_LISTENERS] = {0};
+    struct topo_state copy = {0};
+    struct buf snapshot = {0};
+    char host[64];
+    uint16_t port;
+
+    s.v.level = 2;
+    topo_cmd_node_tls_endpoints(&b, 1, 1, ports);
+    cr_assert_eq(apply(), ERR_UNSUPPORTED);
+    s.v.level = 3;
+    topo_cmd_node_tls_endpoints(&b, 1, 1, ports);
+    cr_assert_eq(apply(), 0);
+    cr_assert_eq(topo_node_find(&s.v, 1)->endpoints[TOPO_KAFKA].port, 9092);
+    topo_cmd_node_endpoints(&b, 1, 1, none);
+    cr_assert_eq(apply(), 0);
+    cr_assert_eq(enter(1, false), 0);
+    topo_cmd_node_tls_endpoints(&b, 1, 1, none);
+    cr_assert_eq(apply(), ERR_FENCED);
+    topo_state_encode(&s.v, &snapshot);
+    cr_assert_eq(topo_state_decode(&copy, buf_slice(&snapshot)), 0);
+    cr_assert(topo_node_address(topo_node_find(&copy.v, 1), TOPO_KAFKA_TLS, host, sizeof(host), &port));
+    cr_assert_str_eq(host, "secure.example");
+    cr_assert_eq(port, 9093);
+    cr_assert_not(topo_node_address(topo_node_find(&copy.v, 2), TOPO_KAFKA_TLS, host, sizeof(host), &port));
+    topo_state_free(&copy);
+    buf_fini(&snapshot);
+}
+
 Test(cluster, what_level_3_knows_of_nodes_and_partitions_waits_for_it, .init = three, .fini = teardown)
 {
     struct topo_partition_change c;
