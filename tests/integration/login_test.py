@@ -2,6 +2,7 @@
 recipe_test.py has clients that really are."""
 
 import base64
+import contextlib
 import glob
 import os
 import shutil
@@ -301,6 +302,11 @@ def a_stranger_has_little_time_and_room():
             k.send(struct.pack(">ih", 70000, key))
             assert k.at_end()
             k.close()
+
+        deaf = resp(node)
+        with contextlib.suppress(ConnectionError):
+            deaf.send(b"x\n" * (16 << 20))
+            raise AssertionError("all was taken from a stranger who reads no answer")
 
         def stranger():
             c = resp(node)
