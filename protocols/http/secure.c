@@ -49,8 +49,11 @@ static void closed(struct conn *c, int reason)
     conn_close_soon(other, reason);
 }
 
-#define RELAY_OPS(opener) \
-    {.protocol = CONN_HTTP, .name = "http", .open = (opener), .input = pass_on, .writable = drained, .closed = closed, .input_max = INPUT_MAX, .output_soft_max = WAITING_MAX}
+#define RELAY_OPS(opener)                                                                                    \
+    {                                                                                                        \
+        .protocol = CONN_HTTP, .name = "http", .open = (opener), .input = pass_on, .writable = drained,      \
+        .closed = closed, .input_max = INPUT_MAX, .output_soft_max = WAITING_MAX                             \
+    }
 
 static const struct conn_ops inner_ops = RELAY_OPS(NULL);
 

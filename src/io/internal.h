@@ -173,6 +173,7 @@ struct worker {
     struct buf sink; /* output of the dead goes here */
     struct seg *pool_mem, *pool_plain;
     unsigned pool_mem_count, pool_plain_count;
+    struct list unread;     /* sessions of TLS with input that waits inside OpenSSL, where no poll sees it */
     struct list handshakes; /* of TLS, under way; the oldest first */
     unsigned handshake_count, handshake_steps;
     uint64_t handshake_turn; /* in which those steps were made */
@@ -211,6 +212,7 @@ bool tls_look_at_handshake(struct conn_impl *c, uint64_t now); /* once a second;
 ssize_t tls_read(struct conn_impl *c, void *data, size_t n, bool peek);
 ssize_t tls_write(struct conn_impl *c, struct iovec *iov, int count, int file, uint64_t pos, bool more);
 void tls_read_on(struct conn_impl *c); /* the read watcher was started: it will not tell of what OpenSSL holds */
+void tls_run_unread(struct worker *w);
 bool tls_has_room_to_end(const struct conn_impl *c); /* false: the socket is full */
 void tls_say_end(struct conn_impl *c); /* close_notify, once */
 struct tls_conn *tls_detach(struct conn_impl *c, int fd); /* the session goes on with this descriptor of the socket */
@@ -294,5 +296,6 @@ void output_trim_pools(struct worker *w, unsigned keep);
 
 /* listener.c */
 void listener_conn_closed(struct listener *l);
+bool listener_is_closed(const struct listener *l); /* any thread */
 
 #endif

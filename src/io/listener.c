@@ -38,6 +38,7 @@ struct listener {
     ev_io accept;
     struct io_timer pause;
     int spare; /* a descriptor that is given up to refuse a connection when there is no other; -1: none */
+    _Atomic bool closed;
     _Atomic uint32_t connections;
     _Atomic uint64_t refused;
     _Atomic uint32_t refs; /* one for who opened it, one a connection */
@@ -418,7 +419,13 @@ void listener_close(struct listener *l)
     if (l->spare >= 0)
         close(l->spare);
     l->fd = -1;
+    atomic_store(&l->closed, true);
     listener_unref(l);
+}
+
+bool listener_is_closed(const struct listener *l)
+{
+    return atomic_load(&l->closed);
 }
 
 uint16_t listener_port(const struct listener *l)

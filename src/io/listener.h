@@ -28,7 +28,7 @@ int listener_open(struct workers *ws, const struct listener_options *options, st
 /* The same in two steps: bound by any thread, and accepting from listener_begin on, on the accepting worker. */
 int listener_reserve(struct workers *ws, const struct listener_options *options, struct listener **ret);
 void listener_begin(struct listener *l);
-void listener_close(struct listener *l); /* stops accepting; existing connections stay */
+void listener_close(struct listener *l); /* stops accepting; existing connections stay, but no TLS handshake goes on */
 uint16_t listener_port(const struct listener *l);
 /* The bound address as text, "127.0.0.1:6379". */
 const char *listener_address(const struct listener *l);

@@ -62,7 +62,7 @@ bool tls_names_host(struct tls *tls, const char *host, bool sni);
 struct tls_stats {
     uint64_t full, resumed, failed; /* handshakes */
     uint64_t in_kernel;             /* of the first two: the kernel encrypts what is sent */
-    bool stale; /* the last reload failed */
+    bool stale;                     /* the last reload failed */
 };
 void tls_get_stats(struct tls *tls, struct tls_stats *ret);
 

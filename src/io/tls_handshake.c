@@ -179,6 +179,9 @@ static void step(struct ev_loop *loop, ev_io *watcher, int revents)
     (void)revents;
     if (c->closing)
         conn_abort(&c->pub, c->reason);
+    /* Its owner knows nothing of this connection, and may have freed what `open` would get. */
+    if (c->listener != NULL && listener_is_closed(c->listener))
+        conn_abort(&c->pub, ERR_CANCELLED);
     if (c->dead || !may_step(c->pub.worker))
         return;
     ERR_clear_error();

@@ -27,14 +27,14 @@ struct tls_conn {
     enum tls_use use;
     bool dialled;
     bool established;
-    bool kernel_sends;        /* what is written to the socket is encrypted there */
-    bool read_waits;          /* OpenSSL reads on when it has written; the read watcher is off */
-    bool write_begun;         /* a record is partly in the socket */
-    bool ended;               /* the peer sends no more */
-    int error;                /* the errno that broke the session; 0: none */
-    char *failure;            /* owned: OpenSSL's words for it; may be NULL */
-    struct worker_hook again; /* reads what waits inside OpenSSL, where no poll sees it */
-    struct list shaking;      /* in worker->handshakes */
+    bool kernel_sends;   /* what is written to the socket is encrypted there */
+    bool read_waits;     /* OpenSSL reads on when it has written; the read watcher is off */
+    bool write_begun;    /* a record is partly in the socket */
+    bool ended;          /* the peer sends no more */
+    int error;           /* the errno that broke the session; 0: none */
+    char *failure;       /* owned: OpenSSL's words for it; may be NULL */
+    struct list unread;  /* in worker->unread */
+    struct list shaking; /* in worker->handshakes */
 };
 
 /* tls.c */

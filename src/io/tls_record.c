@@ -2,7 +2,8 @@
  * output.c know no difference.
  *
  * Reading. OpenSSL takes more from the socket than it is asked for, and no poll tells of that. A
- * read that leaves something there is followed by another at the end of the turn.
+ * read that leaves something there is followed by another at the end of the turn, in front of
+ * the hooks, which protocols rely on to run between their input and their output.
  *
  * Writing. A record that the socket took in part is not counted as sent. Its bytes stay at the head
  * of the output, so the next write begins with the same ones and has at least as many, which is
@@ -18,24 +19,12 @@ enum { RECORD_MAX = 16384 };
 
 /* ---- life ---- */
 
-static void read_again(struct worker *w, struct worker_hook *h)
-{
-    struct tls_conn *t = CONTAINER_OF(h, struct tls_conn, again);
-    struct conn_impl *c = t->conn;
-
-    if (!ev_is_active(&c->rio))
-        return; /* whoever starts it comes back by tls_read_on */
-    ev_invoke(w->loop, &c->rio, EV_READ);
-    conn_run_ahead(w);
-}
-
 struct tls_conn *tls_conn_new(struct tls *tls, enum tls_use use)
 {
     struct tls_conn *t = mem_zalloc(sizeof(*t));
 
     t->tls = tls;
     t->use = use;
-    t->again.run = read_again;
     return t;
 }
 
@@ -44,7 +33,7 @@ void tls_conn_free(struct tls_conn *t)
     if (t == NULL)
         return;
     tls_handshake_leave(t);
-    list_remove(&t->again.node);
+    list_remove(&t->unread);
     SSL_free(t->ssl);
     tls_set_unref(t->set);
     mem_free(t->failure);
@@ -56,7 +45,7 @@ struct tls_conn *tls_detach(struct conn_impl *c, int fd)
     struct tls_conn *t = c->tls;
 
     CHECK(t->established && !t->write_begun);
-    list_remove(&t->again.node);
+    list_remove(&t->unread);
     BIO_set_fd(SSL_get_rbio(t->ssl), fd, BIO_NOCLOSE);
     t->conn = NULL;
     c->tls = NULL;
@@ -112,8 +101,23 @@ void tls_read_on(struct conn_impl *c)
 {
     struct tls_conn *t = c->tls;
 
-    if (t->established && (t->ended || t->error != 0 || SSL_has_pending(t->ssl)))
-        worker_hook_once(c->pub.worker, &t->again);
+    if (t->established && !list_linked(&t->unread) && (t->ended || t->error != 0 || SSL_has_pending(t->ssl)))
+        list_push_back(&c->pub.worker->unread, &t->unread);
+}
+
+void tls_run_unread(struct worker *w)
+{
+    struct list now, *n;
+
+    list_init(&now);
+    list_splice(&now, &w->unread);
+    while ((n = list_pop_front(&now)) != NULL) {
+        struct conn_impl *c = LIST_ENTRY(n, struct tls_conn, unread)->conn;
+
+        if (ev_is_active(&c->rio)) /* else whoever starts it comes back by tls_read_on */
+            ev_invoke(w->loop, &c->rio, EV_READ);
+    }
+    conn_run_ahead(w);
 }
 
 /* A read gave nothing. True: for now, and the socket will tell when that changes. */

@@ -208,7 +208,7 @@ static void nap_if_dense(struct worker *w)
 
 static bool work_is_pending(const struct worker *w)
 {
-    return w->dirty != NULL || !list_empty(&w->resumes) || !list_empty(&w->once) || !list_empty(&w->dead) ||
+    return w->dirty != NULL || !list_empty(&w->resumes) || !list_empty(&w->once) || !list_empty(&w->dead) || !list_empty(&w->unread) ||
            atomic_load_explicit(&w->mailbox, memory_order_relaxed) != NULL;
 }
 
@@ -219,6 +219,8 @@ static void before_poll(struct worker *w)
     conn_run_ahead(w);
     worker_drain_mail(w);
     conn_run_resumes(w);
+    if (GM_UNLIKELY(!list_empty(&w->unread)))
+        tls_run_unread(w);
     run_hooks(w);
     output_write_dirty(w);
     conn_finish_dead(w);
@@ -315,6 +317,7 @@ static int worker_init(struct worker *w, struct workers *ws, unsigned index, siz
     list_init(&w->conns);
     list_init(&w->resumes);
     list_init(&w->dead);
+    list_init(&w->unread);
     list_init(&w->handshakes);
     for (unsigned i = 0; i < WHEEL_SLOTS; i++)
         list_init(&w->wheel[i]);

@@ -27,11 +27,10 @@ static void add_row(void *arg, const struct tls_certificate *c)
 
     if (gmtime_r(&(time_t){c->not_after_s}, &tm) != NULL)
         strftime(end, sizeof(end), "%Y-%m-%dT%H:%M:%SZ", &tm);
-    json_array_append_new(l->rows,
-                          json_pack("{s:s, s:s, s:s, s:s, s:s, s:I, s:o}", "role", c->role, "state",
-                                    state, "subject", c->subject, "serial", c->serial, "expires",
-                                    end, "days_left", (json_int_t)(left_s / DAY_S), "file",
-                                    admin_json_slice(slice_str(c->file))));
+    json_array_append_new(l->rows, json_pack("{s:s, s:s, s:s, s:s, s:s, s:I, s:o}", "role", c->role, "state",
+                                             state, "subject", c->subject, "serial", c->serial, "expires",
+                                             end, "days_left", (json_int_t)(left_s / DAY_S), "file",
+                                             admin_json_slice(slice_str(c->file))));
 }
 
 static json_t *list_certificates(struct server *s, int64_t days)
@@ -44,13 +43,13 @@ static json_t *list_certificates(struct server *s, int64_t days)
     tls_each_certificate(s->tls, add_row, &l);
     tls_get_stats(s->tls, &stats);
     /* The node would not start with the files that it refused. */
-    if (stats.stale && strcmp(json_string_value(json_object_get(json_array_get(l.rows, 0), "state")), "ok") == 0)
+    if (stats.stale &&
+        strcmp(json_string_value(json_object_get(json_array_get(l.rows, 0), "state")), "ok") == 0)
         json_object_set_new(json_array_get(l.rows, 0), "state", json_string("reload failed"));
     return l.rows;
 }
 
-json_t *admin_check_certificates(struct server *s, unsigned argc, const struct slice *argv,
-                                 struct buf *why)
+json_t *admin_check_certificates(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     int64_t days = WARN_DAYS;
 
@@ -63,8 +62,8 @@ json_t *admin_check_certificates(struct server *s, unsigned argc, const struct s
 
 /* ---- the doctor ---- */
 
-__attribute__((format(printf, 4, 5))) static void find(json_t *out, const char *level,
-                                                       const char *advice, const char *fmt, ...)
+__attribute__((format(printf, 4, 5))) static void find(json_t *out, const char *level, const char *advice,
+                                                       const char *fmt, ...)
 {
     char text[800];
     va_list ap;
@@ -72,9 +71,8 @@ __attribute__((format(printf, 4, 5))) static void find(json_t *out, const char *
     va_start(ap, fmt);
     vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
-    json_array_append_new(out, json_pack("{s:s, s:s, s:o, s:s}", "check", "tls", "level", level,
-                                         "finding", admin_json_slice(slice_str(text)), "advice",
-                                         advice));
+    json_array_append_new(out, json_pack("{s:s, s:s, s:o, s:s}", "check", "tls", "level", level, "finding",
+                                         admin_json_slice(slice_str(text)), "advice", advice));
 }
 
 static const char *text_of(const json_t *row, const char *name)
@@ -87,7 +85,8 @@ static void check_expiry(struct server *s, json_t *out)
     json_t *rows = list_certificates(s, WARN_DAYS), *row;
     size_t i;
 
-    json_array_foreach (rows, i, row) {
+    json_array_foreach(rows, i, row)
+    {
         const char *state = text_of(row, "state");
 
         if (strcmp(state, "reload failed") == 0)
@@ -98,8 +97,7 @@ static void check_expiry(struct server *s, json_t *out)
                  "renew it, then SIGHUP (systemctl reload gomsgd)", "%s in %s: %s (until %s)",
                  text_of(row, "subject"), text_of(row, "file"), state, text_of(row, "expires"));
         else if (i == 0)
-            find(out, "ok", "", "the node's certificate is valid until %s",
-                 text_of(row, "expires"));
+            find(out, "ok", "", "the node's certificate is valid until %s", text_of(row, "expires"));
     }
     json_decref(rows);
 }
@@ -155,8 +153,9 @@ static void check_bus(struct server *s, json_t *out)
     for (unsigned i = 0; i < count; i++)
         plain += !links[i].tls;
     if (s->config->cluster_tls != CONFIG_BUS_TLS_REQUIRED)
-        find(out, "warn", "cluster.tls: optional on one node after the other; when no connection is "
-                          "without TLS, required",
+        find(out, "warn",
+             "cluster.tls: optional on one node after the other; when no connection is "
+             "without TLS, required",
              "nodes may connect without TLS; %u of %u connections are without it", plain, count);
 }
 

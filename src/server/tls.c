@@ -82,11 +82,12 @@ static void write_expiry(void *arg, const struct tls_certificate *c)
     for (const char *p = c->subject; *p != '\0'; p++)
         buf_printf(&labels, "%s%c", *p == '"' || *p == '\\' ? "\\" : "", *p);
     buf_put_str(&labels, "\"}");
-    if (scrape->count < SERIES_MAX &&
-        (scrape->count == 0 || memmem(scrape->seen.data, scrape->seen.len, labels.data, labels.len) == NULL)) {
+    if (scrape->count < SERIES_MAX && (scrape->count == 0 || memmem(scrape->seen.data, scrape->seen.len,
+                                                                    labels.data, labels.len) == NULL)) {
         scrape->count++;
         buf_put_slice(&scrape->seen, buf_slice(&labels));
-        buf_printf(scrape->out, "%s%.*s %lld\n", scrape->name, (int)labels.len, labels.data, (long long)c->not_after_s);
+        buf_printf(scrape->out, "%s%.*s %lld\n", scrape->name, (int)labels.len, labels.data,
+                   (long long)c->not_after_s);
     }
     buf_fini(&labels);
 }
@@ -129,8 +130,13 @@ void server_register_tls_gauges(struct server *s)
 {
     if (s->tls == NULL)
         return;
-    metrics_collector_register("gomsg_tls_certificate_expiry_timestamp_seconds", "When a certificate or revocation list in use expires", 0, write_expiries, s->tls);
+    metrics_collector_register("gomsg_tls_certificate_expiry_timestamp_seconds",
+                               "When a certificate or revocation list in use expires", 0, write_expiries,
+                               s->tls);
     metrics_collector_register("gomsg_tls_handshakes_total", "TLS handshakes", 1, write_handshakes, s->tls);
-    metrics_gauge_register("gomsg_tls_kernel_connections_total", "Connections whose output the kernel encrypts", NULL, 1, in_kernel, s->tls);
-    metrics_gauge_register("gomsg_tls_reload_failed", "1 while the last reload of the certificates has failed", NULL, 0, reload_failed, s->tls);
+    metrics_gauge_register("gomsg_tls_kernel_connections_total",
+                           "Connections whose output the kernel encrypts", NULL, 1, in_kernel, s->tls);
+    metrics_gauge_register("gomsg_tls_reload_failed",
+                           "1 while the last reload of the certificates has failed", NULL, 0, reload_failed,
+                           s->tls);
 }

@@ -57,7 +57,12 @@ static void end(void)
 
 static void begin(void)
 {
-    struct tls_options o = {.crl = "", .sni_dir = dir, .ciphers = "", .clients = TLS_CLIENTS_OPTIONAL, .nodes = true, .handshake_timeout_ms = 10 * PATIENCE_MS};
+    struct tls_options o = {.crl = "",
+                            .sni_dir = dir,
+                            .ciphers = "",
+                            .clients = TLS_CLIENTS_OPTIONAL,
+                            .nodes = true,
+                            .handshake_timeout_ms = 10 * PATIENCE_MS};
     struct buf why = {0};
 
     signal(SIGPIPE, SIG_IGN);
@@ -70,7 +75,10 @@ static void begin(void)
     CHECK(workers_new(&(struct workers_options){.count = 1}, &workers) == 0);
     for (size_t i = 0; i < ARRAY_LEN(listeners); i++) {
         char *address = mem_printf("unix:%s/%zu", dir, i);
-        struct listener_options l = {.address = address, .ops = &ops[i], .tls = tls, .tls_use = i == 0 ? TLS_FOR_CLIENTS : TLS_FOR_NODES_OR_PLAIN};
+        struct listener_options l = {.address = address,
+                                     .ops = &ops[i],
+                                     .tls = tls,
+                                     .tls_use = i == 0 ? TLS_FOR_CLIENTS : TLS_FOR_NODES_OR_PLAIN};
 
         CHECK(listener_open(workers, &l, &listeners[i]) == 0);
         mem_free(address);

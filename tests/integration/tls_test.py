@@ -34,7 +34,9 @@ def three_protocols_beside_their_plain_ports():
         tls, big = ca.context(), os.urandom(5 << 20)
         r = Resp(node.ports["resp_tls"], tls=tls)
         r.call("SET", "big", big)
-        assert Resp(node.ports["resp"]).call("GET", "big") == big
+        plain = Resp(node.ports["resp"])
+        assert plain.call("GET", "big") == big
+        assert sorted(c["tls"] for c in json.loads(r.call("GOMSG", "connections"))) == [False, True]
         assert r.pipeline([("GET", "big"), ("PING",), ("GET", "big")]) == [big, b"PONG", big]
 
         k = Kafka(node.ports["kafka_tls"], tls=tls)
