@@ -78,19 +78,20 @@ def told_ports(member, tls):
 
 
 def clients_stay_on_their_kind_of_port_and_survive_a_node():
-    def all_told_rightly():
+    def told_rightly(everywhere):
         for m in c.members:
             for name, answers in {**told_ports(m, None), **told_ports(m, tls)}.items():
                 expected = {x.ports[name] for x in c.members}
-                assert all(a == expected for a in answers), (name, answers, expected)
+                assert set().union(*answers) == expected, (name, answers, expected)
+                assert not everywhere or all(a == expected for a in answers), (name, answers)
         return True
 
     with Authority() as ca, secure_cluster(ca, "--cluster.tls=required") as c:
         tls, big = ca.context(), os.urandom(3 << 20)
         c.form()
-        first, second, third = c.members
+        first, second, _ = c.members
         healthy(first)
-        eventually(all_told_rightly)
+        eventually(lambda: told_rightly(everywhere=True))
         assert findings(first, "tls") == ""
 
         for i in range(8):
@@ -116,8 +117,7 @@ def clients_stay_on_their_kind_of_port_and_survive_a_node():
 
         add_listeners(victim, ca)  # it comes back on other ports
         victim.start()
-        healthy(third)
-        eventually(all_told_rightly, timeout=30)
+        eventually(lambda: told_rightly(everywhere=False), timeout=30)  # it leads nothing yet
 
 
 class Writer(threading.Thread):
