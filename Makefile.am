@@ -15,8 +15,9 @@ noinst_PROGRAMS =
 check_PROGRAMS =
 TESTS =
 EXTRA_DIST = bootstrap CONTRIBUTING.md ARCHITECTURE.md README.md LICENSE \
+	docs/access.md docs/security.md \
 	docs/cluster.md docs/compatibility.md docs/decisions.md docs/durability.md docs/limits.md docs/moving.md docs/on-disk.md \
-	docs/performance.md docs/recipes.md docs/replication.md docs/rules.md
+	docs/performance.md docs/recipes.md docs/replication.md docs/rules.md docs/tls.md
 dist_man_MANS =
 CLEANFILES =
 PHONY_EXTRA =
@@ -25,6 +26,7 @@ PHONY_EXTRA =
 include src/base/module.mk
 include src/config/module.mk
 include src/metrics/module.mk
+include src/sasl/module.mk
 include src/io/module.mk
 include src/log/module.mk
 include src/rdb/module.mk
@@ -37,6 +39,7 @@ include cluster/raft/module.mk
 include cluster/topology/module.mk
 include cluster/replicate/module.mk
 include cluster/member/module.mk
+include cluster/login/module.mk
 include protocols/http/module.mk
 include protocols/resp/module.mk
 include protocols/kafka/module.mk

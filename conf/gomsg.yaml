@@ -25,6 +25,10 @@ resp:
   listen: ["127.0.0.1:6379"]
   # Address told to clients; empty: the one they connected to. In a cluster
   advertise: ''
+  # Addresses of the Redis protocol over TLS, such as :6380
+  tls_listen: []
+  # Address told to clients that came by TLS; empty: the host that others are told, with the TLS port. In a cluster
+  tls_advertise: ''
   # Connections at most; more are told so and closed
   max_connections: 10000
   # Longest string a client may send. Reloadable, the same on all nodes
@@ -48,10 +52,16 @@ kafka:
   listen: ["127.0.0.1:9092"]
   # Address told to clients; empty: the one they connected to
   advertise: ''
+  # Addresses of the Kafka protocol over TLS, such as :9093
+  tls_listen: []
+  # Address told to clients that came by TLS; empty: the host that others are told, with the TLS port
+  tls_advertise: ''
   # Connections at most
   max_connections: 10000
   # Longest request
   max_request_bytes: 100MiB
+  # A client that logged in by SASL has to do so again within this time; 0: only when its token expires. Reloadable
+  max_reauth: 0
   # Longest record batch of a topic that sets no max.message.bytes. Reloadable, the same on all nodes
   message_max_bytes: 1048588
   # Partitions of a topic created without a count. Reloadable, the same on all nodes
@@ -65,6 +75,8 @@ amqp:
   listen: ["127.0.0.1:5672"]
   # Address told to clients; empty: the one they connected to. In a cluster
   advertise: ''
+  # Addresses of the AMQP 0-9-1 protocol over TLS, such as :5671
+  tls_listen: []
   # Connections at most
   max_connections: 10000
   # Heartbeat offered to clients; 0: none. Reloadable
@@ -86,6 +98,31 @@ http:
   listen: ["127.0.0.1:15672"]
   # Address told to others; empty: the listener's. In a cluster
   advertise: ''
+  # Address of the same over TLS, such as :15671
+  tls_listen: []
+
+# Certificates and settings of every listener with TLS; gomsgctl tls init makes the first.
+tls:
+  # This node's certificate and its chain, in PEM; SIGHUP reads all files of this section again
+  certificate: ''
+  # Its private key, without a password; empty: in the certificate's file
+  key: ''
+  # Certificates of the authorities that vouch for clients and for other nodes
+  ca: ''
+  # Revocation lists, one for each of those authorities; empty: none is asked
+  crl: ''
+  # Directory of further certificates, NAME.crt with NAME.key, for clients that ask for a host that one of them names
+  sni_dir: ''
+  # Whether clients show a certificate: none, optional, required
+  client_certificates: none
+  # Oldest version of TLS that clients may use: 1.2, 1.3
+  min_version: 1.2
+  # OpenSSL's names of ciphers with colons between them; empty: AES-GCM and ChaCha20 with forward secrecy
+  ciphers: ''
+  # A handshake must be done within this time
+  handshake_timeout: 10s
+  # Let the kernel encrypt where it can (kTLS), so that files are sent without a copy
+  kernel: true
 
 # Keys and values.
 kv:
@@ -134,6 +171,8 @@ cluster:
   secret: ''
   # Secret that is taken, too, while cluster.secret is being changed on one node after the other. In a cluster
   former_secret: ''
+  # TLS between nodes: off, optional (with the nodes that have it, while one after the other is changed), required. In a cluster
+  tls: off
   # Partitions of the cluster, fixed when it is formed
   total_partitions: 32
   # Copies of each partition, at most one a node. In a cluster, the same on all nodes
@@ -157,11 +196,35 @@ cluster:
   # Time between the controller's heartbeats. In a cluster
   raft_heartbeat: 30ms
 
-# Kafka clients never log in, and Redis clients only once there is a password, so listeners stay on
-# loopback unless this says otherwise.
+# Clients of other machines log in, on every protocol, as users that gomsgctl user add made.
 security:
-  # Allow listeners that other machines can reach although nobody has to log in
+  # Clients of other machines need not log in, and nodes need no cluster.secret: for a network on which everybody is trusted. Reloadable
   allow_unauthenticated: false
+  # Clients on this machine need not log in, and may be guest; false: they count as those of other machines. Reloadable
+  trust_loopback: true
+  # A client that has to log in is closed when it has not within this time. Reloadable
+  login_timeout: 30s
+  # Connections from one address that have yet to log in, at most. Reloadable
+  max_pending_logins: 1000
+  # Failed logins a second for one name from one address, and ten times as many for all names; further attempts wait; 0: no limit. Reloadable
+  login_failure_rate: 10
+  # Connections of one user to this node, over all protocols; 0: no limit. Reloadable
+  max_user_connections: 0
+  # File of the public keys that sign bearer tokens, a JSON Web Key Set or PEM, read again on SIGHUP; empty: no tokens
+  token_keys: ''
+  # The iss that a token must have; empty: any
+  token_issuer: ''
+  # The aud that a token must have; empty: any
+  token_audience: gomsg
+  # The claim of a token that names its user
+  token_user_claim: sub
+
+# Logins, refusals, changes and admin verbs as lines of JSON: who, from where, what, verdict.
+audit:
+  # File for the lines of the audit stream, opened again on SIGHUP; empty: none
+  file: ""
+  # Write the audit stream to the topic __gomsg_audit
+  topic: false
 
 # Diagnostics, one line an event on stderr.
 diag:

@@ -3,7 +3,7 @@
  *   be32 level, be64 index, 16 cluster id, be32 partitions, be64 next id, be64 next producer id, then objects: a letter and its fields, ended by 'E'.
  *
  * From level 2 on (rule 10: written only when the topology is there): 'n' instead of 'N', 'S' the cluster's settings, 'R' a partition's record. From level 3 on 'u': a
- * user with rules. */
+ * user with rules; 'v': the verifiers of the user in front; 'A': a rule of the table (rule.h). */
 #include "base/err.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/partition.h"
@@ -19,8 +19,18 @@
         return true;                                                                                         \
     }
 
+/* From level 3 on a node that has listeners with TLS is 't' instead of 'n', and has their endpoints behind the others. */
+static unsigned endpoints_of(const struct topo_node *n)
+{
+    for (unsigned i = TOPO_PLAIN_LISTENERS; i < TOPO_LISTENERS; i++) {
+        if (n->endpoints[i].port != 0 || n->endpoints[i].host.len != 0)
+            return TOPO_LISTENERS;
+    }
+    return TOPO_PLAIN_LISTENERS;
+}
+
 EACH(nodes, topo_node, {
-    buf_put_u8(b, 'n');
+    buf_put_u8(b, endpoints_of(o) == TOPO_LISTENERS ? 't' : 'n');
     buf_put_be32(b, o->id);
     buf_put(b, o->uuid, 16);
     buf_put_be64(b, o->epoch);
@@ -29,7 +39,7 @@ EACH(nodes, topo_node, {
     buf_put_u8(b, (uint8_t)(o->unclean | (topo_node_flags_of(o) & 7) << 1 | (unsigned)o->drain << 4 | (unsigned)o->building << 6 | (unsigned)o->full << 7));
     buf_put_lslice(b, o->name);
     buf_put_lslice(b, o->rack);
-    for (unsigned i = 0; i < TOPO_LISTENERS; i++) {
+    for (unsigned i = 0; i < endpoints_of(o); i++) {
         buf_put_lslice(b, o->endpoints[i].host);
         buf_put_be16(b, o->endpoints[i].port);
     }
@@ -54,6 +64,11 @@ EACH(users, topo_user, {
     buf_put_lslice(b, o->tags);
     if (o->rules.len != 0)
         buf_put_lslice(b, o->rules);
+    if (o->verifiers.len != 0) {
+        buf_put_u8(b, 'v');
+        buf_put_lslice(b, o->name);
+        buf_put_lslice(b, o->verifiers);
+    }
 })
 EACH(permissions, topo_permission, {
     buf_put_u8(b, 'P');
@@ -62,6 +77,10 @@ EACH(permissions, topo_permission, {
     buf_put_lslice(b, o->configure);
     buf_put_lslice(b, o->write);
     buf_put_lslice(b, o->read);
+})
+EACH(rules, topo_rule, {
+    buf_put_u8(b, 'A');
+    rule_put(b, o);
 })
 EACH(exchanges, topo_exchange, {
     buf_put_u8(b, 'X');
@@ -146,6 +165,7 @@ void topo_state_encode(const struct topology *v, struct buf *out)
     pmap_each_prefix(&v->vhosts, SLICE_NONE, encode_vhosts, out);
     pmap_each_prefix(&v->users, SLICE_NONE, encode_users, out);
     pmap_each_prefix(&v->permissions, SLICE_NONE, encode_permissions, out);
+    pmap_each_prefix(&v->rules, SLICE_NONE, encode_rules, out);
     pmap_each_prefix(&v->exchanges, SLICE_NONE, encode_exchanges, out);
     pmap_each_prefix(&v->queues, SLICE_NONE, encode_queues, out);
     pmap_each_prefix(&v->bindings, SLICE_NONE, encode_bindings, out);
@@ -164,7 +184,7 @@ static const uint8_t *fixed(struct reader *r, size_t n)
     return p == NULL ? nothing : p;
 }
 
-static int decode_node(struct topo_state *s, struct reader *r)
+static int decode_node_with(struct topo_state *s, struct reader *r, unsigned endpoints)
 {
     struct topo_node n = {.id = reader_be32(r)};
     uint8_t flags;
@@ -183,7 +203,7 @@ static int decode_node(struct topo_state *s, struct reader *r)
     n.full = flags >> 7;
     n.name = reader_lslice(r);
     n.rack = reader_lslice(r);
-    for (unsigned i = 0; i < TOPO_LISTENERS; i++) {
+    for (unsigned i = 0; i < endpoints; i++) {
         n.endpoints[i].host = reader_lslice(r);
         n.endpoints[i].port = reader_be16(r);
     }
@@ -191,6 +211,16 @@ static int decode_node(struct topo_state *s, struct reader *r)
         return ERR_CORRUPT;
     topo_insert_node(s, &n);
     return 0;
+}
+
+static int decode_node(struct topo_state *s, struct reader *r)
+{
+    return decode_node_with(s, r, TOPO_PLAIN_LISTENERS);
+}
+
+static int decode_node_with_tls(struct topo_state *s, struct reader *r)
+{
+    return decode_node_with(s, r, TOPO_LISTENERS);
 }
 
 /* The records come in order, all or none: the table is in reach of the state from the first on, so that a damaged rest frees it too. */
@@ -291,6 +321,19 @@ static int decode_user_with_rules(struct topo_state *s, struct reader *r)
     return decode_user_of(s, r, true);
 }
 
+static int decode_verifiers(struct topo_state *s, struct reader *r)
+{
+    const struct topo_user *u = topo_user_find(&s->v, reader_lslice(r));
+    struct topo_user o;
+
+    if (u == NULL)
+        return ERR_CORRUPT;
+    o = *u;
+    o.verifiers = reader_lslice(r);
+    topo_insert_user(s, &o);
+    return 0;
+}
+
 static int decode_permission(struct topo_state *s, struct reader *r)
 {
     struct topo_permission o = {.user = reader_lslice(r)};
@@ -301,6 +344,17 @@ static int decode_permission(struct topo_state *s, struct reader *r)
     o.read = reader_lslice(r);
     if (!r->bad)
         topo_insert_permission(s, &o);
+    return 0;
+}
+
+static int decode_rule(struct topo_state *s, struct reader *r)
+{
+    struct topo_rule o;
+
+    rule_read(r, &o);
+    if (r->bad || rule_check(&o) != NULL)
+        return ERR_CORRUPT;
+    topo_insert_rule(s, &o);
     return 0;
 }
 
@@ -390,10 +444,12 @@ static int decode_config(struct topo_state *s, struct reader *r)
 
 /* By the letter in front of the fields. */
 static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
+    ['A'] = decode_rule,
+    ['t'] = decode_node_with_tls,
     ['N'] = decode_node_of_level_1, ['n'] = decode_node,       ['R'] = decode_partition, ['S'] = decode_settings,
     ['V'] = decode_vhost,           ['U'] = decode_user,       ['P'] = decode_permission, ['X'] = decode_exchange,
     ['Q'] = decode_queue,           ['B'] = decode_binding,    ['T'] = decode_topic,      ['C'] = decode_config,
-    ['u'] = decode_user_with_rules,
+    ['u'] = decode_user_with_rules, ['v'] = decode_verifiers,
 };
 
 int topo_state_read(struct topo_state *s, struct reader *r)
@@ -404,7 +460,7 @@ int topo_state_read(struct topo_state *s, struct reader *r)
     s->v.level = reader_be32(r);
     if (s->v.level > EFFECT_LEVEL_MAX)
         return ERR_LEVEL;
-    s->v.index = reader_be64(r);
+    s->v.index = s->v.rights_index = reader_be64(r);
     memcpy(s->v.cluster_id, fixed(r, 16), 16);
     s->v.total_partitions = reader_be32(r);
     s->v.next_id = reader_be64(r);

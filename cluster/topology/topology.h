@@ -31,7 +31,20 @@ struct topo_user {
     /* Redis' rules as ACL LIST shows them: "on #<SHA-256 of a password> ~* &* +@all"; empty: none were ever set. What stands in front of the first "(" and is no pattern holds for all protocols:
      * off, nopass and the passwords. The rest is RESP's. */
     struct slice rules;
+    struct slice verifiers; /* SCRAM's, the newest first: topo_verifier_next */
 };
+
+struct topo_verifier {
+    uint8_t mechanism; /* enum sasl_mechanism */
+    /* Its password: the user's `hash`, or a word of its rules. Empty: Kafka gave it, and it is all that is
+     * known of that password. */
+    struct slice of;
+    struct slice bytes; /* sasl/scram.h */
+};
+bool topo_verifier_next(struct reader *r, struct topo_verifier *ret);
+void topo_verifier_put(struct buf *out, const struct topo_verifier *v);
+/* Whether the word is among those of its rules that hold for all protocols. In constant time. */
+bool topo_user_has_rule(const struct topo_user *u, struct slice word);
 
 /* One of the user's passwords, of either kind? Compares in constant time. */
 bool topo_user_password_ok(const struct topo_user *u, struct slice password);
@@ -94,8 +107,9 @@ struct topo_topic {
 struct slice topo_topic_config(const struct topo_topic *t, const char *name);
 
 /* A node's listeners as it tells others of them; where `host` is empty, who shows it to a client uses the rule of addresses (topo_node_address). */
-enum topo_listener { TOPO_RESP, TOPO_KAFKA, TOPO_AMQP, TOPO_HTTP, TOPO_BUS };
-#define TOPO_LISTENERS 5
+enum topo_listener { TOPO_RESP, TOPO_KAFKA, TOPO_AMQP, TOPO_HTTP, TOPO_BUS, TOPO_RESP_TLS, TOPO_KAFKA_TLS, TOPO_AMQP_TLS, TOPO_HTTP_TLS };
+#define TOPO_LISTENERS 9
+#define TOPO_PLAIN_LISTENERS 5 /* the first; the others are known from level 3 on, by a command of their own */
 struct topo_endpoint {
     struct slice host; /* as advertised; empty: none */
     uint16_t port;     /* 0: that listener is off */
@@ -187,6 +201,8 @@ struct topology {
     uint32_t replication_factor, min_insync; /* as the cluster keeps them; 0: the defaults, 3 and rule 12's */
     struct pmap nodes, vhosts, users, permissions, exchanges, exchanges_by_id, queues, queues_by_id, bindings, bindings_by_destination, topics,
         topics_by_id, configs;
+    struct pmap rules, rules_by_user; /* rule.h */
+    uint64_t rights_index; /* is another whenever users, permissions or rules are; not stored */
 };
 
 struct topology_store;
@@ -200,6 +216,8 @@ void topology_unpin(struct topology_store *t);
 
 const struct topo_vhost *topo_vhost_find(const struct topology *v, struct slice name);
 const struct topo_user *topo_user_find(const struct topology *v, struct slice name);
+/* Why nobody can log in by this name, whatever the proof; NULL: one can. */
+const char *topo_user_barred(const struct topology *v, struct slice name, bool from_loopback);
 /* Whether this is the user's password: NULL, or why the login is refused. guest is for the server's own machine, as in RabbitMQ (loopback_users). */
 const char *topo_login(const struct topology *v, struct slice name, struct slice password, bool from_loopback);
 const struct topo_permission *topo_permission_find(const struct topology *v, struct slice user, struct slice vhost);
@@ -277,6 +295,7 @@ struct topology_proposal {
     uint64_t id;             /* of what was created, or found equal */
     int64_t producer_id;     /* ALLOCATE_PRODUCER_IDS: first of the block */
     uint64_t seq, term, deadline_us; /* private */
+    struct buf audit;        /* private: audit_proposal */
     bool answered;           /* private: of topology_propose_wait */
     bool unsure;             /* private: it was sent, and whether it arrived is not known */
 };

@@ -18,6 +18,7 @@
 
 #include "base/list.h"
 #include "base/mutex.h"
+#include "cluster/topology/access.h"
 #include "io/conn.h"
 #include "log/hold.h"
 #include "metrics/metrics.h"
@@ -30,16 +31,14 @@
 #define KAFKA_SESSION_MAGIC 0x4b53534eu
 #define KAFKA_FRONT_MAGIC 0x4b46524eu
 
+struct kafka_access;
 struct kafka_async;
 struct fetch;
 struct fetch_session;
 struct kafka_remake;
 struct kafka_turns;
 
-/* AclOperation bits of KIP-430, all that exist for the resource: nobody is refused anything yet. */
-#define KAFKA_TOPIC_OPERATIONS 0x0df8
-#define KAFKA_CLUSTER_OPERATIONS 0x1fa0
-#define KAFKA_NOT_ASKED INT32_MIN
+#define KAFKA_NOT_ASKED INT32_MIN /* instead of the authorized operations of KIP-430 */
 
 struct kafka_request {
     const struct kafka_api *api;
@@ -51,17 +50,29 @@ struct kafka_request {
     bool flexible;
 };
 
+enum kafka_sasl { /* what follows a SaslHandshake */
+    KAFKA_SASL_NONE,
+    KAFKA_SASL_FRAMED, /* SaslAuthenticate */
+    KAFKA_SASL_BARE,   /* version 0: tokens with their size and no header */
+};
+
 struct kafka_session {
     uint32_t magic;
     struct kafka_front *front;           /* borrowed */
     struct conn *conn;                   /* borrowed: ends after the session */
     struct kafka_async *async;           /* what this connection waits for; NULL: nothing */
     struct fetch_session *fetch_session; /* KIP-227, owned; NULL: none */
+    struct kafka_access *access;         /* owned: decisions that are remembered (access.c); NULL: none */
     struct kafka_remake *remade;         /* owned: what the produce request that runs again appends instead (remake.h); NULL: nothing */
     struct list node;                    /* of its worker's sessions */
     struct list holds;                   /* log_hold.node: answers that wait for the log */
     struct io_timer hold_timer;          /* runs while one of them has a deadline */
     struct partition_park park;
+    struct login login;
+    enum kafka_sasl sasl;
+    enum sasl_mechanism mechanism;
+    uint64_t login_ends_us; /* 0: never */
+    bool guarded;           /* kafka_login_guard has to see each request */
     bool behind; /* a request waits until the answers before it have left */
     bool turning;              /* the request being handled has its next turn soon ... */
     struct kafka_turns *turns; /* ... and has come so far (turns.h), owned; NULL: it has none */
@@ -84,6 +95,7 @@ struct kafka_group_part { /* of one partition; under its lock unless atomic */
 /* What belongs to one worker: arrays that are used within one call and kept for the next, and its sessions. */
 struct kafka_scratch {
     struct buf text, pieces, chosen, parts;
+    struct access_cache rights;
     struct list sessions; /* struct kafka_session */
 };
 
@@ -128,6 +140,17 @@ struct conn_ops kafka_session_ops(void); /* all but the sizes, which are the fro
 void kafka_upkeep_tick(struct worker *w, struct io_timer *t); /* front->upkeep_timer's, every 5 s: upkeep.c */
 
 #define KAFKA_CONFIG(s, field) CONFIG_GET((s)->front->options.config, field)
+
+/* ---- who the client is: sasl.c ------------------------------------------------------------------------ */
+/* Empty: nobody has logged in. */
+static inline struct slice kafka_user(const struct kafka_session *s)
+{
+    return s->login.user;
+}
+int kafka_login_begin(struct kafka_session *s); /* as login_begin */
+/* 0: a request of this API may be handled. Else the connection ends. */
+int kafka_login_guard(struct kafka_session *s, int key);
+int kafka_login_bare(struct kafka_session *s, struct slice token); /* as a handler */
 
 /* ---- replies ------------------------------------------------------------------------------------------ */
 struct kafka_reply {

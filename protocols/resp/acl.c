@@ -6,7 +6,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/topology.h"
+#include "cluster/topology/audit.h"
+#include "protocols/resp/blocked.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/strmap.h"
 
@@ -57,20 +58,19 @@ static struct user *find(struct resp_worker *w, struct slice name)
     struct topology_store *t = w->front->o.topology;
     struct strnode *n = strmap_find(&w->acl->users, name);
     bool is_default = slice_eq(name, SLICE_LIT("default"));
-    const struct topo_user *of;
+    const struct topology *v;
     struct user *u;
 
     if (n != NULL)
         return CONTAINER_OF(n, struct user, node);
-    of = t == NULL ? NULL : topo_user_find(topology_view(t), name);
-    if (of == NULL && !is_default)
+    v = t == NULL ? NULL : topology_view(t);
+    if (!is_default && (v == NULL || topo_user_find(v, name) == NULL))
         return NULL;
     u = mem_zalloc(sizeof(*u) + name.len);
     memcpy(u + 1, name.data, name.len);
     u->node.key = slice_of(u + 1, name.len);
-    acl_rules_read(&u->rules, of != NULL && of->rules.len != 0
-                                  ? of->rules
-                                  : slice_str(is_default ? ACL_OF_DEFAULT : ACL_OF_OTHERS));
+    (void)acl_rules_of(&u->rules, v, name);
+    acl_rules_bind(&u->rules, v, name);
     u->may_all = acl_rules_allow_all(&u->rules);
     strmap_add(&w->acl->users, &u->node);
     return u;
@@ -85,7 +85,7 @@ const struct acl_rules *acl_find(struct resp_worker *w, struct slice name)
 
 /* ---- sessions ---- */
 
-/* Whether nobody has to log in. */
+/* Whether the user "default" needs no password. */
 static bool is_open(struct resp_worker *w)
 {
     const struct acl_rules *r = acl_find(w, SLICE_LIT("default"));
@@ -102,50 +102,82 @@ static bool settle(struct session *s)
 
     if (u == NULL)
         return false;
-    if (s->user == NULL && (trusted || is_open(s->w)))
+    if (s->user == NULL && !s->authenticated && (trusted || is_open(s->w)) && login_skip(&s->login))
         s->authenticated = true;
     s->acl = u->may_all || trusted ? NULL : &u->rules;
     s->restricted = !trusted && (!s->authenticated || s->acl != NULL || !s->w->acl->known);
     return true;
 }
 
+/* The session has become the user of its login, or nobody. */
+static void take_login(struct session *s)
+{
+    struct slice name = s->login.user;
+
+    mem_free(s->user);
+    s->user = name.len == 0 || slice_eq(name, SLICE_LIT("default")) ? NULL : mem_strdup_slice(name);
+    s->authenticated = name.len != 0;
+    if (!settle(s)) { /* deleted this very moment, which ends the connection with the next mail */
+        s->acl = NULL;
+        s->authenticated = false;
+        s->restricted = true;
+    }
+}
+
 void acl_begin(struct session *s)
 {
-    mem_free(s->user);
-    s->user = NULL;
-    s->authenticated = false;
-    CHECK(settle(s));
+    conn_peer_ip(s->c, s->host);
+    login_forget(&s->login);
+    (void)login_by_certificate(&s->login);
+    take_login(s);
 }
 
 bool acl_login(struct exec *x, struct slice user, struct slice password)
 {
     struct session *s = x->s;
-    const struct resp_options *o = &x->w->front->o;
-    /* Kept as a C string: with a NUL it would become another's name. */
-    const struct acl_rules *r =
-        user.len == 0 || memchr(user.data, 0, user.len) != NULL ? NULL : acl_find(x->w, user);
-    bool is_default = slice_eq(user, SLICE_LIT("default"));
-    const char *why = NULL;
+    enum login_verdict verdict = login_password(&s->login, user, password, !x->in_exec);
+    char *name;
 
-    if (r == NULL || (o->login == NULL && !is_default))
-        why = "there is no such user";
-    else if (!is_default || !r->on || !r->nopass)
-        why = o->login == NULL ? "the password is wrong" : o->login(o->login_arg, s->c, user, password);
-    if (why != NULL) {
-        char *name = mem_strdup_slice(user);
-
-        conn_login_refused(s->c, user, why);
-        acl_log_add(s, ACL_NO_LOGIN, s->in_multi || x->in_exec ? ACL_IN_MULTI : ACL_TOPLEVEL, name,
-                    x->argv[0]);
-        mem_free(name);
-        reply_err(&x->r, ERR_AUTH);
+    if (verdict == LOGIN_OK) {
+        take_login(s);
+        return true;
+    }
+    if (verdict == LOGIN_WAIT) {
+        x->outcome = EXEC_PARKED;
         return false;
     }
-    mem_free(s->user);
-    s->user = is_default ? NULL : mem_strdup_slice(user);
-    s->authenticated = true;
-    (void)settle(s);
-    return true;
+    name = mem_strdup_slice(user);
+    acl_log_add(s, ACL_NO_LOGIN, s->in_multi || x->in_exec ? ACL_IN_MULTI : ACL_TOPLEVEL, name, x->argv[0]);
+    mem_free(name);
+    if (s->login.advice != NULL)
+        reply_errorf(&x->r, "WRONGPASS invalid username-password pair or user is disabled: %s", s->login.advice);
+    else
+        reply_err(&x->r, ERR_AUTH);
+    return false;
+}
+
+bool acl_administers(const struct session *s)
+{
+    const struct topo_user *u =
+        s->user == NULL ? NULL : topo_user_find(topology_view(s->w->front->o.topology), slice_str(s->user));
+
+    return session_is_trusted(s) || (u != NULL && topo_user_rights(u) == TOPO_ADMINISTERS);
+}
+
+/* Who deletes or disables itself still gets the answer. */
+static void send_away(struct session *s)
+{
+    if (s->waiting && s->last_command != NULL &&
+        (s->last_command->id == COMMAND_ACL_DELUSER || s->last_command->id == COMMAND_ACL_SETUSER))
+        s->kill_me = true;
+    else
+        conn_abort(s->c, ERR_CLOSED);
+}
+
+void acl_lapsed(struct login *l, const char *why)
+{
+    (void)why;
+    send_away(CONTAINER_OF(l, struct session, login));
 }
 
 /* ---- commands ---- */
@@ -164,7 +196,19 @@ void acl_explain(char *text, size_t size, const char *user, const struct command
                  (int)MIN_OF(what->len, (size_t)128), (const char *)what->data, kind);
 }
 
-/* What is denied was noted for ACL LOG. */
+static void tell_audit(const struct exec *x, enum acl_denied why, uint32_t at)
+{
+    struct access_question q = {.kind = RULE_COMMAND, .operations = MAY_RUN, .name = slice_str(x->cmd->fullname)};
+
+    if (why != ACL_NO_COMMAND) {
+        q.kind = why == ACL_NO_KEY ? RULE_KEY : RULE_CHANNEL;
+        q.operations = acl_operations(x->cmd, x->argv, x->argc, at, why == ACL_NO_KEY);
+        q.name = x->argv[at];
+    }
+    audit_refusal(x->s->c, slice_str(acl_name(x->s)), &q);
+}
+
+/* What is denied was noted for ACL LOG and the audit stream. */
 static enum acl_denied look(struct exec *x, enum acl_context context)
 {
     const struct acl_rules *r = x->s->acl;
@@ -173,10 +217,12 @@ static enum acl_denied look(struct exec *x, enum acl_context context)
 
     if (r == NULL)
         return ACL_ALLOWED;
-    why = acl_rules_check(r, x->cmd, x->argv, x->argc, &at);
-    if (why != ACL_ALLOWED)
-        acl_log_add(x->s, why, context, acl_name(x->s),
-                    why == ACL_NO_COMMAND ? slice_str(x->cmd->fullname) : x->argv[at]);
+    why = acl_rules_check(r, x->s->host, x->cmd, x->argv, x->argc, &at);
+    if (GM_LIKELY(why == ACL_ALLOWED))
+        return why;
+    acl_log_add(x->s, why, context, acl_name(x->s),
+                why == ACL_NO_COMMAND ? slice_str(x->cmd->fullname) : x->argv[at]);
+    tell_audit(x, why, at);
     return why;
 }
 
@@ -187,7 +233,11 @@ bool acl_refuse(struct exec *x)
     enum acl_denied why;
 
     if (!x->s->authenticated && !(c->flags & CMD_NO_AUTH)) {
-        reply_error(&x->r, "NOAUTH Authentication required.");
+        if (is_open(x->w))
+            reply_error(&x->r, "NOAUTH Authentication required. The user default has no password, so it is for clients on the "
+                               "server's machine; there, gomsgctl user add NAME makes a user to log in as.");
+        else
+            reply_error(&x->r, "NOAUTH Authentication required.");
         return true;
     }
     if (!x->w->acl->known && (c->flags & CMD_ADMIN) && c->id != COMMAND_GOMSG && c->id != COMMAND_SHUTDOWN) {
@@ -236,7 +286,7 @@ const char *acl_refuse_called(struct exec *x)
 
 bool acl_reads_all(const struct exec *x)
 {
-    return x->s->acl == NULL || acl_rules_read_all(x->s->acl, x->cmd, x->argv, x->argc);
+    return x->s->acl == NULL || acl_rules_read_all(x->s->acl, x->s->host, x->cmd, x->argv, x->argc);
 }
 
 /* ---- following the topology ---- */
@@ -272,7 +322,9 @@ static void news_unref(struct news *n, bool heard)
 
 static bool may_hear(enum pubsub_kind kind, struct slice name, void *arg)
 {
-    return acl_rules_allow_channel(arg, name, kind == PUBSUB_PATTERN);
+    const struct session *s = arg;
+
+    return acl_rules_allow_channel(s->acl, s->host, name, kind == PUBSUB_PATTERN);
 }
 
 static void follow(struct conn *c, void *arg)
@@ -284,19 +336,17 @@ static void follow(struct conn *c, void *arg)
     if (s == NULL)
         return;
     /* Who came while the users were not known has to come again where a login is asked for. */
-    gone = !settle(s) || (m->known && !s->ctl && !is_open(m->w));
-    if (!gone && (s->acl == NULL || pubsub_all(s, may_hear, (void *)s->acl)))
+    gone = !settle(s) || (m->known && !s->ctl && (!is_open(m->w) || !s->authenticated));
+    if (!gone)
+        blocked_ask_rules(s);
+    if (!gone && (s->acl == NULL || pubsub_all(s, may_hear, s)))
         return;
     if (gone) {
         s->acl = NULL;
         s->authenticated = false;
         s->restricted = true;
     }
-    /* Who deletes itself still gets the answer. */
-    if (s->waiting && s->last_command != NULL && s->last_command->id == COMMAND_ACL_DELUSER)
-        s->kill_me = true;
-    else
-        conn_abort(c, ERR_CLOSED);
+    send_away(s);
 }
 
 static void hear(struct worker *worker, struct mail *mail)

@@ -13,14 +13,19 @@
 struct acl *acl_new(bool known); /* of a worker; `known`: the view has the users from the start */
 void acl_free(struct acl *a);
 
-/* A connection is new, or as new: it is the user "default", logged in when that one needs no password. */
+/* A connection is new, or as new: it is the user that its certificate names; else the user "default", logged
+ * in when that one needs no password and the client no login. */
 void acl_begin(struct session *s);
-/* False: an error was written, and nothing changed. */
+/* The session's login has lapsed (login.h). */
+void acl_lapsed(struct login *l, const char *why);
+/* False: nothing changed; an error was written, or the command is parked. */
 bool acl_login(struct exec *x, struct slice user, struct slice password);
 static inline const char *acl_name(const struct session *s)
 {
     return s->user != NULL ? s->user : "default";
 }
+/* Whether it may change who has to log in, which concerns all protocols: as with GOMSG config set. */
+bool acl_administers(const struct session *s);
 /* The rules of a user, until the next turn; NULL: there is none of this name. */
 const struct acl_rules *acl_find(struct resp_worker *w, struct slice name);
 
@@ -47,6 +52,9 @@ void acl_log_free(struct acl_log *l);
 void acl_log_add(struct session *s, enum acl_denied why, enum acl_context context, const char *user,
                  struct slice object);
 void acl_log_reset(struct acl_log *l);
+uint32_t acl_log_max(const struct acl_log *l);
+void acl_log_set_max(struct acl_log *l, uint32_t max); /* holds from the next entry on, as in Redis */
+uint64_t acl_log_denied(const struct acl_log *l, enum acl_denied why); /* how often, for INFO */
 void acl_log_reply(struct acl_log *l, struct reply *r, uint64_t max);
 
 #endif

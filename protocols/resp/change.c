@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/resp/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/transaction.h"
 
@@ -14,14 +15,21 @@ struct change *change_new(struct exec *x)
 
     c->w = x->w;
     c->conn_id = x->s->c->id;
+    if (audit_is_on()) {
+        c->user = mem_strdup(acl_name(x->s));
+        c->by = audit_who_of(x->s->c, slice_str(c->user));
+    }
     return c;
 }
 
 void change_free(struct change *c)
 {
+    if (c->verifiers != NULL)
+        login_verifiers_derive(c->verifiers, NULL);
     buf_fini(&c->p.command);
     buf_fini(&c->commands);
     buf_fini(&c->answer);
+    mem_free(c->user);
     mem_free(c);
 }
 
@@ -64,6 +72,8 @@ static void go_on(struct change *c)
     c->at = c->commands.len - reader_left(&r);
     buf_clear(&c->p.command);
     buf_put_slice(&c->p.command, next);
+    if (c->user != NULL)
+        audit_proposal_of(&c->p, topology_view(c->w->front->o.topology), &c->by);
     topology_propose(c->w->front->o.topology, &c->p);
 }
 
@@ -75,6 +85,20 @@ static void proposed(struct topology_proposal *p)
         finish(c, p->err);
     else
         go_on(c);
+}
+
+static void derive(struct bg_job *job)
+{
+    struct change *c = CONTAINER_OF(job, struct change, job);
+
+    login_verifiers_derive(c->verifiers, &c->p.command);
+    c->verifiers = NULL;
+    buf_put_lslice(&c->commands, buf_slice(&c->p.command));
+}
+
+static void derived(struct bg_job *job)
+{
+    go_on(CONTAINER_OF(job, struct change, job));
 }
 
 void change_start(struct exec *x, struct change *c)
@@ -97,5 +121,10 @@ void change_start(struct exec *x, struct change *c)
     c->p.done = proposed;
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
-    go_on(c);
+    if (c->verifiers == NULL) {
+        go_on(c);
+        return;
+    }
+    c->job = (struct bg_job){.reply_to = x->w->worker, .run = derive, .done = derived};
+    bg_submit(x->w->front->o.workers, BG_FREE, &c->job);
 }

@@ -3,15 +3,20 @@
 #ifndef GM_RESP_CHANGE_H
 #define GM_RESP_CHANGE_H
 
-#include "cluster/topology/topology.h"
+#include "cluster/login/verifiers.h"
+#include "cluster/topology/audit.h"
 #include "protocols/resp/exec.h"
 
 struct change {
     struct topology_proposal p;
     struct resp_worker *w;
+    struct audit_who by; /* while the audit stream is on; the client may go before the last command */
+    char *user;          /* owned: its name; else NULL */
     uint64_t conn_id;
     struct buf commands; /* lslices: what is still to be proposed */
     size_t at;
+    struct login_verifiers *verifiers; /* owned: derived first, and proposed last; NULL: none */
+    struct bg_job job;
     struct buf answer; /* owned: the whole reply when all is done */
 };
 

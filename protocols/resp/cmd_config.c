@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "config/config.h"
 #include "cluster/topology/topology.h"
+#include "cluster/topology/audit.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
@@ -97,6 +98,24 @@ static const char *set_tracking_max(struct exec *x, struct slice value, bool app
     return NULL;
 }
 
+static void get_acl_log_max(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", acl_log_max(x->w->front->acl_log));
+}
+
+static const char *set_acl_log_max(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+
+    if (!slice_to_i64(value, &v))
+        return NOT_A_NUMBER;
+    if (v < 0 || v > 100000)
+        return OUT_OF_RANGE;
+    if (apply)
+        acl_log_set_max(x->w->front->acl_log, (uint32_t)v);
+    return NULL;
+}
+
 static void get_slow_max(struct exec *x, char *text, size_t size)
 {
     snprintf(text, size, "%u", slowlog_max(x->w->front->slowlog));
@@ -156,7 +175,7 @@ static void get_dir(struct exec *x, char *text, size_t size)
 /* Whether a client from another machine is let in without a password. */
 static void get_protected(struct exec *x, char *text, size_t size)
 {
-    bool open = config_of(x) != NULL && config_of(x)->security_allow_unauthenticated;
+    bool open = config_of(x) != NULL && CONFIG_GET(config_of(x), security_allow_unauthenticated);
 
     snprintf(text, size, "%s", open ? "no" : "yes");
 }
@@ -647,12 +666,30 @@ static bool set_one(struct exec *x, struct slice name, struct slice value, bool 
     const struct parameter *p = parameter_find(name);
     const char *wrong;
 
+    if (name.len > 9 && slice_ieq(slice_of(name.data, 9), "security.") && !acl_administers(x->s)) {
+        cannot_set(x, name, SLICE_LIT("log in as a user with the tag administrator"));
+        return false;
+    }
     if (p == NULL)
         return set_own(x, name, value, apply);
     wrong = set_parameter(x, p, value, apply);
     if (wrong != NULL)
         cannot_set(x, name, slice_str(wrong));
     return wrong == NULL;
+}
+
+static void tell_audit(struct exec *x, struct slice name, struct slice value)
+{
+    struct buf text = {0};
+
+    buf_put_str(&text, "option:");
+    buf_put_slice(&text, name);
+    if (!audit_is_secret_option(name)) {
+        buf_put_u8(&text, '=');
+        buf_put_slice(&text, value);
+    }
+    audit_change(x->s->c, slice_str(acl_name(x->s)), "config-set", buf_slice(&text));
+    buf_fini(&text);
 }
 
 static bool named_twice(struct exec *x)
@@ -685,10 +722,14 @@ void cmd_config_set(struct exec *x)
     /* All are checked before the first is changed. */
     if (named_twice(x))
         return;
-    for (int apply = 0; apply < 2; apply++)
-        for (uint32_t i = 2; i < x->argc; i += 2)
+    for (int apply = 0; apply < 2; apply++) {
+        for (uint32_t i = 2; i < x->argc; i += 2) {
             if (!set_one(x, x->argv[i], x->argv[i + 1], apply != 0))
                 return;
+            if (apply != 0 && audit_is_on())
+                tell_audit(x, x->argv[i], x->argv[i + 1]);
+        }
+    }
     for (uint32_t i = 2; i < x->argc; i += 2)
         if (exec_arg_is(x, i, "requirepass") && !is_password(x, x->argv[i + 1]))
             new_password = i + 1;

@@ -16,6 +16,7 @@
 #include "base/list.h"
 #include "base/mutex.h"
 #include "base/rand.h"
+#include "cluster/login/login.h"
 #include "io/conn.h"
 #include "log/hold.h"
 #include "metrics/metrics.h"
@@ -83,6 +84,7 @@ struct session {
     uint32_t channels, patterns, shard_channels;
     char *name, *lib_name, *lib_ver, *user; /* owned, NULL when unset; user NULL: "default" */
     const struct acl_rules *acl; /* borrowed: what the user may do; NULL: everything (acl.h) */
+    uint8_t host[16];            /* the client's address, for rules */
     uint64_t counted_in, counted_out; /* bytes of the connection that the worker's net_in and net_out have */
     uint64_t last_word;        /* the name of the command resolved last, as it was written, if it has 3 to 8 bytes */
     const struct command *last_resolved; /* NULL: none yet */
@@ -100,6 +102,7 @@ struct session {
     bool full;            /* input paused until output drains */
     bool readonly;        /* READONLY: replicas may answer reads */
     uint8_t rdb;          /* RDB_…: what REPLCONF asked for, as a file from SYNC */
+    struct login login;
 };
 
 enum { RDB_FILE = 1, RDB_WITH_KEYS = 2, RDB_WITH_FUNCTIONS = 4 }; /* without the first it wants to be a replica */
@@ -191,7 +194,7 @@ void front_policy(const struct resp_front *f, char *text, size_t size);
 
 static inline bool session_is_trusted(const struct session *s)
 {
-    return s->ctl || conn_peer_is_loopback(s->c);
+    return login_is_local(&s->login);
 }
 /* Input is paused until session_unblock; the command's reply is written by whoever calls it. */
 void session_block(struct session *s);

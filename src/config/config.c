@@ -203,43 +203,37 @@ struct check {
     const struct config *cfg;
     struct buf *errors;
     unsigned count;
-    bool said_reach;
 };
 
-static void check_listener(struct check *c, const char *full, const struct config_list *list)
+/* Clients of other machines log in. Nodes have only the secret: whoever knows it is trusted on the bus. */
+static void check_bus(struct check *c)
 {
+    const struct config_list *list = &c->cfg->cluster_listen;
     char where[4200];
 
-    where_of(c->cfg, full, where, sizeof(where));
+    if (c->cfg->cluster_secret[0] != '\0' || c->cfg->security_allow_unauthenticated != 0)
+        return;
+    where_of(c->cfg, "cluster.listen", where, sizeof(where));
     for (unsigned i = 0; i < list->count; i++) {
         struct address a;
 
         CHECK(address_parse(list->items[i], &a) == 0);
-        if (address_is_loopback(&a) || c->cfg->security_allow_unauthenticated != 0)
-            continue;
-        if (c->cfg->sources[option_find(full)].kind == SOURCE_SEEDS) {
-            if (!c->said_reach)
-                config_error(c->errors, &c->count, where,
-                             "cluster.seeds names other machines, so clients are served at %.*s too, and nobody has to log in: "
-                             "set security.allow_unauthenticated: true if the network is trusted",
-                             (int)(strrchr(list->items[i], ':') - list->items[i]), list->items[i]);
-            c->said_reach = true;
-        } else {
+        if (!address_is_loopback(&a))
             config_error(c->errors, &c->count, where,
-                         "%s %s can be reached from other machines, and nobody has to log in; use a loopback "
-                         "address, or set "
-                         "security.allow_unauthenticated: true if the network is trusted%s",
-                         full, list->items[i], strcmp(full, "cluster.listen") == 0 ? ", or give the nodes a cluster.secret" : "");
-        }
+                         "cluster.listen %s can be reached from other machines, and any of them could act as a node: "
+                         "give all nodes the same cluster.secret, long and random",
+                         list->items[i]);
     }
 }
 
 static void check_twice(struct check *c)
 {
     const struct config_list *lists[] = {&c->cfg->resp_listen, &c->cfg->kafka_listen, &c->cfg->amqp_listen,
-                                         &c->cfg->http_listen, &c->cfg->cluster_listen};
+                                         &c->cfg->http_listen, &c->cfg->cluster_listen, &c->cfg->resp_tls_listen,
+                                         &c->cfg->kafka_tls_listen, &c->cfg->amqp_tls_listen, &c->cfg->http_tls_listen};
     static const char *const names[] = {"resp.listen", "kafka.listen", "amqp.listen", "http.listen",
-                                        "cluster.listen"};
+                                        "cluster.listen", "resp.tls_listen", "kafka.tls_listen", "amqp.tls_listen",
+                                        "http.tls_listen"};
     char where[4200];
 
     for (unsigned a = 0; a < ARRAY_LEN(lists); a++) {
@@ -293,20 +287,37 @@ static void check_seeds(struct check *c)
         config_error(c->errors, &c->count, where, "cluster.seeds is set, so cluster.listen must not be empty");
 }
 
+static void check_needs(struct check *c, const char *full, const char *needed)
+{
+    char where[4200];
+
+    if (config_is_default(c->cfg, (unsigned)option_find(full)) || !config_is_default(c->cfg, (unsigned)option_find(needed)))
+        return;
+    where_of(c->cfg, full, where, sizeof(where));
+    config_error(c->errors, &c->count, where, "%s needs %s; gomsgctl tls init makes certificates", full, needed);
+}
+
+static void check_tls(struct check *c)
+{
+    static const char *const names[] = {"resp.tls_listen", "kafka.tls_listen", "amqp.tls_listen", "http.tls_listen"};
+
+    for (unsigned i = 0; i < ARRAY_LEN(names); i++)
+        check_needs(c, names[i], "tls.certificate");
+    check_needs(c, "cluster.tls", "tls.certificate");
+    check_needs(c, "cluster.tls", "tls.ca");
+    check_needs(c, "tls.client_certificates", "tls.ca");
+    check_needs(c, "tls.crl", "tls.ca");
+}
+
 /* What no single option can know: listeners and trust, limits against each other. */
 static int config_check(const struct config *cfg, struct buf *errors)
 {
     struct check c = {.cfg = cfg, .errors = errors};
     char where[4200];
 
-    check_listener(&c, "resp.listen", &cfg->resp_listen);
-    check_listener(&c, "kafka.listen", &cfg->kafka_listen);
-    check_listener(&c, "amqp.listen", &cfg->amqp_listen);
-    check_listener(&c, "http.listen", &cfg->http_listen);
-    /* Whoever knows the secret is trusted on the bus. */
-    if (cfg->cluster_secret[0] == '\0')
-        check_listener(&c, "cluster.listen", &cfg->cluster_listen);
+    check_bus(&c);
     check_twice(&c);
+    check_tls(&c);
     check_order(&c, "cluster.health_check_interval", cfg->cluster_health_check_interval_ms, "cluster.lease",
                 cfg->cluster_lease_ms);
     check_order(&c, "cluster.lease", cfg->cluster_lease_ms, "cluster.failure_timeout",

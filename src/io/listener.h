@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "io/conn.h"
+#include "io/tls.h"
 
 struct listener;
 
@@ -18,6 +19,8 @@ struct listener_options {
     struct worker *worker;    /* accepts and serves all of them itself (the bus); NULL: worker 0 accepts and hands out */
     uint32_t max_connections; /* 0 = unlimited; beyond, `refuse` bytes are sent and the socket is closed */
     const char *refuse;       /* borrowed, e.g. "-ERR max number of clients reached\r\n"; may be NULL */
+    struct tls *tls;          /* borrowed; NULL: plain */
+    enum tls_use tls_use;
 };
 
 /* ERR_ADDR_IN_USE, ERR_ACCESS, ERR_INVALID (malformed address), ERR_NOT_FOUND (unknown host), ERR_NOFILE. */
@@ -25,7 +28,7 @@ int listener_open(struct workers *ws, const struct listener_options *options, st
 /* The same in two steps: bound by any thread, and accepting from listener_begin on, on the accepting worker. */
 int listener_reserve(struct workers *ws, const struct listener_options *options, struct listener **ret);
 void listener_begin(struct listener *l);
-void listener_close(struct listener *l); /* stops accepting; existing connections stay */
+void listener_close(struct listener *l); /* stops accepting; existing connections stay, but no TLS handshake goes on */
 uint16_t listener_port(const struct listener *l);
 /* The bound address as text, "127.0.0.1:6379". */
 const char *listener_address(const struct listener *l);

@@ -64,9 +64,11 @@ static json_t *listeners_json(struct server *s)
     json_t *a = json_object();
 
     for (unsigned i = 0; i < count; i++) {
-        const char *protocol = s->listeners[i].protocol;
-        json_t *list = json_object_get(a, protocol);
+        char protocol[32];
+        json_t *list;
 
+        snprintf(protocol, sizeof(protocol), "%s%s", s->listeners[i].protocol, s->listeners[i].tls ? "_tls" : "");
+        list = json_object_get(a, protocol);
         if (list == NULL) {
             list = json_array();
             json_object_set_new(a, protocol, list);
@@ -354,6 +356,7 @@ static void add_connection(struct conn *c, void *arg)
                     (json_int_t)((now - c->opened_us) / 1000000), "idle",
                     (json_int_t)((now - MIN_OF(now, c->last_input_us)) / 1000000), "in", (json_int_t)c->bytes_in, "out",
                     (json_int_t)c->bytes_out);
+    json_object_set_new(row, "tls", json_boolean(conn_is_tls(c)));
     mutex_lock(&g->lock);
     json_array_append_new(g->rows, row);
     mutex_unlock(&g->lock);

@@ -6,15 +6,17 @@
 #include <stdbool.h>
 
 #include "cluster/bus/bus.h"
+#include "cluster/login/login.h"
 #include "cluster/topology/topology.h"
 #include "config/config.h"
 #include "io/listener.h"
 #include "log/log.h"
 #include "partition/partition.h"
+#include "protocols/http/http.h"
 #include "protocols/resp/admin.h"
 #include "stream/stream.h"
 
-#define SERVER_LISTENERS_MAX 64
+#define SERVER_LISTENERS_MAX 128
 
 enum server_state { SERVER_STARTING, SERVER_RECOVERING, SERVER_READY, SERVER_STOPPING };
 
@@ -22,6 +24,7 @@ enum server_state { SERVER_STARTING, SERVER_RECOVERING, SERVER_READY, SERVER_STO
 struct server_listener {
     struct listener *listener; /* owned */
     const char *protocol;      /* "resp", "kafka", "amqp", "ctl" */
+    bool tls;
 };
 
 struct server {
@@ -32,16 +35,19 @@ struct server {
     struct member *member;
     bool replicating, members_run; /* atomic: they were started */
     struct topology_store *topology;
+    struct logins *logins;
     struct log_store *logs;
     struct partitions *partitions;
     struct stream_table *streams;
     struct http *http;
+    struct tls *tls; /* NULL: the node has no certificate */
     struct kv_forms forms; /* CONFIG SET changes them */
     uint32_t heeded;       /* atomic: RESP connections that are told of changes */
     struct resp_front *resp;
     struct kafka_front *kafka;
     struct amqp_front *amqp;
     struct admin *admin;
+    struct server_audit *audit; /* NULL: off */
     struct server_listener listeners[SERVER_LISTENERS_MAX];
     unsigned listener_count; /* atomic: grows while the node serves */
     enum server_state state; /* atomic */
@@ -92,6 +98,14 @@ void server_cluster_published(void *arg);
 void server_cluster_applied(void *arg, const struct topology *state, int64_t wall_ms);
 void server_cluster_leading(void *arg, bool leading, uint64_t term);
 
+/* ---- security.c ---------------------------------------------------------------------------------------------------------- */
+int server_open_logins(struct server *s);     /* says what is wrong, as the next */
+int server_read_token_keys(struct server *s); /* on an error the keys stay as they were */
+void server_set_logins(struct server *s);     /* of the configuration; any thread */
+/* An http_options.may_monitor. */
+enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopback, struct slice user,
+                                    struct slice password);
+
 /* ---- shared.c: options that all nodes have alike ----------------------------------------------------------------------- */
 void server_follow_shared(struct server *s); /* on the control worker, when the view is a new one, before others look at it */
 int server_share_option(void *arg, const char *name, const char *value, struct buf *why); /* a config_share_fn; any thread */
@@ -100,6 +114,12 @@ int server_share_option(void *arg, const char *name, const char *value, struct b
 void server_sweep_logs(struct log_store *logs, struct topology_store *topology);
 /* ERR_CORRUPT, and says why: the topology is this node's alone, and there are logs of queues or topics that it has not seen yet. In a cluster's only node: as soon as it is a member. */
 int server_check_topology(struct server *s);
+
+/* ---- audit.c: writes the audit stream; on the main thread ------------------------------------------------------------ */
+int server_audit_start(struct server *s); /* before there are other threads */
+void server_audit_reopen(struct server *s);
+void server_audit_leave(struct server *s); /* the topic gets no more: before the partitions stop */
+void server_audit_stop(struct server *s);
 
 /* ---- damage.c ----------------------------------------------------------------------------------------------------------- */
 typedef void server_damage_fn(void *arg, const char *what); /* a sentence; `fn` may call nothing of a log */
@@ -115,6 +135,9 @@ void admin_stop(struct admin *a); /* answers what waits, joins the thread; later
 void admin_free(struct admin *a); /* after admin_stop and workers_stop */
 /* A resp_admin_submit; arg is the admin. */
 void admin_submit(void *arg, struct resp_admin_call *call);
+
+/* Whether a verb has this name in rules ("cluster.drain", "*"), or one that begins so. ret may be NULL. */
+bool admin_has_verb(struct slice name, bool is_prefix, enum access_verb *ret);
 
 /* A verb's handler: on the admin thread, which may block. Returns the answer (owned), or NULL with the error's text in `why`. */
 typedef json_t *admin_handler(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -144,6 +167,9 @@ json_t *admin_cluster_undrain(struct server *s, unsigned argc, const struct slic
 json_t *admin_cluster_remove(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 /* admin_doctor.c */
 json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+/* admin_acl.c */
+admin_handler admin_acl_list, admin_acl_add, admin_acl_delete, admin_acl_explain;
+admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_permission_clear_topic;
 /* admin_change.c */
 json_t *admin_config_get(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_config_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -153,6 +179,9 @@ json_t *admin_vhost_delete(struct server *s, unsigned argc, const struct slice *
 json_t *admin_user_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_password(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_user_external(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_user_enable(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_user_disable(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_tags(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_permission_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_permission_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -176,7 +205,15 @@ void server_open_expiring_queues(struct server *s);
 void server_leads(struct server *s, uint32_t partition);
 
 /* Says so, with who has the port where that can be told. */
-void server_listen_failed(const char *protocol, const char *address, int err);
+void server_listen_failed(const char *protocol, bool tls, const char *address, int err);
+
+/* ---- tls.c ---------------------------------------------------------------------------------------------------------------- */
+int server_open_tls(struct server *s);
+void server_reload_tls(struct server *s);
+void server_register_tls_gauges(struct server *s);
+/* admin_tls.c */
+json_t *admin_check_certificates(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+void server_check_tls(struct server *s, json_t *out); /* the doctor's findings */
 
 /* ---- gauges.c ------------------------------------------------------------------------------------------------------------- */
 void server_register_gauges(struct server *s);

@@ -89,6 +89,17 @@ fuzz_ledger_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
 fuzz_ledger_LDADD = liblog.a libbase.a $(LOG_LIBS) $(JEMALLOC_LIBS)
 EXTRA_DIST += %D%/corpus/ledger/delete %D%/corpus/ledger/log %D%/corpus/ledger/marks %D%/corpus/ledger/segments
 
+check_PROGRAMS += fuzz-sasl
+if !FUZZ
+TESTS += fuzz-sasl
+endif
+fuzz_sasl_SOURCES = %D%/fuzz_sasl.c $(FUZZ_MAIN)
+fuzz_sasl_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"sasl\"
+fuzz_sasl_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_sasl_LDADD = libsasl.a libbase.a $(JANSSON_LIBS) $(CRYPTO_LIBS) $(JEMALLOC_LIBS)
+EXTRA_DIST += \
+	%D%/corpus/sasl/base64 %D%/corpus/sasl/bearer %D%/corpus/sasl/keys %D%/corpus/sasl/plain %D%/corpus/sasl/scram %D%/corpus/sasl/token
+
 check_PROGRAMS += fuzz-kafka_request
 if !FUZZ
 TESTS += fuzz-kafka_request
@@ -96,8 +107,8 @@ endif
 fuzz_kafka_request_SOURCES = %D%/fuzz_kafka_request.c $(FUZZ_MAIN)
 fuzz_kafka_request_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"kafka_request\"
 fuzz_kafka_request_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
-fuzz_kafka_request_LDADD = libkafka.a libpartition.a libstream.a libqueue.a libkv.a libtopology.a libraft.a libbus.a liblog.a libio.a \
-	libmetrics.a libconfig.a libbase.a $(LOG_LIBS) $(EV_LIBS) $(YAML_LIBS) $(CRYPTO_LIBS) $(JEMALLOC_LIBS) -lpthread -lm
+fuzz_kafka_request_LDADD = libkafka.a liblogin.a libsasl.a libpartition.a libstream.a libqueue.a libkv.a libtopology.a libraft.a libbus.a liblog.a libio.a \
+	libmetrics.a libconfig.a libbase.a $(LOG_LIBS) $(EV_LIBS) $(YAML_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(JEMALLOC_LIBS) -lpthread -lm
 EXTRA_DIST += \
 	%D%/corpus/kafka_request/alter-1 %D%/corpus/kafka_request/api-versions %D%/corpus/kafka_request/commit-7 \
 	%D%/corpus/kafka_request/create-topics-5 %D%/corpus/kafka_request/fetch-11 %D%/corpus/kafka_request/fetch-13 \
@@ -129,6 +140,21 @@ fuzz_bus_frame_LDADD = libbus.a libbase.a $(CRYPTO_LIBS) $(LZ4_LIBS) $(JEMALLOC_
 EXTRA_DIST += \
 	%D%/corpus/bus_frame/cut %D%/corpus/bus_frame/frames %D%/corpus/bus_frame/giant %D%/corpus/bus_frame/hello \
 	%D%/corpus/bus_frame/hello-bare %D%/corpus/bus_frame/hello-later %D%/corpus/bus_frame/hostile %D%/corpus/bus_frame/sum
+
+check_PROGRAMS += fuzz-tls_hello
+if !FUZZ
+TESTS += fuzz-tls_hello
+endif
+fuzz_tls_hello_SOURCES = %D%/fuzz_tls_hello.c src/ctl/authority.c $(FUZZ_MAIN)
+fuzz_tls_hello_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"tls_hello\"
+fuzz_tls_hello_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
+fuzz_tls_hello_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_tls_hello_LDADD = libio.a libbase.a $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
+EXTRA_DIST += \
+	%D%/corpus/tls_hello/bus-hello %D%/corpus/tls_hello/bus-plain %D%/corpus/tls_hello/giant \
+	%D%/corpus/tls_hello/hello %D%/corpus/tls_hello/hello-1.2 %D%/corpus/tls_hello/hello-address \
+	%D%/corpus/tls_hello/hello-in-pieces %D%/corpus/tls_hello/hello-twice %D%/corpus/tls_hello/http \
+	%D%/corpus/tls_hello/resp
 
 check_PROGRAMS += fuzz-raft_message
 if !FUZZ

@@ -30,14 +30,15 @@ static void change(struct acl_rules *r, const char *rule)
 }
 
 /* "get a" and the like; the answer of ACL DRYRUN in one letter: allowed, or no command, key or channel. */
-static char ask(const struct acl_rules *r, const char *line)
+static char ask(struct acl_rules *r, const char *line)
 {
     struct slice argv[8];
     uint32_t argc = 0, at;
 
     for (const char *p = line; *p != '\0'; p += argv[argc - 1].len + (p[argv[argc - 1].len] == ' '))
         argv[argc++] = slice_of(p, strcspn(p, " "));
-    return "ACKLP"[acl_rules_check(r, command_resolve(argv, argc), argv, argc, &at)];
+    acl_rules_bind(r, NULL, SLICE_LIT("ada"));
+    return "ACKLP"[acl_rules_check(r, NULL, command_resolve(argv, argc), argv, argc, &at)];
 }
 
 Test(acl, rules_are_told_as_they_were_said_and_read_back)
@@ -64,7 +65,7 @@ Test(acl, rules_are_told_as_they_were_said_and_read_back)
         "resetchannels &ch* -@all +@read +config|get +get +select|0 (%W~x resetchannels -@all +set)");
     acl_rules_read(&copy, slice_str(text_of(&r)));
     for (int i = 0; i < 2; i++) {
-        const struct acl_rules *u = i == 0 ? &r : &copy;
+        struct acl_rules *u = i == 0 ? &r : &copy;
 
         cr_assert_eq(ask(u, "get k1"), 'A');
         cr_assert_eq(ask(u, "get r1"), 'A');

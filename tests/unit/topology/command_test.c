@@ -9,6 +9,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "cluster/raft/raft_log.h"
+#include "cluster/topology/rule.h"
 #include "cluster/topology/state.h"
 #include "log/effect.h"
 
@@ -38,14 +39,20 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_CLUSTER_SETTINGS: topo_cmd_cluster_settings(b, 3, 2); break;
     case TOPO_CMD_NODE_ENDPOINTS: topo_cmd_node_endpoints(b, 1, 1, n.endpoints); break;
     case TOPO_CMD_NODE_DRAIN: topo_cmd_node_drain(b, 1, TOPO_DRAIN_NONE); break;
+    case TOPO_CMD_NODE_TLS_ENDPOINTS: topo_cmd_node_tls_endpoints(b, 1, 1, n.endpoints); break;
     case TOPO_CMD_VHOST_ADD: topo_cmd_vhost_add(b, s); break;
     case TOPO_CMD_VHOST_DELETE: topo_cmd_vhost_delete(b, slash); break;
     case TOPO_CMD_USER_PUT: topo_cmd_user_put(b, &user); break;
     case TOPO_CMD_USER_DELETE: topo_cmd_user_delete(b, SLICE_LIT("guest")); break;
     case TOPO_CMD_USER_RULES: topo_cmd_user_rules(b, SLICE_LIT("guest"), SLICE_NONE, SLICE_LIT("on ~* &* +@all"), true); break;
+    case TOPO_CMD_USER_VERIFIERS: topo_cmd_user_verifiers(b, SLICE_LIT("guest"), SLICE_LIT("\1\1a\1b")); break;
+    case TOPO_CMD_USER_CREDENTIAL: topo_cmd_user_credential(b, s, 1, s); break;
     case TOPO_CMD_PERMISSION_PUT: topo_cmd_permission_put(b, &(struct topo_permission){.user = s, .vhost = slash, .configure = s, .write = s, .read = s}); break;
     case TOPO_CMD_PERMISSION_DELETE:
         topo_cmd_permission_delete(b, SLICE_LIT("guest"), slash);
+        break;
+    case TOPO_CMD_RULES_CHANGE:
+        topo_cmd_rules_change(b, true, &(struct topo_rule){.user = s, .name = s, .vhost = slash, .exchange = s, .host = RULE_ANY, .kind = RULE_ROUTING_KEY, .form = RULE_PREFIX, .operations = MAY_READ, .deny = true});
         break;
     case TOPO_CMD_EXCHANGE_DECLARE:
         topo_cmd_exchange_declare(b, &(struct topo_exchange){.vhost = slash, .name = s, .type = TOPO_TOPIC, .durable = true, .internal = true, .args = s});
@@ -154,13 +161,17 @@ static const struct {
     {TOPO_CMD_CLUSTER_SETTINGS, 0x21b3b0f2},
     {TOPO_CMD_NODE_ENDPOINTS, 0xdfd62286},
     {TOPO_CMD_NODE_DRAIN, 0x248efce2},
+    {TOPO_CMD_NODE_TLS_ENDPOINTS, 0x7a171b8c},
     {TOPO_CMD_VHOST_ADD, 0xd59031c6},
     {TOPO_CMD_VHOST_DELETE, 0xdf177741},
     {TOPO_CMD_USER_PUT, 0x60c78b09},
     {TOPO_CMD_USER_DELETE, 0xf238604b},
     {TOPO_CMD_USER_RULES, 0xf86e73cc},
+    {TOPO_CMD_USER_VERIFIERS, 0x902f8c21},
+    {TOPO_CMD_USER_CREDENTIAL, 0x7d34e9b6},
     {TOPO_CMD_PERMISSION_PUT, 0xfaec3a93},
     {TOPO_CMD_PERMISSION_DELETE, 0x46de4b41},
+    {TOPO_CMD_RULES_CHANGE, 0x89bbd2be},
     {TOPO_CMD_EXCHANGE_DECLARE, 0xb908e941},
     {TOPO_CMD_EXCHANGE_DELETE, 0x49383eaa},
     {TOPO_CMD_QUEUE_DECLARE, 0x42886600},
