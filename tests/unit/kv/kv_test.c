@@ -104,6 +104,7 @@ Test(kv, a_member_of_a_large_sorted_set_moves_with_its_score)
 
 static void is_timed(enum kv_timed done, void *arg)
 {
+    (void)arg;
     cr_assert_eq(done, KV_TIMED_SET);
 }
 
