@@ -357,6 +357,8 @@ static void add_connection(struct conn *c, void *arg)
                     (json_int_t)((now - MIN_OF(now, c->last_input_us)) / 1000000), "in", (json_int_t)c->bytes_in, "out",
                     (json_int_t)c->bytes_out);
     json_object_set_new(row, "tls", json_boolean(conn_is_tls(c)));
+    if (conn_peer_certificate_name(c, peer, sizeof(peer)))
+        json_object_set_new(row, "certificate", admin_json_slice(slice_str(peer)));
     mutex_lock(&g->lock);
     json_array_append_new(g->rows, row);
     mutex_unlock(&g->lock);

@@ -110,14 +110,38 @@ def clients_stay_on_their_kind_of_port_and_survive_a_node():
 
         victim.kill()
         for i in range(8):
-            assert eventually(lambda: follow(other.ports["resp_tls"], tls, "GET", i)) == big[i:]
+            assert eventually(lambda i=i: follow(other.ports["resp_tls"], tls, "GET", i)) == big[i:]
         del brokers[at[0]]
         eventually(lambda: any(b"kept" in k.fetch("t", 0, 0)[2] for k in brokers))
         assert Amqp(other.ports["amqp_tls"], tls=tls).get("q")[3] == b"kept"
 
         add_listeners(victim, ca)  # it comes back on other ports
         victim.start()
+        healthy(victim)
         eventually(lambda: told_rightly(everywhere=False), timeout=30)  # it leads nothing yet
+
+
+def advertised_addresses_count_for_their_kind_of_port():
+    told = ["--resp.advertise=r:1", "--resp.tls_advertise=s:2", "--kafka.advertise=k.example:3"]
+    with Authority() as ca, secure_cluster(ca, *told) as c:
+        c.members[2].args.append("--kafka.tls_advertise=secure.example:4")
+        c.form()
+        tls, m = ca.context(), c.members[0]
+        healthy(m)
+        assert Resp(m.ports["resp"]).call("CLUSTER", "NODES").count(b" r:1@") == 3
+        r = Resp(m.ports["resp_tls"], tls=tls)
+        eventually(lambda: r.call("CLUSTER", "NODES").count(b" s:2@") == 3)
+        expected = [b"k.example" + struct.pack(">i", x.ports["kafka_tls"]) for x in c.members[:2]]
+        expected.append(b"secure.example" + struct.pack(">i", 4))
+
+        def has_all(k):
+            k.request(3, 1, struct.pack(">i", 0))
+            answer = k.response()
+            return all(e in answer for e in expected)
+
+        for x in c.members:
+            eventually(lambda x=x: has_all(Kafka(x.ports["kafka_tls"], tls=tls)))
+        assert "as k.example, which its certificate does not name" in findings(m, "tls")
 
 
 class Writer(threading.Thread):
@@ -156,7 +180,7 @@ def the_bus_changes_to_tls_one_node_at_a_time():
                 node, other = str(m.status()["node_id"]), c.members[m is c.members[0]]
                 assert gomsgctl("-d", m.data, "cluster", "drain", node, "--wait").returncode == 0
                 writer.restarting, before = m.ports["resp"], sum(writer.counts)
-                eventually(lambda: writer.failures or sum(writer.counts) > before + 1)
+                eventually(lambda n=before: writer.failures or sum(writer.counts) > n + 1)
                 m.stop()
                 m.args.append("--cluster.tls=" + mode)
                 m.start()
@@ -165,7 +189,7 @@ def the_bus_changes_to_tls_one_node_at_a_time():
                 assert writer.failures == []
             if mode == "optional":
                 for m in c.members:
-                    eventually(lambda: "0 of 8 connections are without" in findings(m, "tls"))
+                    eventually(lambda m=m: "0 of 8 connections are without" in findings(m, "tls"))
         writer.done.set()
         writer.join()
         assert writer.failures == [] and min(writer.counts) > 0, writer.counts
@@ -229,6 +253,7 @@ if __name__ == "__main__":
     run_tests(
         [
             clients_stay_on_their_kind_of_port_and_survive_a_node,
+            advertised_addresses_count_for_their_kind_of_port,
             the_bus_changes_to_tls_one_node_at_a_time,
             only_nodes_get_onto_the_bus,
             a_cluster_for_development_has_tls_if_asked,

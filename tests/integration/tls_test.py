@@ -80,10 +80,14 @@ class ByHand:
         while self.out.pending:
             self.sock.sendall(self.out.read(piece))
 
+    def some(self):
+        return self.tls.read(16384)
+
     def read(self, n):
+        """At least n bytes, or all up to the end."""
         data = b""
         try:
-            while len(data) < n and (more := self.drive(lambda: self.tls.read(n - len(data)))):
+            while len(data) < n and (more := self.drive(self.some)):
                 data += more
         except ssl.SSLZeroReturnError:
             pass
@@ -188,6 +192,11 @@ def client_certificates_are_judged():
         with secure_node(ca, "--tls.client_certificates=optional") as node:
             port = node.start().ports["resp_tls"]
             assert Resp(port, tls=ca.context()).call("PING") == b"PONG"
+            ca.sign("twice", "/CN=ada/CN=root", 90)
+            known = [Resp(port, tls=ca.context(name)) for name in ("client", "twice")]
+            assert all(r.pipeline([("PING",)]) for r in known)
+            rows = json.loads(Resp(node.control).call("GOMSG", "connections"))
+            assert [r["certificate"] for r in rows if "certificate" in r] == ["client"]
             assert "UNKNOWN_CA" in refused(port, stranger)
             eventually(lambda: "unable to get local issuer certificate" in node.log())
         with secure_node(ca, "--tls.client_certificates=required") as node:
