@@ -246,15 +246,12 @@ void login_tick(struct login *l, uint64_t now_us)
 
 void login_look_again(struct login *l)
 {
-    const char *why;
-
-    /* As in Redis, "default" is switched off for new connections only: who does it is mostly that user. */
-    if (l->user.len == 0 || (speaks_redis(l) && slice_eq(l->user, SLICE_LIT("default"))))
+    if (l->user.len == 0 || topo_user_barred(view_of(l), l->user, true) == NULL)
         return;
-    why = topo_user_barred(view_of(l), l->user, true);
-    if (why != NULL)
-        lapse(l,
-              topo_user_find(view_of(l), l->user) == NULL ? "the user was deleted" : "the user was disabled");
+    if (topo_user_find(view_of(l), l->user) == NULL)
+        lapse(l, "the user was deleted");
+    else if (!speaks_redis(l)) /* Redis' "off" is for new connections only */
+        lapse(l, "the user was disabled");
 }
 
 bool login_skip(struct login *l)

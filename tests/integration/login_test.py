@@ -273,7 +273,8 @@ def connections_end_with_their_user_on_every_node():
             r, k = resp(node, "ada", "pw"), kafka(node, "ada", "pw", "SCRAM-SHA-256")
             a, other = amqp(node, "ada", "pw"), amqp(node, "guest", "guest")
             control.call("GOMSG", "user", verb, "ada")
-            assert not k.is_served() and r.at_end()
+            assert not k.is_served()
+            assert r.at_end() if verb == "delete" else r.call("ACL", "WHOAMI") == b"ada", "as in Redis"
             assert refusal(a.step) == "320 CONNECTION_FORCED - the user was " + word
             assert ways_in(node, "ada", "pw") == set()
             other.declare("q")
