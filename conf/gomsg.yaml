@@ -37,6 +37,8 @@ resp:
   idle_timeout: 0
   # A script that ran so long makes others answer BUSY. Reloadable
   busy_reply_threshold: 5s
+  # Parameters of CONFIG SET that are no options, as in: notify-keyspace-events Ex; slowlog-max-len 1000
+  parameters: ''
   # Databases that SELECT chooses from on nodes of a cluster; Redis Cluster has one
   cluster_databases: 1
   # Who may use DEBUG: no, local, yes

@@ -121,7 +121,7 @@ LEFT_OUT = (
     (r"acl .*|config .*|debug|gomsg|info|latency .*|lolwut|memory .*|slowlog .*|save|bgsave|bgrewriteaof|lastsave",
      "tells of the server itself, or changes it; resp/suite has tests for it"),
     (r"command|command (list|docs|info|count)", "the tables of commands are not the same"),
-    (r"function .*|script (flush|kill)", "what is loaded holds for all rounds"),
+    (r"function .*|script (flush|kill|debug)", "what is loaded holds for all rounds"),
     (r"pfselftest|pfdebug|flushall|restore-asking",
      "nothing would be left to compare, or it is for tests and clusters alone"),
 )  # fmt: skip

@@ -5,10 +5,10 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/pause.h"
-#include "protocols/resp/script.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
 
@@ -101,6 +101,12 @@ static bool is_handed_over(const struct aside *a)
     return parked;
 }
 
+/* A busy script leaves its partitions now and then, but not for commands. */
+static bool all_wait(const struct aside *a)
+{
+    return pause_holds_all(a->w->front) || busy_is_on(a->w->front);
+}
+
 /* SWAPDB may have given the number another one since the command began. */
 static void take_database(struct aside *a)
 {
@@ -118,12 +124,12 @@ static void run(struct bg_job *job)
 
     take_database(a);
     /* The work that ends a handover needs these threads: none of them waits for that, nor for a script without end. */
-    while ((a->err = enter(a, NULL)) == ERR_BUSY && !is_handed_over(a) && !script_is_busy(a->w->front))
+    while ((a->err = enter(a, NULL)) == ERR_BUSY && !is_handed_over(a) && !busy_is_on(a->w->front))
         nanosleep(&(struct timespec){0, AGAIN_NS}, NULL);
     if (a->err != 0)
         return;
     /* Who holds all commands did so before we had the partitions: between the steps of SWAPDB or of an EXEC in pieces nothing is written. */
-    if (pause_holds_all(a->w->front) || database_of(a->w->front, a->database) != a->stand_in.db) {
+    if (all_wait(a) || database_of(a->w->front, a->database) != a->stand_in.db) {
         (void)leave(a);
         a->err = ERR_BUSY;
         return;
@@ -214,7 +220,7 @@ static void look_again(struct worker *w, struct io_timer *t)
 {
     struct aside *a = CONTAINER_OF(t, struct aside, later);
 
-    if (pause_holds_all(a->w->front))
+    if (all_wait(a))
         io_timer_start(w, t, HELD_LOOK_MS, 0);
     else
         again(w, &a->park);
@@ -225,7 +231,7 @@ static void wait_on_worker(struct aside *a)
 {
     int err;
 
-    if (pause_holds_all(a->w->front)) {
+    if (all_wait(a)) {
         io_timer_start(a->w->worker, &a->later, HELD_LOOK_MS, 0);
         return;
     }

@@ -29,8 +29,7 @@ struct blocked {
     uint32_t slot; /* in a cluster: of its keys */
     uint32_t db;
     uint16_t command;
-    struct blocked_pop pop; /* `take` NULL: it waits for time and answers `answer` */
-    int64_t answer;
+    struct blocked_pop pop; /* `take` NULL: it waits for a condition */
     /* of one whose element goes to another partition */
     bool apart, overdue;    /* overdue: its time ended while it was coming */
     uint32_t to_index;
@@ -312,12 +311,8 @@ bool blocked_end(struct session *s, bool with_error)
         reply_error(&r, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
     else if (b->condition != NULL)
         b->condition->reply(b->condition, &r);
-    else if (b->pop.take != NULL)
-        reply_null_array(&r);
-    else if (b->answer == BLOCKED_ANSWER_OK)
-        reply_ok(&r);
     else
-        reply_int(&r, b->answer);
+        reply_null_array(&r);
     log_slow(b);
     detach(b);
     session_unblock(s);
@@ -510,11 +505,6 @@ void blocked_pop_one(struct exec *x, struct blocked_pop *pop)
 
     if (blocked_parse_timeout(x, x->argc - 1, &timeout_ms))
         blocked_pop(x, &keys, pop, timeout_ms);
-}
-
-void blocked_on_time(struct exec *x, uint64_t timeout_ms, int64_t answer)
-{
-    blocked_new(x, 0, timeout_ms)->answer = answer;
 }
 
 void blocked_on_condition(struct exec *x, uint64_t timeout_ms, struct blocked_condition *c)

@@ -46,9 +46,6 @@ void blocked_pop(struct exec *x, const struct command_keys *keys, struct blocked
 void blocked_pop_one(struct exec *x, struct blocked_pop *pop);
 /* Waits for what pop->wants asks for; where nobody may wait the caller has answered. */
 void blocked_wait(struct exec *x, const struct command_keys *keys, const struct blocked_pop *pop, uint64_t timeout_ms);
-/* Waits for time to pass, then answers an integer, or OK. */
-#define BLOCKED_ANSWER_OK INT64_MIN
-void blocked_on_time(struct exec *x, uint64_t timeout_ms, int64_t answer);
 /* The database of the keys that it waits for is another's now: it is unblocked with an error. */
 void blocked_leave_database(struct session *s);
 /* This node no longer leads the partition: who waits there is told who does. */

@@ -51,21 +51,24 @@ void session_describe(struct session *s, struct buf *out)
     struct conn *c = s->c;
     char peer[128], local[128], flags[24];
     uint64_t now = worker_now_us(s->w->worker);
+    size_t room, input = conn_input_kept(c, &room);
 
+    if (s == s->w->current) /* mostly in the buffer that connections share */
+        input = s->w->current_len;
     conn_peer_text(c, peer, sizeof(peer));
     conn_local_text(c, local, sizeof(local));
     describe_flags(s, peer, flags);
     buf_printf(out,
                "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u "
-               "ssub=%u multi=%d qbuf=0 "
-               "qbuf-free=0 argv-mem=0 multi-mem=%llu rbs=0 rbp=0 obl=0 oll=0 omem=%zu tot-mem=%zu events=r "
+               "ssub=%u multi=%d qbuf=%zu "
+               "qbuf-free=%zu argv-mem=0 multi-mem=%llu rbs=0 rbp=0 obl=0 oll=0 omem=%zu tot-mem=%zu events=r "
                "cmd=%s user=%s redir=%lld resp=%d "
                "lib-name=%s lib-ver=%s\n",
                (unsigned long long)c->id, peer, local, conn_fd(c), s->name != NULL ? s->name : "",
                (unsigned long long)((now - MIN_OF(now, c->opened_us)) / 1000000),
                (unsigned long long)((now - MIN_OF(now, c->last_input_us)) / 1000000), flags, database_index(s->w->front, s->db),
-               s->channels, s->patterns, s->shard_channels, transaction_count(s), (unsigned long long)transaction_bytes(s), conn_output_pending(c),
-               conn_output_pending(c) + transaction_bytes(s) + sizeof(*s), s->last_command != NULL ? s->last_command->fullname : "NULL",
+               s->channels, s->patterns, s->shard_channels, transaction_count(s), input, room, (unsigned long long)transaction_bytes(s), conn_output_pending(c),
+               input + room + conn_output_pending(c) + transaction_bytes(s) + sizeof(*s), s->last_command != NULL ? s->last_command->fullname : "NULL",
                s->user != NULL ? s->user : "default", s->track != NULL ? (long long)s->track->redirect : -1LL, s->proto, s->lib_name != NULL ? s->lib_name : "",
                s->lib_ver != NULL ? s->lib_ver : "");
 }

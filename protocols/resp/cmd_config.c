@@ -1,10 +1,12 @@
-/* CONFIG GET, SET: https://redis.io/commands/config-get. parameters.def has the names; RESETSTAT is in
+/* CONFIG GET, SET, REWRITE: https://redis.io/commands/config-get. parameters.def has the names; RESETSTAT is in
  * info.c. */
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/address.h"
+#include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
@@ -30,6 +32,7 @@ struct parameter {
      */
     const char *(*set)(struct exec *x, struct slice value, bool apply);
     const char *value, *values, *why;
+    bool kept, hidden; /* parameters.def */
 };
 
 /* ---- those that the server follows ---- */
@@ -125,6 +128,7 @@ GET_OPTION(get_max_clients, resp_max_connections, 1)
 GET_OPTION(get_timeout, resp_idle_timeout_ms, 1000)
 GET_OPTION(get_bulk_max, resp_max_bulk_bytes, 1)
 GET_OPTION(get_busy, resp_busy_reply_threshold_ms, 1)
+GET_OPTION(get_node_timeout, cluster_failure_timeout_ms, 1)
 GET_OPTION(get_maxmemory, kv_maxmemory, 1)
 
 /* A client that does not read is closed when so much waits for it, whatever it is; there is no softer limit.
@@ -146,6 +150,62 @@ static void get_appendfsync(struct exec *x, char *text, size_t size)
 static void get_port(struct exec *x, char *text, size_t size)
 {
     snprintf(text, size, "%u", x->w->front->o.tcp_port);
+}
+
+static const char *set_port(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+
+    (void)apply;
+    if (!slice_to_i64(value, &v))
+        return NOT_A_NUMBER;
+    return v == x->w->front->o.tcp_port ? NULL : "Unable to listen on this port: only a restart changes resp.listen";
+}
+
+/* The hosts of resp.listen, or its unix sockets. */
+static void put_listeners(const struct exec *x, bool is_unix, char *text, size_t size)
+{
+    const struct config *cfg = config_of(x);
+    size_t n = 0;
+
+    text[0] = '\0';
+    for (unsigned i = 0; cfg != NULL && i < cfg->resp_listen.count && n < size; i++) {
+        struct address a;
+
+        if (address_parse(cfg->resp_listen.items[i], &a) == 0 && a.is_unix == is_unix)
+            n += (size_t)snprintf(text + n, size - n, "%s%s", n == 0 ? "" : " ", a.host[0] != '\0' ? a.host : "*");
+    }
+}
+
+static void get_bind(struct exec *x, char *text, size_t size)
+{
+    put_listeners(x, false, text, size);
+}
+
+static void get_unixsocket(struct exec *x, char *text, size_t size)
+{
+    put_listeners(x, true, text, size);
+}
+
+static void get_zero(struct exec *x, char *text, size_t size)
+{
+    (void)x;
+    snprintf(text, size, "0");
+}
+
+/* Bytes, or percent of maxmemory. */
+static const char *set_clients_memory(struct exec *x, struct slice value, bool apply)
+{
+    bool percent = value.len > 1 && value.data[value.len - 1] == '%';
+    uint64_t v;
+
+    (void)x;
+    (void)apply;
+    if (!number_parse_memory(slice_of(value.data, value.len - percent), &v))
+        return "argument must be a memory or percent value";
+    if (percent && v > 100)
+        return "percentage argument must be less or equal to 100";
+    return v == 0 ? NULL : "each client's output is bounded by itself: resp.output_max_bytes";
 }
 
 static void get_dir(struct exec *x, char *text, size_t size)
@@ -236,6 +296,31 @@ FORM(stream_entries, stream_node_max_entries)
 FORM(stream_bytes, stream_node_max_bytes)
 FORM(lfu_factor, lfu_log_factor)
 FORM(lfu_decay, lfu_decay_minutes)
+
+static void get_min_replicas(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", __atomic_load_n(&x->w->front->min_replicas, __ATOMIC_RELAXED));
+}
+
+static const char *set_min_replicas(struct exec *x, struct slice value, bool apply)
+{
+    return set_form(&x->w->front->min_replicas, value, apply);
+}
+
+static void get_save_delay(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", partitions_snapshot_delay(x->w->front->o.partitions));
+}
+
+static const char *set_save_delay(struct exec *x, struct slice value, bool apply)
+{
+    uint32_t us = 0;
+    const char *wrong = set_form(&us, value, true);
+
+    if (wrong == NULL && apply)
+        partitions_set_snapshot_delay(x->w->front->o.partitions, us);
+    return wrong;
+}
 
 static void get_list_size(struct exec *x, char *text, size_t size)
 {
@@ -443,15 +528,40 @@ static const char *set_appendfsync(struct exec *x, struct slice value, bool appl
     return apply ? set_option(x, "log.fsync", word) : NULL;
 }
 
+static void get_loglevel(struct exec *x, char *text, size_t size)
+{
+    static const char *const words[] = {"debug", "notice", "warning", "nothing"};
+
+    snprintf(text, size, "%s", words[config_of(x) == NULL ? DIAG_INFO : CONFIG_GET(config_of(x), diag_level)]);
+}
+
+/* Errors are always told. */
+static const char *set_loglevel(struct exec *x, struct slice value, bool apply)
+{
+    static const char *const words[][2] = {
+        {"debug", "debug"}, {"verbose", "debug"}, {"notice", "info"}, {"warning", "warn"}, {"nothing", "error"}};
+
+    for (size_t i = 0; i < ARRAY_LEN(words); i++)
+        if (slice_ieq(value, words[i][0]))
+            return apply ? set_option(x, "diag.level", words[i][1]) : NULL;
+    return "argument(s) must be one of the following: debug, verbose, notice, warning, nothing";
+}
+
 /* ---- the table ---- */
 
 static const struct parameter parameters[] = {
-#define LIVE(name, old, get, set) {name, old, get, set, NULL, NULL, IMMUTABLE},
-#define FIXED(name, old, value, why) {name, old, NULL, NULL, value, NULL, why},
-#define TAKEN(name, old, values, value, why) {name, old, NULL, NULL, value, values, why},
+#define LIVE(name, old, get, set) {name, old, get, set, NULL, NULL, IMMUTABLE, false, false},
+#define KEPT(name, old, get, set) {name, old, get, set, NULL, NULL, IMMUTABLE, true, false},
+#define HIDDEN(name, get, set) {name, NULL, get, set, NULL, NULL, IMMUTABLE, false, true},
+#define FIXED(name, old, value, why) {name, old, NULL, NULL, value, NULL, why, false, false},
+#define ONCE(name, value, why) FIXED(name, NULL, value, IMMUTABLE ": " why)
+#define TAKEN(name, old, values, value, why) {name, old, NULL, NULL, value, values, why, false, false},
 #include "protocols/resp/parameters.def"
 #undef LIVE
+#undef KEPT
+#undef HIDDEN
 #undef FIXED
+#undef ONCE
 #undef TAKEN
 };
 
@@ -459,6 +569,7 @@ static const struct parameter parameters[] = {
 struct parameters {
     struct mutex mutex;
     char *taken[ARRAY_LEN(parameters)]; /* owned; NULL: as in the table */
+    char *first[ARRAY_LEN(parameters)]; /* owned: the defaults of those in resp.parameters; NULL for others */
 };
 
 struct parameters *parameters_new(void)
@@ -471,8 +582,10 @@ struct parameters *parameters_new(void)
 
 void parameters_free(struct parameters *p)
 {
-    for (size_t i = 0; i < ARRAY_LEN(parameters); i++)
+    for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
         mem_free(p->taken[i]);
+        mem_free(p->first[i]);
+    }
     mutex_fini(&p->mutex);
     mem_free(p);
 }
@@ -556,10 +669,10 @@ static const char *set_parameter(struct exec *x, const struct parameter *p, stru
 /* ---- GET ---- */
 
 /* Writes the name of a parameter that was asked for: as it was written, unless by a pattern. */
-static bool reply_wanted(struct exec *x, const char *name)
+static bool reply_wanted(struct exec *x, const char *name, bool hidden)
 {
     for (uint32_t i = 2; i < x->argc; i++) {
-        if (slice_glob(x->argv[i], slice_str(name), true)) {
+        if (hidden ? slice_ieq(x->argv[i], name) : slice_glob(x->argv[i], slice_str(name), true)) {
             reply_bulk(&x->r, slice_ieq(x->argv[i], name) ? x->argv[i] : slice_str(name));
             return true;
         }
@@ -567,9 +680,9 @@ static bool reply_wanted(struct exec *x, const char *name)
     return false;
 }
 
-static size_t reply_parameter(struct exec *x, const char *name, const char *text)
+static size_t reply_parameter(struct exec *x, const char *name, bool hidden, const char *text)
 {
-    if (name == NULL || !reply_wanted(x, name))
+    if (name == NULL || !reply_wanted(x, name, hidden))
         return 0;
     reply_bulk_str(&x->r, text);
     return 1;
@@ -582,8 +695,8 @@ void cmd_config_get(struct exec *x)
 
     for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
         parameter_text(x, &parameters[i], text, sizeof(text));
-        n += reply_parameter(x, parameters[i].name, text);
-        n += reply_parameter(x, parameters[i].old, text);
+        n += reply_parameter(x, parameters[i].name, parameters[i].hidden, text);
+        n += reply_parameter(x, parameters[i].old, parameters[i].hidden, text);
     }
     for (unsigned i = 0; x->w->front->o.config != NULL && i < config_option_count(); i++) {
         struct config_option o;
@@ -591,7 +704,7 @@ void cmd_config_get(struct exec *x)
 
         config_option_at(i, &o);
         snprintf(name, sizeof(name), "%s.%s", o.section, o.name);
-        if (config_get(x->w->front->o.config, name, &value) != 0 || !reply_wanted(x, name)) {
+        if (config_get(x->w->front->o.config, name, &value) != 0 || !reply_wanted(x, name, false)) {
             buf_fini(&value);
             continue;
         }
@@ -628,7 +741,7 @@ static bool set_own(struct exec *x, struct slice name, struct slice value, bool 
     int err = ERR_NOT_FOUND;
 
     if (x->w->front->o.config != NULL && config_get(x->w->front->o.config, key, &now) == 0)
-        err = apply ? config_set(x->w->front->o.config, key, word, &errors) : 0;
+        err = apply && !slice_eq(value, buf_slice(&now)) ? config_set(x->w->front->o.config, key, word, &errors) : 0;
     if (err == ERR_NOT_FOUND)
         reply_errorf(&x->r, "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'",
                      (int)MIN_OF(name.len, (size_t)128), (const char *)name.data);
@@ -670,6 +783,42 @@ static bool named_twice(struct exec *x)
     return false;
 }
 
+/* Adds the value that a parameter or an option has now to `values`, as an lslice. */
+static void note_value(struct exec *x, struct slice name, struct buf *values)
+{
+    const struct parameter *p = parameter_find(name);
+    char text[TEXT_MAX], *key = mem_strdup_slice(name);
+    struct buf now = {0};
+
+    if (p != NULL)
+        parameter_text(x, p, text, sizeof(text));
+    else
+        (void)config_get(config_of(x), key, &now);
+    buf_put_lslice(values, p != NULL ? slice_str(text) : buf_slice(&now));
+    buf_fini(&now);
+    mem_free(key);
+}
+
+/* All pairs, or none: one that is refused only now takes back those in front of it. False: the error was written. */
+static bool apply_all(struct exec *x)
+{
+    struct buf before = {0}, unused = {0};
+    struct exec quiet = {.s = x->s, .w = x->w, .r = {.out = &unused, .proto = 2}};
+    struct reader r;
+    uint32_t at = 2;
+
+    for (uint32_t i = 2; i < x->argc; i += 2)
+        note_value(x, x->argv[i], &before);
+    while (at < x->argc && set_one(x, x->argv[at], x->argv[at + 1], true))
+        at += 2;
+    r = reader_of(buf_slice(&before));
+    for (uint32_t i = 2; at < x->argc && i < at; i += 2)
+        (void)set_one(&quiet, x->argv[i], reader_lslice(&r), true);
+    buf_fini(&before);
+    buf_fini(&unused);
+    return at == x->argc;
+}
+
 void cmd_config_set(struct exec *x)
 {
     uint32_t new_password = 0;
@@ -685,10 +834,11 @@ void cmd_config_set(struct exec *x)
     /* All are checked before the first is changed. */
     if (named_twice(x))
         return;
-    for (int apply = 0; apply < 2; apply++)
-        for (uint32_t i = 2; i < x->argc; i += 2)
-            if (!set_one(x, x->argv[i], x->argv[i + 1], apply != 0))
-                return;
+    for (uint32_t i = 2; i < x->argc; i += 2)
+        if (!set_one(x, x->argv[i], x->argv[i + 1], false))
+            return;
+    if (!apply_all(x))
+        return;
     for (uint32_t i = 2; i < x->argc; i += 2)
         if (exec_arg_is(x, i, "requirepass") && !is_password(x, x->argv[i + 1]))
             new_password = i + 1;
@@ -696,4 +846,133 @@ void cmd_config_set(struct exec *x)
         acl_set_default_password(x, x->argv[new_password]);
     else
         reply_ok(&x->r);
+}
+
+/* ---- resp.parameters, and REWRITE ---- */
+
+static bool is_in_option(const struct parameter *p)
+{
+    return p->values != NULL || (p->set != NULL && !p->kept && !p->hidden && p->set != set_port);
+}
+
+/* "name value" up to a semicolon; what is wrong with it, or NULL. */
+static const char *take_pair(struct exec *x, const char *pair, size_t len)
+{
+    size_t name_len = MIN_OF(strcspn(pair, " "), len), from = name_len + strspn(pair + name_len, " ");
+    const struct parameter *p = parameter_find(slice_of(pair, name_len));
+
+    while (len > from && pair[len - 1] == ' ')
+        len--;
+    if (p == NULL)
+        return "there is no such parameter";
+    if (p->kept)
+        return "it is an option under another name, or kept with the users";
+    return set_parameter(x, p, slice_of(pair + from, len - from), true);
+}
+
+int resp_front_configure(struct resp_front *f)
+{
+    struct exec x = {.w = &f->workers[0]};
+    const char *at = f->o.config != NULL ? f->o.config->resp_parameters : "";
+    char text[TEXT_MAX];
+
+    for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
+        if (!is_in_option(&parameters[i]))
+            continue;
+        parameter_text(&x, &parameters[i], text, sizeof(text));
+        f->parameters->first[i] = mem_strdup(text);
+    }
+    for (size_t len; *(at += strspn(at, "; ")) != '\0'; at += len) {
+        const char *wrong = take_pair(&x, at, len = strcspn(at, ";"));
+
+        if (wrong != NULL) {
+            diag_error("resp.parameters is wrong", "parameter=\"%.*s\" why=\"%s\"", (int)len, at, wrong);
+            return ERR_INVALID;
+        }
+    }
+    return 0;
+}
+
+/* Those that do not have their defaults. False: an error was written. */
+static bool put_pairs(struct exec *x, struct buf *out)
+{
+    char text[TEXT_MAX];
+
+    for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
+        const char *first = x->w->front->parameters->first[i];
+
+        if (first == NULL)
+            continue;
+        parameter_text(x, &parameters[i], text, sizeof(text));
+        if (strcmp(text, first) == 0)
+            continue;
+        if (strpbrk(text, ";\r\n") != NULL) {
+            reply_errorf(&x->r, "ERR Rewriting config file: the value of %s has a semicolon or a line's end",
+                         parameters[i].name);
+            return false;
+        }
+        buf_printf(out, "%s%s %s", out->len == 0 ? "" : "; ", parameters[i].name, text);
+    }
+    buf_put_u8(out, 0);
+    return true;
+}
+
+struct rewrite {
+    struct bg_job job;
+    struct resp_worker *w;
+    uint64_t conn_id;
+    struct buf pairs, errors; /* owned */
+    int err;
+};
+
+static void rewrite_run(struct bg_job *job)
+{
+    struct rewrite *r = CONTAINER_OF(job, struct rewrite, job);
+    const struct resp_options *o = &r->w->front->o;
+
+    r->err = config_rewrite(o->config, o->config_file, "resp.parameters", (const char *)r->pairs.data, &r->errors);
+}
+
+static void rewrite_done(struct bg_job *job)
+{
+    struct rewrite *r = CONTAINER_OF(job, struct rewrite, job);
+    struct session *s = session_find(r->w, r->conn_id);
+
+    if (s != NULL) {
+        struct reply reply = session_answer(s);
+
+        buf_put_u8(&r->errors, 0);
+        if (r->err == 0)
+            reply_ok(&reply);
+        else
+            reply_errorf(&reply, "ERR Rewriting config file: %.*s", (int)strcspn((const char *)r->errors.data, "\n"),
+                         (const char *)r->errors.data);
+        session_unblock(s);
+    }
+    buf_fini(&r->pairs);
+    buf_fini(&r->errors);
+    mem_free(r);
+}
+
+void cmd_config_rewrite(struct exec *x)
+{
+    struct buf pairs = {0};
+    struct rewrite *r;
+
+    if (x->w->front->o.config_file == NULL) {
+        reply_error(&x->r, "ERR The server is running without a config file");
+        return;
+    }
+    if (!put_pairs(x, &pairs)) {
+        buf_fini(&pairs);
+        return;
+    }
+    r = mem_zalloc(sizeof(*r));
+    r->job = (struct bg_job){.run = rewrite_run, .done = rewrite_done, .reply_to = x->w->worker};
+    r->w = x->w;
+    r->conn_id = x->s->c->id;
+    r->pairs = pairs;
+    session_block(x->s);
+    x->outcome = EXEC_BLOCKED;
+    bg_submit(x->w->front->o.workers, BG_DISK, &r->job);
 }

@@ -2,19 +2,19 @@
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
-#include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
-#include "protocols/resp/blocked.h"
+#include "protocols/resp/away.h"
+#include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/functions.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/lua_state.h"
 #include "protocols/resp/number.h"
 #include "protocols/resp/saves.h"
+#include "protocols/resp/script.h"
 
 static bool debug_allowed(const struct exec *x)
 {
@@ -252,30 +252,47 @@ static void debug_reload(struct exec *x, bool save)
         bg_submit(x->w->front->o.workers, BG_FREE, &r->job);
 }
 
-/* ---- the command ---- */
-
-static void script_sleep(struct exec *x, double seconds)
+/* Memory is always built again from nothing. With NOFLUSH it would be read over what is there, which Redis
+ * refuses for a library that exists, unless MERGE allows it. */
+static void debug_reload_options(struct exec *x)
 {
-    int64_t until = clock_wall_us() + (int64_t)(seconds * 1e6);
+    bool save = true, flush = true, merge = false;
 
-    while (clock_wall_us() < until && __atomic_load_n(&x->w->script_phase, __ATOMIC_RELAXED) != LUA_KILLED)
-        nanosleep(&(struct timespec){0, 1000000}, NULL);
-    reply_ok(&x->r);
+    for (uint32_t i = 2; i < x->argc; i++) {
+        if (exec_arg_is(x, i, "nosave")) {
+            save = false;
+        } else if (exec_arg_is(x, i, "noflush")) {
+            flush = false;
+        } else if (exec_arg_is(x, i, "merge")) {
+            merge = true;
+        } else {
+            reply_error(&x->r, "ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.");
+            return;
+        }
+    }
+    if (!flush && !merge && functions_now(x->w)->libraries_count != 0)
+        reply_error(&x->r, "ERR Error trying to load the RDB dump: its libraries exist, and MERGE was not given");
+    else
+        debug_reload(x, save);
 }
+
+/* ---- the command ---- */
 
 static void debug_sleep(struct exec *x)
 {
     double seconds;
 
-    /* Only this connection sleeps: a worker never does, but for a script, which holds it up anyway. */
-    if (!slice_to_double(x->argv[2], &seconds) || !isfinite(seconds) || seconds < 0 || seconds > 3600)
+    if (!slice_to_double(x->argv[2], &seconds) || !isfinite(seconds) || seconds < 0 || seconds > 3600) {
         reply_err(&x->r, ERR_NOT_FLOAT);
-    else if (x->in_script && seconds < 10)
-        script_sleep(x, seconds);
-    else if (seconds == 0 || x->in_exec)
-        reply_ok(&x->r);
-    else
-        blocked_on_time(x, (uint64_t)ceil(seconds * 1000), BLOCKED_ANSWER_OK);
+        return;
+    }
+    if (x->in_script && !script_sleep(x->w, (uint64_t)(seconds * 1e6))) {
+        reply_error(&x->r, BUSY_LOST);
+        return;
+    }
+    if (!x->in_script && seconds != 0)
+        away_sleep(x, (uint64_t)(seconds * 1e6));
+    reply_ok(&x->r);
 }
 
 /* Up to how many bytes elements of a list stand together; 0: the default. */
@@ -294,12 +311,35 @@ static void debug_list_chunks(struct exec *x)
     reply_ok(&x->r);
 }
 
+static void debug_help(struct exec *x)
+{
+    static const char *const lines[] = {
+        "DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+        "DIGEST, DIGEST-VALUE <key> [<key> ...]: checksums that are equal for equal data.",
+        "LOADAOF, RELOAD [NOSAVE] [NOFLUSH] [MERGE]: memory is built again from the disk.",
+        "LOG <text>: a line in the diagnostics.",
+        "OBJECT <key>: how its value is kept.",
+        "POPULATE <count> [<prefix>] [<size>]: makes strings.",
+        "PROTOCOL <type>: a reply of that type.",
+        "QUICKLIST-PACKED-THRESHOLD <size>: the size of the chunks of lists.",
+        "SET-ACTIVE-EXPIRE <0|1>: the sweep of expired keys.",
+        "SET-DISABLE-DENY-SCRIPTS <0|1>: scripts may call DEBUG.",
+        "SLEEP <seconds>: all Redis clients of the node wait.",
+    };
+
+    reply_array(&x->r, ARRAY_LEN(lines));
+    for (size_t i = 0; i < ARRAY_LEN(lines); i++)
+        reply_simple(&x->r, lines[i]);
+}
+
 static bool debug_one(struct exec *x)
 {
     int64_t v;
 
     if (exec_arg_is(x, 1, "sleep") && x->argc == 3) {
         debug_sleep(x);
+    } else if (exec_arg_is(x, 1, "help") && x->argc == 2) {
+        debug_help(x);
     } else if (exec_arg_is(x, 1, "protocol") && x->argc == 3) {
         return debug_protocol(x, 2);
     } else if (exec_arg_is(x, 1, "log") && x->argc == 3) {
@@ -317,7 +357,7 @@ static bool debug_one(struct exec *x)
     } else if (exec_arg_is(x, 1, "populate") && x->argc >= 3 && x->argc <= 5) {
         debug_populate(x);
     } else if (exec_arg_is(x, 1, "reload")) {
-        debug_reload(x, !(x->argc > 2 && exec_arg_is(x, 2, "nosave")));
+        debug_reload_options(x);
     } else if (exec_arg_is(x, 1, "loadaof") && x->argc == 2) {
         debug_reload(x, false);
     } else if (exec_arg_is(x, 1, "set-disable-deny-scripts") && x->argc == 3) { /* of DEBUG itself alone */

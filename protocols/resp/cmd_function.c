@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
+#include "protocols/resp/busy.h"
 #include "protocols/resp/change.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/functions.h"
@@ -48,6 +49,12 @@ static void change_delete(struct change *c, struct slice library)
     buf_put_lslice(&c->commands, buf_slice(&command));
     buf_fini(&name);
     buf_fini(&command);
+}
+
+/* Clients of a cluster load and delete on each node, and here one does for all. */
+static bool may_be_repeated(const struct exec *x)
+{
+    return cluster_on(x->w->front) && topology_view(x->w->front->o.topology)->nodes.count > 1;
 }
 
 static void wrong_number(struct exec *x)
@@ -98,7 +105,7 @@ void cmd_function_load(struct exec *x)
     struct library *there;
     struct change *c;
     struct reply r;
-    bool replace = false;
+    bool replace = false, same;
 
     for (uint32_t i = 2; i < x->argc - 1; i++) {
         if (!exec_arg_is(x, i, "replace")) {
@@ -115,10 +122,15 @@ void cmd_function_load(struct exec *x)
     if (!library_name(code, &name, &why))
         goto refused;
     there = library_find(functions_now(x->w), name);
-    /* Clients of a cluster load on each node, and one does for all. */
-    if (there != NULL && !replace && !(cluster_on(x->w->front) && slice_eq(there->code, code))) {
+    same = there != NULL && slice_eq(there->code, code);
+    if (there != NULL && !replace && !(same && may_be_repeated(x))) {
         buf_printf(&why, "Library '%.*s' already exists", (int)name.len, (const char *)name.data);
         goto refused;
+    }
+    /* Programs load their libraries at each start. With a lease the view has every change that was answered. */
+    if (same && partitions_lease_ok(x->w->front->o.partitions)) {
+        reply_bulk(&x->r, name);
+        return;
     }
     if (!try_together(x->w, &name, &code, 1, false, &why))
         goto refused;
@@ -140,8 +152,7 @@ void cmd_function_delete(struct exec *x)
     struct reply r;
 
     if (library_find(functions_now(x->w), x->argv[2]) == NULL) {
-        if (cluster_on(
-                x->w->front)) /* it was deleted through another node, as clients of a cluster do on each */
+        if (may_be_repeated(x))
             reply_ok(&x->r);
         else
             reply_error(&x->r, "ERR Library not found");
@@ -267,7 +278,7 @@ void cmd_function_stats(struct exec *x)
 
     reply_map(&x->r, 2);
     reply_bulk_str(&x->r, "running_script");
-    script_reply_running(x->w->front, &x->r);
+    busy_reply_running(x);
     reply_bulk_str(&x->r, "engines");
     reply_map(&x->r, 1);
     reply_bulk_str(&x->r, "LUA");

@@ -20,6 +20,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
 #include "protocols/resp/pause.h"
+#include "protocols/resp/transaction.h"
 #include "rdb/rdb.h"
 
 enum {
@@ -50,9 +51,11 @@ struct migration {
     bool copy, replace, asking;
     bool holds; /* all other commands */
     unsigned journeys;
+    uint64_t unclaimed; /* bytes taken since the budget was asked */
     int64_t db, timeout_ms;
     struct buf words; /* owned: host, port, user, password and the keys, copied */
     struct slice host, user, password;
+    char own_id[64]; /* a line of our own INFO, if the target must not be this very database; else "" */
     int port;
     struct slice *keys; /* owned */
     uint32_t n;
@@ -137,6 +140,20 @@ static void append(redisContext *c, int n, const struct slice *words)
     CHECK(redisAppendCommandArgv(c, n, argv, lens) == REDIS_OK);
 }
 
+/* A key that replaced itself would then be deleted. Addresses do not tell: there are many ways to one server.
+ * False: it is, or the connection is of no use any more. */
+static bool is_another(struct migration *m, redisContext *c)
+{
+    redisReply *r = redisCommand(c, "INFO server");
+    bool same = r != NULL && r->type == REDIS_REPLY_STRING && strstr(r->str, m->own_id) != NULL;
+
+    if (r == NULL || same)
+        snprintf(m->why, sizeof(m->why), "%s",
+                 same ? "ERR Target instance is this database" : "IOERR error or timeout reading to target instance");
+    freeReplyObject(r);
+    return m->why[0] == '\0';
+}
+
 static bool greet(struct migration *m, redisContext *c)
 {
     struct slice words[] = {SLICE_LIT("AUTH"), m->user, m->password};
@@ -150,6 +167,8 @@ static bool greet(struct migration *m, redisContext *c)
         if (!send_all(m, c) || !read_answer(m, c, &ok) || !ok)
             return false;
     }
+    if (m->own_id[0] != '\0' && !is_another(m, c))
+        return false;
     snprintf(db, sizeof(db), "%lld", (long long)m->db);
     append(c, 2, (struct slice[]){SLICE_LIT("SELECT"), slice_str(db)});
     return send_all(m, c) && read_answer(m, c, &ok) && ok;
@@ -262,6 +281,21 @@ static bool pack(struct exec *x, struct slice key, struct buf *payload, int64_t 
     return true;
 }
 
+/* For what is packed, and its way to the socket. */
+static bool has_memory(struct exec *x, struct migration *m, struct slice key)
+{
+    uint64_t bytes;
+
+    if (kv_key_bytes(exec_kv(x, key), key, &bytes) != 0)
+        return true;
+    m->unclaimed += 3 * bytes;
+    if (m->unclaimed < BUDGET_LARGE)
+        return true;
+    bytes = m->unclaimed;
+    m->unclaimed = 0;
+    return budget_claim(bytes);
+}
+
 /* Deletes what has arrived as it is, and packs what has to be sent. How many those are. */
 static uint32_t look_at_parcels(struct exec *x, struct migration *m)
 {
@@ -274,13 +308,19 @@ static uint32_t look_at_parcels(struct exec *x, struct migration *m)
         int64_t expire_at;
         bool there;
 
-        if (p->state == DONE || (p->state == HERE && m->why[0] != '\0'))
+        if (p->state == ARRIVED && m->copy) /* of the key as it was then */
+            p->state = DONE;
+        if (p->state == DONE || (p->state != ARRIVED && m->why[0] != '\0'))
             continue;
+        if (p->state != ARRIVED && !has_memory(x, m, key)) {
+            snprintf(m->why, sizeof(m->why), "OOM there is no memory for the values that MIGRATE would send");
+            continue;
+        }
         there = pack(x, key, &now, &expire_at);
         if (p->state == ARRIVED && expire_at == p->expire_at &&
             slice_eq(buf_slice(&now), buf_slice(&p->payload))) {
             p->state = DONE;
-            if (there && !m->copy && kv_key_del(exec_kv(x, key), key))
+            if (there && kv_key_del(exec_kv(x, key), key))
                 notify(x->w->front, exec_kv(x, key), NOTIFY_GENERIC, "del", key);
         } else if (p->state == HERE && !there) {
             p->state = DONE;
@@ -303,7 +343,7 @@ static void go_on(struct exec *x, struct migration *m)
     bool first = m->journeys == 0;
     uint32_t to_send = look_at_parcels(x, m);
 
-    if (to_send != 0 && m->journeys++ < JOURNEYS_MAX) {
+    if (to_send != 0 && m->why[0] == '\0' && m->journeys++ < JOURNEYS_MAX) {
         if (m->journeys > JOURNEYS_FREE && !m->holds)
             m->holds = pause_hold(x->w->front);
         m->runs = m->over = false;
@@ -335,7 +375,7 @@ static struct slice copied(struct migration *m, struct slice word)
     return slice_of(m->words.data + at, word.len);
 }
 
-/* False: an error was written. */
+/* False: it was answered. */
 static bool parse_options(struct exec *x, const struct command_keys *keys, struct migration *m,
                           uint32_t *user, uint32_t *password)
 {
@@ -355,6 +395,9 @@ static bool parse_options(struct exec *x, const struct command_keys *keys, struc
             reply_error(
                 &x->r,
                 "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string");
+            return false;
+        } else if (exec_arg_is(x, i, "keys")) { /* and none behind it */
+            reply_simple(&x->r, "NOKEY");
             return false;
         } else {
             exec_syntax_error(x);
@@ -380,6 +423,9 @@ static struct migration *begin(struct exec *x, const struct command_keys *keys)
     if (m->timeout_ms <= 0)
         m->timeout_ms = TIMEOUT_MS;
     m->port = port > 0 && port <= UINT16_MAX ? (int)port : 0;
+    m->timeout_ms = MIN_OF(m->timeout_ms, (int64_t)INT32_MAX);
+    if (m->replace && !m->copy && m->db == database_index(x->w->front, x->s->db))
+        snprintf(m->own_id, sizeof(m->own_id), "run_id:%s", x->w->front->run_id);
     m->asking = cluster_on(x->w->front);
     m->w = x->w;
     m->s = x->s;
@@ -404,6 +450,7 @@ static struct migration *begin(struct exec *x, const struct command_keys *keys)
 void cmd_migrate(struct exec *x)
 {
     struct command_keys keys;
+    int err;
 
     if (!command_keys(x->cmd, x->argv, x->argc, &keys)) {
         exec_syntax_error(x);
@@ -417,4 +464,7 @@ void cmd_migrate(struct exec *x)
         go_on(x, x->s->migration);
     else if (x->outcome != EXEC_PARKED) /* another node leads them by now */
         migrate_abandon(x->s);
+    /* EXEC leaves nothing for a command that waits. Keys may be deleted in the log, though not for good. */
+    if (transaction_in_pieces(x->s) && (err = exec_leave(x)) != 0)
+        conn_abort(x->s->c, err);
 }

@@ -5,7 +5,7 @@
  *   [ … ]                   optional
  *   < … >                   a choice that is not
  *   a | b                   one of
- *   [name [name ...]]       name, repeated; `name [name ...]` at least once */
+ *   [name [name ...]]       name, repeated; `name [name ...]` at least once; so with several words */
 #ifndef GM_RESP_COMMAND_SYNTAX_H
 #define GM_RESP_COMMAND_SYNTAX_H
 

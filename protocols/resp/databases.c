@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "config/config.h"
+#include "protocols/resp/away.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/pause.h"
@@ -155,6 +156,8 @@ static void deliver(struct worker *worker, struct mail *m)
 {
     struct swap *s = CONTAINER_OF(m, struct swap, mail);
 
+    if (away_defers(&s->f->workers[worker_index(worker)], m))
+        return;
     if (s->at < s->f->workers_count) {
         if (s->step == EXCHANGE) {
             worker_each_conn(worker, exchange, s);

@@ -11,13 +11,13 @@
 #include "protocols/resp/acl.h"
 #include "protocols/resp/aside.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/latency.h"
 #include "protocols/resp/migrate.h"
 #include "protocols/resp/monitor.h"
 #include "protocols/resp/notify.h"
 #include "protocols/resp/run.h"
-#include "protocols/resp/script.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/tracking.h"
 #include "protocols/resp/transaction.h"
@@ -116,10 +116,10 @@ bool exec_holds_keys(struct exec *x)
 /* What partition_enter says when it did not enter: parks or writes the error. */
 static void not_entered(struct exec *x, int err)
 {
-    if (err == ERR_PARKED && GM_UNLIKELY(script_is_busy(x->w->front))) {
+    if (err == ERR_PARKED && GM_UNLIKELY(busy_is_on(x->w->front))) {
         partition_park_cancel(&x->s->park);
         x->error_at = x->r.out->len;
-        reply_error(&x->r, "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.");
+        reply_error(&x->r, BUSY_SCRIPT);
         return;
     }
     if (err == ERR_PARKED) {
@@ -152,10 +152,33 @@ static int enter_one(struct exec *x, uint32_t index, struct partition_guard *g)
     return err;
 }
 
+/* Of a partition that is led here. The in-sync set has the leader, too. */
+static bool lacks_followers(const struct resp_front *f, uint32_t index)
+{
+    const struct topo_partition *p = topo_partition_at(topology_view(f->o.topology), index);
+
+    return p == NULL || topo_insync(p).count <= __atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED);
+}
+
+bool exec_all_lack_followers(const struct exec *x)
+{
+    const struct resp_front *f = x->w->front;
+
+    if (__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) == 0)
+        return false;
+    for (uint32_t i = 0; cluster_on(f) && i < partitions_count(f->o.partitions); i++)
+        if (cluster_leads(f, i) && !lacks_followers(f, i))
+            return false;
+    return true;
+}
+
 bool exec_lacks_replicas(const struct exec *x, uint32_t index)
 {
     const struct resp_front *f = x->w->front;
 
+    if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && cluster_on(f) &&
+        cluster_leads(f, index) && lacks_followers(f, index))
+        return true;
     return GM_UNLIKELY(!partition_quorum_ok(partitions_get(f->o.partitions, index))) &&
            f->o.config != NULL && CONFIG_GET(f->o.config, kv_ack) == CONFIG_ACK_QUORUM && cluster_leads(f, index);
 }
@@ -412,6 +435,17 @@ static bool refuse_growth(struct exec *x)
     return false;
 }
 
+/* A write, or an EXEC that runs one. Where only some partitions lack followers it is refused on entering. */
+static bool refuse_unfollowed(struct exec *x)
+{
+    uint32_t flags = x->cmd->flags | (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : 0);
+
+    if (!(flags & CMD_WRITE) || !exec_all_lack_followers(x))
+        return false;
+    refuse_short(x, ERR_NO_REPLICAS);
+    return true;
+}
+
 /* Everything that is refused before a handler runs; true: an error was written. */
 static bool exec_refuse(struct exec *x)
 {
@@ -427,6 +461,10 @@ static bool exec_refuse(struct exec *x)
         reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
         return true;
     }
+    if (GM_UNLIKELY(x->w->hears_busy) && busy_refuse(x))
+        return true;
+    if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_unfollowed(x))
+        return true;
     if (GM_UNLIKELY(session_is_subscribed(s) && s->proto == 2) && !allowed_while_subscribed(c)) {
         reply_errorf(&x->r,
                      "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
@@ -539,7 +577,9 @@ static __attribute__((noinline, cold)) void look_at(struct exec *x, uint64_t us)
 
 static __attribute__((noinline, cold)) void count_failed(struct exec *x, size_t mark)
 {
-    session_count_error(x->w, x->r.out->data + mark + 1, x->r.out->len - mark - 1);
+    if (!x->error_counted)
+        session_count_error(x->w, x->r.out->data + mark + 1, x->r.out->len - mark - 1);
+    x->error_counted = false;
     metrics_count(x->w->front->failed, x->cmd->id, 1);
 }
 

@@ -30,6 +30,7 @@ struct exec {
     bool in_script;
     bool pushed;  /* what it answers are pushes, as those of SUBSCRIBE: CLIENT REPLY holds none of them back */
     bool unknown; /* set by leaving: something is in the log that cannot be answered for */
+    bool error_counted; /* a script answers the error of one of its commands, which errorstats has already */
     enum exec_outcome outcome;
     size_t error_at; /* exec_each_partition: where its error begins */
     uint32_t slot;   /* in a cluster: of its keys */
@@ -57,9 +58,11 @@ void exec_keep_last_error(struct exec *x, size_t at);
 /* Enters the partitions of keys; EXEC_DONE with guards set in x, or an outcome or error written (false). */
 bool exec_enter_indexes(struct exec *x, uint32_t n); /* w->indexes[0..n), sorted, unique */
 bool exec_enter_keys(struct exec *x, const struct command_keys *keys);
-/* Level quorum is asked for by the configuration and cannot be had in this partition: a write is refused before
- * anything is done (rule 13). */
+/* Level quorum is asked for by the configuration and cannot be had in this partition, or it has fewer followers
+ * in sync than min-replicas-to-write: a write is refused before anything is done (rule 13). */
 bool exec_lacks_replicas(const struct exec *x, uint32_t index);
+/* No partition that is led here has as many as min-replicas-to-write. */
+bool exec_all_lack_followers(const struct exec *x);
 /* Leaves what was entered; the error of the append. */
 int exec_leave(struct exec *x);
 /* Adds the partition of a key to w->indexes[0..n) when it is missing, keeping order; the new n. Room for all

@@ -9,6 +9,7 @@
 #include "config/config.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/functions.h"
@@ -128,6 +129,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     f->slowlog = slowlog_new();
     f->acl_log = acl_log_new();
     f->scripts = scripts_new();
+    f->busy = busy_new();
     f->saves = saves_new(options->partitions);
     f->latency = latency_new();
     f->memory_start = mem_allocated();
@@ -210,14 +212,15 @@ void resp_front_free(struct resp_front *f)
     slowlog_free(f->slowlog);
     acl_log_free(f->acl_log);
     scripts_free(f->scripts);
+    busy_free(f->busy);
     parameters_free(f->parameters);
     info_free(f);
     mem_free(f);
 }
 
-void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key)
+void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key, bool expired)
 {
-    tracking_changed(f, db, key);
+    tracking_changed(f, db, key, expired);
 }
 
 void resp_front_save(struct resp_front *f, void (*done)(void *arg, int err), void *arg)

@@ -126,6 +126,8 @@ struct functions *functions_now(struct resp_worker *w)
 
     if (w->functions == NULL) {
         w->functions = functions_new(w);
+    } else if (w->functions->home->x != NULL) {
+        return w->functions; /* one of them runs */
     } else if (v != NULL && v->index != w->functions->index) {
         struct comparison c = {w->functions, w->functions->libraries.next, true};
 
@@ -245,7 +247,8 @@ static void take_error(lua_State *L, struct buf *why)
     const char *text;
 
     if (lua_istable(L, -1)) {
-        lua_getfield(L, -1, "err");
+        lua_pushliteral(L, "err");
+        lua_rawget(L, -2); /* nothing would catch the error of a metamethod */
         lua_remove(L, -2);
     }
     text = lua_tostring(L, -1);

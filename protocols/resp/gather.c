@@ -1,6 +1,7 @@
 #include "protocols/resp/gather.h"
 
 #include "base/mem.h"
+#include "protocols/resp/away.h"
 
 struct gather *gather_new(void)
 {
@@ -23,6 +24,8 @@ static void arrive(struct worker *worker, struct mail *mail)
     struct resp_worker *w = &g->front->workers[worker_index(worker)];
     struct session *s;
 
+    if (away_defers(w, mail))
+        return;
     if (g->at != g->home) {
         g->visit(g, w);
         g->at = (g->at + 1) % g->front->workers_count;

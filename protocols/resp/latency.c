@@ -7,8 +7,8 @@
 #include "protocols/resp/handlers.h"
 
 enum { SAMPLES = 160, GRAPH_ROWS = 4, GRAPH_COLUMNS = 80 };
-enum event { COMMAND_FAST, COMMAND_ANY, EVENTS };
-static const char *const names[EVENTS] = {"fast-command", "command"};
+enum event { COMMAND_FAST, COMMAND_ANY, EXPIRE_CYCLE, EVENTS };
+static const char *const names[EVENTS] = {"fast-command", "command", "expire-cycle"};
 
 struct sample {
     int64_t at_s;
@@ -47,10 +47,9 @@ static struct sample *sample_at(struct series *s, uint32_t i)
     return &s->samples[(s->next + SAMPLES - s->count + i) % SAMPLES];
 }
 
-void latency_note(struct exec *x, uint64_t us)
+static void note(struct latency *l, enum event event, uint64_t us)
 {
-    struct latency *l = x->w->front->latency;
-    struct series *s = &l->events[x->cmd->flags & CMD_FAST ? COMMAND_FAST : COMMAND_ANY];
+    struct series *s = &l->events[event];
     int64_t now = clock_wall_ms() / 1000;
     uint32_t ms = (uint32_t)MIN_OF(us / 1000, (uint64_t)UINT32_MAX);
 
@@ -66,6 +65,19 @@ void latency_note(struct exec *x, uint64_t us)
         s->count = MIN_OF(s->count + 1, (uint32_t)SAMPLES);
     }
     mutex_unlock(&l->mu);
+}
+
+void latency_note(struct exec *x, uint64_t us)
+{
+    note(x->w->front->latency, x->cmd->flags & CMD_FAST ? COMMAND_FAST : COMMAND_ANY, us);
+}
+
+void resp_front_swept(struct resp_front *f, uint64_t us)
+{
+    uint64_t threshold_ms = __atomic_load_n(&f->latency_ms, __ATOMIC_RELAXED);
+
+    if (threshold_ms != 0 && us / 1000 >= threshold_ms)
+        note(f->latency, EXPIRE_CYCLE, us);
 }
 
 /* NULL: nothing was noted under this name. Under the mutex. */
@@ -207,10 +219,9 @@ void cmd_latency_doctor(struct exec *x)
         for (uint32_t k = 0; k < s->count; k++)
             sum += sample_at(s, k)->ms;
         if (s->count != 0)
-            buf_printf(&b,
-                       "%s: %u seconds with slow ones, %llu ms on average, %u ms at worst. SLOWLOG GET shows "
-                       "which they were.\n",
-                       names[i], s->count, (unsigned long long)(sum / s->count), s->max_ms);
+            buf_printf(&b, "%s: %u seconds with slow ones, %llu ms on average, %u ms at worst. %s\n", names[i],
+                       s->count, (unsigned long long)(sum / s->count), s->max_ms,
+                       i == EXPIRE_CYCLE ? "Many keys expire at once." : "SLOWLOG GET shows which they were.");
     }
     mutex_unlock(&l->mu);
     if (threshold_ms == 0)

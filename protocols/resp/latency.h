@@ -1,7 +1,7 @@
 /* The latency monitor: https://redis.io/docs/management/optimization/latency-monitor
  *
- * Commands that took latency-monitor-threshold or longer, the worst of each second, under the names Redis has
- * for them. One mutex, taken when a command was that slow or somebody asks. Any worker. */
+ * Commands and sweeps of expired keys that took latency-monitor-threshold or longer, the worst of each second,
+ * under the names Redis has for them. One mutex, taken when one was that slow or somebody asks. Any thread. */
 #ifndef GM_RESP_LATENCY_H
 #define GM_RESP_LATENCY_H
 

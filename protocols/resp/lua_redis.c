@@ -6,6 +6,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "protocols/resp/acl.h"
+#include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/lua_state.h"
 #include "protocols/resp/script.h"
@@ -31,6 +32,35 @@ static int fail(lua_State *L, bool raise, const char *text)
 }
 
 /* ---- commands ---- */
+
+#define COUNTED "ignore_error_stats_update" /* a field of errors, as Redis names it */
+
+/* Returns or raises the error on top, which a command was answered with. */
+static int pass_on(lua_State *L, bool raise)
+{
+    lua_pushboolean(L, true);
+    lua_setfield(L, -2, COUNTED);
+    return raise ? lua_error(L) : 1;
+}
+
+bool lua_error_is_counted(lua_State *L)
+{
+    bool counted;
+
+    if (!lua_istable(L, -1))
+        return false;
+    lua_pushliteral(L, "err");
+    lua_rawget(L, -2);
+    counted = lua_isstring(L, -1);
+    if (counted) {
+        lua_pushliteral(L, COUNTED);
+        lua_rawget(L, -3);
+        counted = lua_toboolean(L, -1);
+        lua_pop(L, 1);
+    }
+    lua_pop(L, 1);
+    return counted;
+}
 
 /* Fills h->argv from the arguments on the stack, which keeps them alive. */
 static bool take_arguments(struct lua_home *h, lua_State *L, uint32_t n)
@@ -107,6 +137,9 @@ static const char *refuse(struct lua_home *h, struct exec *x)
     if ((c->flags & CMD_DENYOOM) && GM_UNLIKELY(h->over_memory) &&
         __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) != LUA_WROTE)
         return "-OOM command not allowed when used memory > 'maxmemory'.";
+    if ((c->flags & CMD_WRITE) && __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) != LUA_WROTE &&
+        exec_all_lack_followers(x))
+        return "-NOREPLICAS Not enough good replicas to write.";
     why = refuse_place(h, x);
     if (why != NULL || !(c->flags & CMD_WRITE))
         return why;
@@ -130,6 +163,8 @@ static int call(lua_State *L, bool raise)
         return fail(L, raise, "Please specify at least one argument for this redis lib call");
     if (!take_arguments(h, L, n))
         return fail(L, raise, "Lua redis lib command arguments must be strings or integers");
+    if (GM_UNLIKELY(h->long_run != NULL) && !busy_hold(h))
+        return fail(L, true, "Script killed by user with SCRIPT KILL...");
     buf_clear(&h->out);
     x = (struct exec){.s = h->x->s,
                       .w = h->w,
@@ -146,7 +181,10 @@ static int call(lua_State *L, bool raise)
     if (why != NULL) {
         if (x.cmd != NULL)
             metrics_count(h->w->front->rejected, x.cmd->id, 1);
-        return fail(L, raise, why);
+        lua_push_error(L, why, strlen(why));
+        why = why[0] == '-' ? why + 1 : "ERR ";
+        session_count_error(h->w, (const uint8_t *)why, strlen(why));
+        return pass_on(L, raise);
     }
     if (!exec_refuse_large(&x))
         exec_call(&x, clock_ticks());
@@ -155,7 +193,7 @@ static int call(lua_State *L, bool raise)
         return 0;
     lua_settop(L, 0); /* as many arguments as Lua allows leave no room for the answer */
     lua_push_reply(L, &h->out);
-    return raise && h->out.data[0] == '-' ? lua_error(L) : 1;
+    return h->out.data[0] == '-' ? pass_on(L, raise) : 1;
 }
 
 static int redis_call(lua_State *L)

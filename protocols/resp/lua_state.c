@@ -4,16 +4,14 @@
 #include <lualib.h>
 
 #include "base/budget.h"
-#include "base/clock.h"
 #include "base/mem.h"
-#include "config/config.h"
+#include "protocols/resp/busy.h"
 #include "protocols/resp/functions.h"
 #include "protocols/resp/script.h"
 
 #define HOOK_EVERY 1000 /* instructions */
 #define GARBAGE_MAX (16u << 20)
 #define CLAIM_EVERY (1u << 20)
-#define END_AFTER 10 /* times resp.busy_reply_threshold: then a script that has changed nothing is ended */
 
 int luaopen_cjson(lua_State *L); /* Debian's packages have no headers */
 int luaopen_bit(lua_State *L);
@@ -61,7 +59,6 @@ struct lua_home *lua_home_of(lua_State *L)
 static void hook(lua_State *L, lua_Debug *ar)
 {
     struct lua_home *h = lua_home_of(L);
-    struct resp_front *f = h->w->front;
 
     (void)ar;
     if (h->x == NULL) {
@@ -69,26 +66,12 @@ static void hook(lua_State *L, lua_Debug *ar)
             luaL_error(L, "FUNCTION LOAD timeout");
         return;
     }
+    busy_look(h);
     if (__atomic_load_n(&h->w->script_phase, __ATOMIC_ACQUIRE) == LUA_KILLED) {
         /* Behind a pcall it would go on: from now on every line fails. */
         lua_sethook(L, hook, LUA_MASKLINE | LUA_MASKCOUNT, 1);
         h->spent = true;
         luaL_error(L, "Script killed by user with SCRIPT KILL...");
-    }
-    if (f->o.config != NULL &&
-        clock_mono_ns() - h->began_ns >
-            END_AFTER * (uint64_t)CONFIG_GET(f->o.config, resp_busy_reply_threshold_ms) * 1000000) {
-        uint32_t runs = LUA_RUNS;
-
-        /* Clients of this worker cannot be heard, a SCRIPT KILL of theirs neither. */
-        __atomic_compare_exchange_n(&h->w->script_phase, &runs, LUA_KILLED, false, __ATOMIC_ACQ_REL,
-                                    __ATOMIC_RELAXED);
-    }
-    if (!h->told_busy && f->o.config != NULL &&
-        clock_mono_ns() - h->began_ns >
-            (uint64_t)CONFIG_GET(f->o.config, resp_busy_reply_threshold_ms) * 1000000) {
-        h->told_busy = true;
-        script_tell_busy(h);
     }
 }
 
@@ -107,6 +90,18 @@ static int is_readonly(lua_State *L)
     return luaL_error(L, "Attempt to modify a readonly table");
 }
 
+/* What getmetatable answers for a protected table: an empty one that cannot be written either. */
+static void push_sealed(lua_State *L)
+{
+    lua_newtable(L);
+    lua_createtable(L, 0, 2);
+    lua_pushcfunction(L, is_readonly);
+    lua_setfield(L, -2, "__newindex");
+    lua_pushboolean(L, false);
+    lua_setfield(L, -2, "__metatable");
+    lua_setmetatable(L, -2);
+}
+
 /* Replaces the table on top by an empty one that reads from it and cannot be written. */
 static void protect(lua_State *L)
 {
@@ -116,23 +111,40 @@ static void protect(lua_State *L)
     lua_setfield(L, -2, "__index");
     lua_pushcfunction(L, is_readonly);
     lua_setfield(L, -2, "__newindex");
-    lua_pushboolean(L, false);
+    push_sealed(L);
     lua_setfield(L, -2, "__metatable");
     lua_setmetatable(L, -2);
     lua_remove(L, -2);
 }
 
-static int safe_rawset(lua_State *L)
+/* Raises an error if the first argument is no table, or a protected one. */
+static void check_writable(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
-    luaL_checkany(L, 3);
     if (luaL_getmetafield(L, 1, "__newindex")) {
         if (lua_tocfunction(L, -1) == is_readonly) {
             lua_pushliteral(L, "Attempt to modify a readonly table");
-            return lua_error(L);
+            lua_error(L);
         }
         lua_pop(L, 1);
     }
+}
+
+static int safe_setmetatable(lua_State *L)
+{
+    check_writable(L);
+    luaL_argcheck(L, lua_type(L, 2) == LUA_TNIL || lua_istable(L, 2), 2, "nil or table expected");
+    if (luaL_getmetafield(L, 1, "__metatable"))
+        return luaL_error(L, "cannot change a protected metatable");
+    lua_settop(L, 2);
+    lua_setmetatable(L, 1);
+    return 1;
+}
+
+static int safe_rawset(lua_State *L)
+{
+    check_writable(L);
+    luaL_checkany(L, 3);
     lua_settop(L, 3);
     lua_rawset(L, 1);
     return 1;
@@ -306,6 +318,7 @@ static void open_all(lua_State *L)
         lua_setglobal(L, gone[i]);
     }
     lua_register(L, "rawset", safe_rawset);
+    lua_register(L, "setmetatable", safe_setmetatable);
     lua_register(L, "loadstring", safe_loadstring);
     lua_register(L, "load", safe_load);
     lua_register(L, "pcall", safe_pcall);

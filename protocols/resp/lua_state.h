@@ -40,7 +40,7 @@ struct lua_home {
     bool readonly, over_memory;
     bool limited; /* memory beyond LUA_MEMORY_MAX is refused */
     bool spent;   /* not to be used again */
-    bool told_busy;
+    struct long_run *long_run; /* owned: of a script that runs long (busy.c); NULL mostly */
     size_t memory;
     size_t kept;    /* of it, what the last collection left */
     size_t claimed; /* grown by since the budget was asked */
@@ -69,6 +69,9 @@ void lua_push_redis(lua_State *L);
 /* A table with the field `err`: "CODE words", or words that get the code ERR; a dash in front says that there
  * is a code. */
 void lua_push_error(lua_State *L, const char *text, size_t len);
+
+/* Whether the value on top is the error of a command that the script called: errorstats has that already. */
+bool lua_error_is_counted(lua_State *L);
 
 /* Pushes the value of one reply. */
 void lua_push_reply(lua_State *L, const struct buf *reply);

@@ -9,8 +9,12 @@ libresp_a_SOURCES = \
 	%D%/arguments.c \
 	%D%/aside.c \
 	%D%/aside.h \
+	%D%/away.c \
+	%D%/away.h \
 	%D%/blocked.c \
 	%D%/blocked.h \
+	%D%/busy.c \
+	%D%/busy.h \
 	%D%/change.c \
 	%D%/change.h \
 	%D%/cluster.c \

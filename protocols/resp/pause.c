@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/resp/away.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/migrate.h"
 #include "protocols/resp/script.h"
@@ -23,7 +24,11 @@ uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n)
 {
     struct resp_front *f = s->w->front;
     uint32_t mode = __atomic_load_n(&f->pause_mode, __ATOMIC_ACQUIRE);
+    enum away_verdict verdict = away_verdict(s);
 
+    s->w->hears_busy = verdict == AWAY_BUSY;
+    if (verdict != AWAY_RUN)
+        return verdict == AWAY_BUSY ? n : 0;
     if (mode & PAUSE_HELD)
         return transaction_in_pieces(s) || migrate_holds(s); /* then the command comes again, and held them itself */
     if (s->ctl || mode == PAUSE_NONE ||
@@ -38,6 +43,11 @@ uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n)
             return i;
     }
     return n;
+}
+
+bool pause_is_asked(const struct resp_front *f)
+{
+    return pause_holds_all(f) || clock_mono_us() < __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED);
 }
 
 /* ---- waiting ---- */
@@ -192,7 +202,7 @@ static void hear_end(struct worker *worker, struct mail *m)
     mem_free(n);
 }
 
-static void wake_all(struct resp_front *f)
+void pause_wake_all(struct resp_front *f)
 {
     for (unsigned i = 0; i < f->workers_count; i++) {
         struct pause_news *n = mem_zalloc(sizeof(*n));
@@ -212,7 +222,7 @@ void cmd_client_unpause(struct exec *x)
     __atomic_and_fetch(&f->pause_mode, PAUSE_HELD, __ATOMIC_RELEASE);
     mutex_unlock(&f->rare);
     partitions_set_expiry(f->o.partitions, EXPIRY_PAUSED, true);
-    wake_all(f);
+    pause_wake_all(f);
     reply_ok(&x->r);
 }
 
@@ -224,5 +234,5 @@ bool pause_hold(struct resp_front *f)
 void pause_let_go(struct resp_front *f)
 {
     __atomic_and_fetch(&f->pause_mode, ~PAUSE_HELD, __ATOMIC_ACQ_REL);
-    wake_all(f);
+    pause_wake_all(f);
 }

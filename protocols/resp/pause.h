@@ -12,10 +12,13 @@ enum pause_mode { PAUSE_NONE, PAUSE_WRITE, PAUSE_ALL };
 
 static inline bool pause_is_on(const struct resp_front *f)
 {
-    return GM_UNLIKELY(__atomic_load_n(&f->pause_mode, __ATOMIC_RELAXED) != PAUSE_NONE);
+    return GM_UNLIKELY((__atomic_load_n(&f->pause_mode, __ATOMIC_RELAXED) |
+                        __atomic_load_n(&f->away, __ATOMIC_RELAXED)) != 0);
 }
-/* How many of these requests, from the first on, need not wait. */
+/* How many of these requests, from the first on, need not wait, for a pause or for a long command (away.h). */
 uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n);
+/* By CLIENT PAUSE, or by who holds all commands. */
+bool pause_is_asked(const struct resp_front *f);
 /* The session waits: its input is paused and goes on behind the pause. */
 void pause_wait(struct session *s);
 void pause_forget(struct session *s); /* it goes away */
@@ -32,6 +35,8 @@ static inline bool pause_holds_all(const struct resp_front *f)
     return __atomic_load_n(&f->pause_mode, __ATOMIC_SEQ_CST) & PAUSE_HELD;
 }
 void pause_let_go(struct resp_front *f);
+/* All that wait are looked at again. */
+void pause_wake_all(struct resp_front *f);
 void pause_worker_init(struct resp_worker *w);
 
 #endif

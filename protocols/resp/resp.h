@@ -31,6 +31,7 @@ struct resp_options {
     struct partitions *partitions;
     struct log_store *store;
     struct config *config; /* NULL: the defaults (tests) */
+    const char *config_file; /* for CONFIG REWRITE, borrowed for ever; NULL: there is none */
     const char *run_id;    /* 40 hex digits, borrowed for ever; NULL: made up at random */
     uint16_t tcp_port;     /* shown by INFO and CLUSTER-aware clients; 0 until known: resp_front_set_port */
     resp_admin_submit *admin; /* GOMSG; NULL: unknown command */
@@ -59,6 +60,8 @@ struct resp_options {
 
 /* 0 or ERR_*. *options is copied. */
 int resp_front_new(const struct resp_options *options, struct resp_front **ret);
+/* Takes over the option resp.parameters; before workers_start. ERR_INVALID: diagnostics say what is wrong. */
+int resp_front_configure(struct resp_front *f);
 void resp_front_set_port(struct resp_front *f, uint16_t port); /* before workers_start */
 void resp_front_set_replication(struct resp_front *f, struct replication *r); /* cluster mode: before partitions are ready */
 /* A message published on another node (what `cast` was given there). Any worker. ERR_MALFORMED. */
@@ -66,7 +69,7 @@ int resp_front_receive(struct resp_front *f, struct slice message);
 /* A key has expired, or is evicted, and is being removed; under its partition's lock. Any thread. */
 void resp_front_lapsed(struct resp_front *f, uint32_t db, struct slice key, enum kv_lapse how);
 /* A key has changed in any way, or with data NULL a whole database; while somebody heeds it. The same. */
-void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key);
+void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key, bool expired);
 /* A command has made a key; while somebody wants to know (kv_forms.tell_created). The same. */
 void resp_front_created(struct resp_front *f, uint32_t db, struct slice key);
 /* A snapshot of every partition, which LASTSAVE and INFO tell of; done(arg, err) on a background thread. Any thread. */
@@ -80,6 +83,11 @@ void resp_front_users_changed(struct resp_front *f, bool known);
 /* A setting of the topology has changed, or all of them were received: SWAPDB's order of databases is one. Any
  * thread. */
 void resp_front_settings_changed(struct resp_front *f);
+/* A sweep of expired keys took so long, for LATENCY. Any thread. */
+void resp_front_swept(struct resp_front *f, uint64_t us);
+/* The node ends: DEBUG SLEEP does too, and a script that runs long; one that has written ends the process.
+ * Any thread; f may be NULL. */
+void resp_front_stop(struct resp_front *f);
 /* After workers_stop. */
 void resp_front_free(struct resp_front *f);
 

@@ -2,10 +2,12 @@
 
 #include <lauxlib.h>
 #include <openssl/evp.h>
+#include <time.h>
 
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/functions.h"
 #include "protocols/resp/handlers.h"
@@ -31,15 +33,7 @@ struct scripts {
     struct strmap known GUARDED_BY(mutex);
     struct list by_eval GUARDED_BY(mutex); /* oldest first */
     uint32_t by_eval_count GUARDED_BY(mutex);
-    uint64_t flushes;                /* atomic */
-    uint32_t busy;                   /* atomic: scripts beyond resp.busy_reply_threshold */
-    struct running {                 /* one of them */
-        const struct lua_home *home; /* NULL: none; borrowed while it runs */
-        char *name;                  /* owned */
-        struct buf command;          /* owned: lslices */
-        uint32_t argc;
-        uint64_t began_ns;
-    } running GUARDED_BY(mutex);
+    uint64_t flushes; /* atomic */
 };
 
 void sha1_hex(struct slice text, char ret[SHA1_HEX + 1])
@@ -87,8 +81,6 @@ void scripts_free(struct scripts *s)
         return;
     mutex_lock(&s->mutex);
     forget_all(s);
-    mem_free(s->running.name);
-    buf_fini(&s->running.command);
     mutex_unlock(&s->mutex);
     mutex_fini(&s->mutex);
     mem_free(s);
@@ -393,57 +385,6 @@ static struct lua_compiled *by_text(struct exec *x, struct lua_home *h, struct s
 
 /* ---- running ---- */
 
-static void note_running(struct lua_home *h)
-{
-    struct scripts *s = h->w->front->scripts;
-    struct running *r = &s->running;
-
-    mutex_lock(&s->mutex);
-    mem_free(r->name);
-    buf_clear(&r->command);
-    r->home = h;
-    r->name = mem_strdup(h->name);
-    r->argc = h->x->argc;
-    r->began_ns = h->began_ns;
-    for (uint32_t i = 0; i < h->x->argc; i++)
-        buf_put_lslice(&r->command, h->x->argv[i]);
-    mutex_unlock(&s->mutex);
-}
-
-static void busy_no_more(struct lua_home *h)
-{
-    struct scripts *s = h->w->front->scripts;
-
-    __atomic_sub_fetch(&s->busy, 1, __ATOMIC_RELAXED);
-    mutex_lock(&s->mutex);
-    if (s->running.home == h)
-        s->running.home = NULL;
-    mutex_unlock(&s->mutex);
-}
-
-void script_reply_running(struct resp_front *f, struct reply *r)
-{
-    struct scripts *s = f->scripts;
-    struct reader rd;
-
-    mutex_lock(&s->mutex);
-    if (s->running.home == NULL) {
-        reply_null(r);
-    } else {
-        reply_map(r, 3);
-        reply_bulk_str(r, "name");
-        reply_bulk_str(r, s->running.name);
-        reply_bulk_str(r, "command");
-        reply_array(r, s->running.argc);
-        rd = reader_of(buf_slice(&s->running.command));
-        for (uint32_t i = 0; i < s->running.argc; i++)
-            reply_bulk(r, reader_lslice(&rd));
-        reply_bulk_str(r, "duration_ms");
-        reply_int(r, (int64_t)((clock_mono_ns() - s->running.began_ns) / 1000000));
-    }
-    mutex_unlock(&s->mutex);
-}
-
 /* All partitions there are, in a cluster all that are led here. */
 static bool enter_all(struct exec *x)
 {
@@ -486,6 +427,13 @@ static void set_arguments(lua_State *L, const char *name, const struct slice *ar
     lua_rawset(L, LUA_AT_GLOBALS);
 }
 
+/* Without the table's metamethods: the script is over, and nothing would catch their errors. */
+static void push_field(lua_State *L, int table, const char *name)
+{
+    lua_pushstring(L, name);
+    lua_rawget(L, table - 1);
+}
+
 /* What a script raised stands on top. */
 static void reply_raised(struct lua_home *h, struct reply *r, const char *name)
 {
@@ -499,9 +447,9 @@ static void reply_raised(struct lua_home *h, struct reply *r, const char *name)
         lua_pop(L, 1);
         return;
     }
-    lua_getfield(L, -1, "err");
-    lua_getfield(L, -2, "source");
-    lua_getfield(L, -3, "line");
+    push_field(L, -1, "err");
+    push_field(L, -2, "source");
+    push_field(L, -3, "line");
     err = lua_tostring(L, -3);
     source = lua_tostring(L, -2);
     buf_put_str(&text, err != NULL ? err : "ERR unknown error");
@@ -531,7 +479,7 @@ static void run(struct exec *x, struct lua_home *h, const struct script_entry *c
 {
     struct resp_front *f = x->w->front;
     uint32_t db = x->s->db;
-    bool wrote;
+    bool wrote, lost;
     int err;
 
     h->x = x;
@@ -556,15 +504,18 @@ static void run(struct exec *x, struct lua_home *h, const struct script_entry *c
     h->limited = true;
     err = lua_pcall(h->L, c->is_function ? 2 : 0, 1, LUA_AT_HANDLER);
     h->limited = false;
+    lost = GM_UNLIKELY(h->long_run != NULL) && !busy_end(h);
     wrote = __atomic_exchange_n(&x->w->script_phase, LUA_IDLE, __ATOMIC_ACQ_REL) == LUA_WROTE;
-    if (h->told_busy)
-        busy_no_more(h);
-    h->told_busy = false;
     x->s->db = db;
-    if (err != 0)
+    x->error_counted = !lost && lua_error_is_counted(h->L);
+    if (GM_UNLIKELY(lost)) {
+        lua_pop(h->L, 1);
+        reply_error(&x->r, BUSY_LOST);
+    } else if (err != 0) {
         reply_raised(h, &x->r, c->name);
-    else
+    } else {
         reply_value(h, &x->r, wrote);
+    }
     h->x = NULL;
     lua_home_tidy(h);
 }
@@ -584,6 +535,10 @@ static bool refuse_script(struct exec *x, const struct script_entry *c)
         return false;
     if (x->cmd->flags & CMD_READONLY) {
         reply_error(&x->r, "ERR Can not execute a script with write flag using *_ro command.");
+        return true;
+    }
+    if (exec_all_lack_followers(x)) {
+        reply_err(&x->r, ERR_NO_REPLICAS);
         return true;
     }
     if (!(c->flags & FLAG_ALLOW_OOM) && __atomic_load_n(&f->over_memory, __ATOMIC_RELAXED)) {
@@ -644,48 +599,16 @@ void cmd_evalsha(struct exec *x)
         by_sha(x, NULL, x->argv[1]);
 }
 
-/* ---- busy ---- */
-
-bool script_is_busy(const struct resp_front *f)
+bool script_sleep(struct resp_worker *w, uint64_t us)
 {
-    return __atomic_load_n(&f->scripts->busy, __ATOMIC_RELAXED) != 0;
-}
+    struct lua_home *h = w->lua != NULL && w->lua->x != NULL ? w->lua : w->functions->home;
+    uint64_t until = clock_mono_us() + us;
 
-struct busy_news {
-    struct mail mail;
-    struct resp_worker *w;
-};
-
-static void wake(struct conn *c, void *arg)
-{
-    struct session *s = session_find(arg, c->id);
-
-    if (s != NULL)
-        partition_park_cancel(&s->park); /* its command runs again, and is answered BUSY */
-}
-
-static void hear_busy(struct worker *worker, struct mail *m)
-{
-    struct busy_news *n = CONTAINER_OF(m, struct busy_news, mail);
-
-    if (script_is_busy(n->w->front))
-        worker_each_conn(worker, wake, n->w);
-    mem_free(n);
-}
-
-void script_tell_busy(struct lua_home *h)
-{
-    struct resp_front *f = h->w->front;
-
-    note_running(h);
-    __atomic_add_fetch(&f->scripts->busy, 1, __ATOMIC_RELAXED);
-    for (unsigned i = 0; i < f->workers_count; i++) {
-        struct busy_news *n = mem_zalloc(sizeof(*n));
-
-        n->mail.deliver = hear_busy;
-        n->w = &f->workers[i];
-        worker_post(n->w->worker, &n->mail);
+    while (clock_mono_us() < until && __atomic_load_n(&w->script_phase, __ATOMIC_RELAXED) != LUA_KILLED) {
+        nanosleep(&(struct timespec){0, 1000000}, NULL);
+        busy_look(h);
     }
+    return h->long_run == NULL || busy_hold(h);
 }
 
 /* ---- SCRIPT ---- */
@@ -704,6 +627,16 @@ void cmd_script_load(struct exec *x)
     }
     know(x->w->front->scripts, sha, x->argv[2], true);
     reply_bulk_str(&x->r, sha);
+}
+
+void cmd_script_debug(struct exec *x)
+{
+    if (exec_arg_is(x, 2, "no"))
+        reply_ok(&x->r); /* it is off */
+    else if (exec_arg_is(x, 2, "yes") || exec_arg_is(x, 2, "sync"))
+        reply_error(&x->r, "ERR there is no debugger for scripts here: MONITOR shows their commands");
+    else
+        reply_error(&x->r, "ERR Use SCRIPT DEBUG YES/SYNC/NO");
 }
 
 void cmd_script_exists(struct exec *x)
@@ -730,29 +663,4 @@ void cmd_script_flush(struct exec *x)
     __atomic_add_fetch(&s->flushes, 1, __ATOMIC_RELEASE);
     mutex_unlock(&s->mutex);
     reply_ok(&x->r);
-}
-
-void cmd_script_kill(struct exec *x)
-{
-    struct resp_front *f = x->w->front;
-    unsigned killed = 0, wrote = 0;
-
-    for (unsigned i = 0; i < f->workers_count; i++) {
-        uint32_t runs = LUA_RUNS;
-
-        if (__atomic_compare_exchange_n(&f->workers[i].script_phase, &runs, LUA_KILLED, false,
-                                        __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
-            killed++;
-        else if (runs == LUA_WROTE)
-            wrote++;
-    }
-    if (killed > 0)
-        reply_ok(&x->r);
-    else if (wrote > 0)
-        reply_error(&x->r,
-                    "UNKILLABLE Sorry the script already executed write commands against the dataset. You "
-                    "can either wait the "
-                    "script termination or kill the server in a hard way using the SHUTDOWN NOSAVE command.");
-    else
-        reply_error(&x->r, "NOTBUSY No scripts in execution right now.");
 }

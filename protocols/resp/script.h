@@ -17,8 +17,6 @@
 struct command;
 struct exec;
 struct lua_home;
-struct reply;
-struct resp_front;
 struct resp_worker;
 struct scripts;
 
@@ -38,17 +36,12 @@ bool script_keys_ok(struct exec *x, int64_t keys);
 /* Enters the partitions, runs it and replies; or refuses, or is parked. Its interpreter may be spent
  * afterwards. */
 void script_execute(struct exec *x, struct lua_home *h, const struct script_entry *e, uint32_t keys);
-/* One that runs longer than resp.busy_reply_threshold: name, command and time; null without. */
-void script_reply_running(struct resp_front *f, struct reply *r);
+/* DEBUG SLEEP within the script that runs. False: it has lost its partitions meanwhile (busy.h). */
+bool script_sleep(struct resp_worker *w, uint64_t us);
 
 struct scripts *scripts_new(void);
 void scripts_free(struct scripts *s);
 uint32_t scripts_count(struct scripts *s); /* known now */
-/* A script has run longer than resp.busy_reply_threshold: who waits for its partitions hears BUSY from now
- * on. */
-void script_tell_busy(struct lua_home *h);
-/* Whether one has. */
-bool script_is_busy(const struct resp_front *f);
 /* It can only use the keys it is given (script_keys.c); false: perhaps others. */
 bool script_keeps_to_keys(struct slice text);
 /* The flags of a command, CMD_…, where one that runs a script or a function changes nothing if that says

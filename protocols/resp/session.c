@@ -137,6 +137,8 @@ static void session_hangup(struct conn *c)
 
     if ((!s->waiting && !pause_waits(s)) || s->keys != NULL || s->aside != NULL || s->migration != NULL || transaction_in_pieces(s))
         return;
+    if (!s->waiting && !pause_is_asked(s->w->front)) /* it waits for a long command */
+        return;
     conn_abort(c, ERR_CLOSED);
 }
 
@@ -222,6 +224,7 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
         uint32_t n = 0, ran;
         int err;
 
+        w->hears_busy = false;
         if (GM_UNLIKELY(conn_output_full(c))) {
             if (!s->full) {
                 s->full = true;
@@ -310,6 +313,7 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
 
     worker_note_reply(c->worker);
     w->current = s;
+    w->current_len = len;
     if (GM_UNLIKELY(hold_wanted(w->front)))
         hold_begin(s);
     n = read_commands(s, data, len);

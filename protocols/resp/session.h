@@ -30,7 +30,9 @@ struct acl;
 struct acl_log;
 struct acl_rules;
 struct aside;
+struct away;
 struct blocked;
+struct busy;
 struct cluster_retry;
 struct keys_job;
 struct latency;
@@ -120,6 +122,10 @@ struct resp_worker {
     struct log_hold *hold;        /* of the input call that runs now */
     struct log_hold *spare_hold;  /* owned */
     struct session *current;      /* whose input call runs now; NULL: none */
+    size_t current_len;           /* bytes that it was given */
+    struct away *away;            /* owned: the loop turns within a long command; NULL mostly */
+    bool hears_busy;              /* the commands in hand came while a script was busy */
+    uint64_t busy_heard;          /* atomic; busy.c */
     struct list monitors, tracks, paused; /* sessions that are shown everything, that track, that wait for the end of a pause */
     uint32_t monitors_now;        /* atomic */
     struct io_timer pause_timer;
@@ -147,6 +153,7 @@ struct resp_front {
     struct slowlog *slowlog;     /* owned */
     struct acl_log *acl_log;     /* owned */
     struct scripts *scripts;     /* owned */
+    struct busy *busy;           /* owned */
     struct saves *saves;         /* owned */
     struct latency *latency;     /* owned */
     struct tracking *tracking;   /* owned */
@@ -168,6 +175,10 @@ struct resp_front {
     uint64_t slow_us;                  /* atomic; slowlog-log-slower-than, UINT64_MAX: never */
     uint64_t latency_ms;               /* atomic; latency-monitor-threshold, 0: off */
     uint32_t pause_mode;               /* atomic; enum pause_mode, and PAUSE_HELD */
+    uint32_t away, sleepers;           /* atomic; workers within a long command, and those in DEBUG SLEEP (away.h) */
+    uint32_t busy_count;               /* atomic; busy.h */
+    uint32_t min_replicas;             /* atomic; min-replicas-to-write */
+    bool stopping;                     /* atomic; resp_front_stop */
     uint8_t databases[KV_DATABASES];   /* atomic; databases.h */
     uint32_t monitors;                 /* atomic; connections that said MONITOR */
     uint64_t pause_until_us;           /* atomic */

@@ -71,7 +71,10 @@ bool slowlog_hides(const struct exec *x, uint32_t i)
     if (x->cmd->handler == cmd_acl_setuser)
         return i > 1;
     if (x->cmd->handler == cmd_config_set)
-        return i > 2 && i % 2 == 1 && exec_arg_is(x, i - 1, "requirepass");
+        return i > 2 && i % 2 == 1 &&
+               (exec_arg_is(x, i - 1, "requirepass") || exec_arg_is(x, i - 1, "masterauth") ||
+                exec_arg_is(x, i - 1, "masteruser") || exec_arg_is(x, i - 1, "tls-key-file-pass") ||
+                exec_arg_is(x, i - 1, "tls-client-key-file-pass"));
     if (x->cmd->handler == cmd_migrate)
         return i > 6 && (exec_arg_is(x, i - 1, "auth") || exec_arg_is(x, i - 1, "auth2") || exec_arg_is(x, i - 2, "auth2"));
     if (x->cmd->handler != cmd_hello)

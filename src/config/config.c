@@ -44,7 +44,7 @@ void config_set_source(struct config *cfg, unsigned index, enum source_kind kind
     *s = (struct config_source){.kind = kind, .line = line, .file = file == NULL ? NULL : mem_strdup(file)};
 }
 
-static struct config *config_new(void)
+struct config *config_new(void)
 {
     struct config *cfg = mem_zalloc(sizeof(*cfg));
 
@@ -378,7 +378,7 @@ static void print_scalar(const char *text, struct buf *out)
     buf_put_u8(out, '\'');
 }
 
-static void print_value(const struct option *o, const union value *v, struct buf *out)
+void config_print_value(const struct option *o, const union value *v, struct buf *out)
 {
     struct buf text = {0};
 
@@ -426,7 +426,7 @@ void config_print(const struct config *cfg, bool defaults, struct buf *out)
                    : o->cluster_only ? ". In a cluster"
                                      : "",
                    hidden ? "# " : "", o->name);
-        print_value(o, &v, out);
+        config_print_value(o, &v, out);
         buf_put_u8(out, '\n');
     }
     config_free(fresh);
@@ -471,6 +471,17 @@ int config_get_source(const struct config *cfg, const char *name, struct buf *ou
         print_source(s, out);
     mutex_unlock(&change_lock);
     return 0;
+}
+
+bool config_changed_running(const struct config *cfg, unsigned index, union value *ret)
+{
+    bool changed;
+
+    mutex_lock(&change_lock);
+    changed = cfg->sources[index].kind == SOURCE_RUNTIME && !cfg->sources[index].shared;
+    *ret = value_load(&options[index], cfg);
+    mutex_unlock(&change_lock);
+    return changed;
 }
 
 void config_on_change(struct config *cfg, void (*changed)(void *arg), void *arg)

@@ -101,6 +101,10 @@ int config_set(struct config *cfg, const char *name, const char *value, struct b
 /* SIGHUP: takes over what `next` has for reloadable options; one line a change in `report`, also for those
  * that wait for a restart. Any thread; `next` stays the caller's. */
 void config_reload(struct config *cfg, const struct config *next, struct buf *report);
+/* Writes into `file` the options that were changed while running, but for the cluster's, and `value` for the
+ * option `name`. Its other lines stay. 0, or ERR_* with the reason in errors. Any thread that may block. */
+int config_rewrite(const struct config *cfg, const char *file, const char *name, const char *value,
+                   struct buf *errors);
 /* `changed` runs after each config_set and config_reload, on its thread, one at a time and in the order of the changes: whoever had to copy a value takes the new one over there, whichever way it
  * came. It may take locks, but must not change options. To be set before another thread may change any. */
 void config_on_change(struct config *cfg, void (*changed)(void *arg), void *arg);

@@ -78,6 +78,13 @@ void value_store(const struct option *o, struct config *cfg, union value v);
 /* Whether the option has its default, also when a file says so. */
 bool config_is_default(const struct config *cfg, unsigned index);
 
+/* With the defaults. */
+struct config *config_new(void);
+/* By config_set, and not the cluster's; *ret is a number then. */
+bool config_changed_running(const struct config *cfg, unsigned index, union value *ret);
+/* As it stands in a file. */
+void config_print_value(const struct option *o, const union value *v, struct buf *out);
+
 /* reach.c: listeners that nobody set, of a node whose seeds are other machines. */
 void config_reach(struct config *cfg);
 

@@ -132,7 +132,7 @@ static void stop_reading(struct conn_impl *c)
 
 static void start_reading(struct conn_impl *c)
 {
-    if (c->read_stopped && !c->eof && !c->dead) {
+    if (c->read_stopped && !c->eof && !c->dead && !c->away) {
         c->read_stopped = false;
         ev_io_start(c->pub.worker->loop, &c->rio);
     }
@@ -149,6 +149,14 @@ static size_t give_input(struct conn_impl *c, const uint8_t **data_io, size_t le
     c->in_input = true;
     n = c->pub.ops->input(&c->pub, *data_io, len);
     c->in_input = false;
+    if (GM_UNLIKELY(c->was_away)) {
+        struct buf *late = &c->pub.worker->away_out;
+
+        c->was_away = false;
+        if (late->len != 0)
+            conn_write(&c->pub, late->data, late->len);
+        buf_fini(late);
+    }
     if (c->dead || c->closing)
         return 0;
     if (n < 0) {
@@ -320,17 +328,21 @@ static void give_ahead(const struct ahead *a)
 
 void conn_run_ahead(struct worker *w)
 {
-    struct ahead a[AHEAD];
-    unsigned n = w->ahead_count;
+    const struct ahead *last;
 
-    if (n == 0)
+    if (w->ahead_count == 0)
         return;
-    memcpy(a, w->ahead, sizeof(a));
-    w->ahead_count = 0;
-    if (!a[n - 1].c->dead)
-        a[n - 1].c->pub.ops->foresee(&a[n - 1].c->pub, a[n - 1].data, a[n - 1].len, FORESEE_REST);
-    for (unsigned i = 0; i < n; i++)
-        give_ahead(&a[i]);
+    last = &w->ahead[w->ahead_count - 1];
+    if (!last->c->dead)
+        last->c->pub.ops->foresee(&last->c->pub, last->data, last->len, FORESEE_REST);
+    /* One by one: the loop may turn within the input of one, and then gives the others theirs. */
+    while (w->ahead_count > 0) {
+        struct ahead oldest = w->ahead[0];
+
+        w->ahead_count--;
+        memmove(w->ahead, w->ahead + 1, sizeof(w->ahead[0]) * (AHEAD - 1));
+        give_ahead(&oldest);
+    }
 }
 
 /* False: not for this connection, or there is nobody to wait for. */
@@ -463,6 +475,52 @@ struct buf conn_take_input(struct conn *conn)
     return taken;
 }
 
+size_t conn_input_kept(const struct conn *conn, size_t *ret_room)
+{
+    const struct conn_impl *c = conn_impl(conn);
+
+    *ret_room = c->in.cap - c->in.len;
+    return c->in.len - c->used;
+}
+
+/* ---- stepping away ---- */
+
+void conn_step_away(struct conn *conn)
+{
+    struct conn_impl *c = conn_impl(conn);
+    struct worker *w = conn->worker;
+
+    CHECK(c->in_input && w->away_read_buf == NULL);
+    c->away = c->was_away = true;
+    c->pauses++;
+    stop_reading(c);
+    ev_io_stop(w->loop, &c->wio);
+    /* Its message lies in one of these, or in its own. */
+    w->away_read_buf = w->read_buf;
+    w->away_ahead_buf = w->ahead_buf;
+    w->read_buf = mem_alloc(w->read_buf_size);
+    w->ahead_buf = mem_alloc((AHEAD + 1) * AHEAD_BYTES);
+}
+
+void conn_come_back(struct conn *conn)
+{
+    struct conn_impl *c = conn_impl(conn);
+    struct worker *w = conn->worker;
+
+    CHECK(c->away);
+    mem_free(w->read_buf);
+    mem_free(w->ahead_buf);
+    w->read_buf = w->away_read_buf;
+    w->ahead_buf = w->away_ahead_buf;
+    w->away_read_buf = w->away_ahead_buf = NULL;
+    c->away = false;
+    c->pauses--;
+    start_reading(c);
+    output_ready(c);
+    if (c->dead && !list_linked(&c->dead_node))
+        list_push_back(&w->dead, &c->dead_node);
+}
+
 /* ---- pausing ---- */
 
 void conn_pause_input(struct conn *conn)
@@ -497,13 +555,11 @@ bool conn_input_paused(const struct conn *conn)
 
 void conn_run_resumes(struct worker *w)
 {
-    struct list now, *n;
+    struct list *n;
 
-    if (list_empty(&w->resumes))
-        return;
-    list_init(&now);
-    list_splice(&now, &w->resumes);
-    while ((n = list_pop_front(&now)) != NULL) {
+    if (!list_empty(&w->resumes))
+        list_splice(&w->resuming, &w->resumes);
+    while ((n = list_pop_front(&w->resuming)) != NULL) {
         struct conn_impl *c = LIST_ENTRY(n, struct conn_impl, resume);
 
         if (c->dead || c->closing || c->pauses > 0)
@@ -714,6 +770,8 @@ void conn_finish_dead(struct worker *w)
     while ((n = list_pop_front(&w->dead)) != NULL) {
         struct conn_impl *c = LIST_ENTRY(n, struct conn_impl, dead_node);
 
+        if (GM_UNLIKELY(c->away))
+            continue; /* until it comes back */
         CHECK(!c->in_input);
         if (c->opened && c->pub.ops->closed != NULL)
             c->pub.ops->closed(&c->pub, c->reason);
@@ -783,7 +841,7 @@ void conn_wheel_tick(struct worker *w)
     LIST_FOREACH_SAFE (n, &w->wheel[slot]) {
         struct conn_impl *c = LIST_ENTRY(n, struct conn_impl, wheel);
 
-        if (!c->dead)
+        if (!c->dead && !c->away)
             look_at(c, w->now_us);
     }
 }

@@ -132,6 +132,14 @@ void conn_want_input(struct conn *c, size_t n);
 /* From `input`, with a message that came in more than one piece: the memory it lies in is the caller's from here on. It stays valid, and unfreed, until
  * `input` has returned. Empty when that memory was taken before, with an earlier message. */
 struct buf conn_take_input(struct conn *c);
+/* Bytes that came and were not consumed, outside of `input`; *ret_room: what their buffer takes beyond. */
+size_t conn_input_kept(const struct conn *c, size_t *ret_room);
+
+/* From `input`, for a message that takes long and cannot be put down: between these two, worker_serve_others may
+ * be called. The connection neither reads, sends nor is freed meanwhile; its input and the buffer that conn_out
+ * gave stay as they are. What is written to it in between follows when `input` has returned. One a worker. */
+void conn_step_away(struct conn *c);
+void conn_come_back(struct conn *c);
 
 /* ---- ending
  * --------------------------------------------------------------------------------------------------- */

@@ -84,6 +84,8 @@ struct conn_impl {
     bool behind : 1;     /* paused until no hold is open */
     bool kept : 1;       /* conn_keep */
     bool bulky : 1;      /* more comes at once than is worth reading ahead */
+    bool away : 1;       /* conn_step_away */
+    bool was_away : 1;   /* in this call of `input`: worker->away_out is its */
     uint8_t peer_family; /* AF_INET, AF_INET6, AF_UNIX */
     uint16_t peer_port;
     uint32_t pauses;
@@ -160,6 +162,7 @@ struct worker {
 
     /* connections */
     struct list conns, resumes, dead;
+    struct list resuming; /* of `resumes`, those whose turn this is */
     struct conn_impl *dirty;
     struct list wheel[WHEEL_SLOTS];
     unsigned wheel_at, wheel_next;
@@ -169,6 +172,8 @@ struct worker {
     struct ahead ahead[AHEAD]; /* the older first */
     unsigned ahead_count, ahead_at;
     uint8_t *ahead_buf; /* owned: AHEAD + 1 pieces, used in turn */
+    uint8_t *away_read_buf, *away_ahead_buf; /* owned: those two, put by while a connection is away */
+    struct buf away_out;                     /* what others have written to that one */
     struct buf sink; /* output of the dead goes here */
     struct seg *pool_mem, *pool_plain;
     unsigned pool_mem_count, pool_plain_count;

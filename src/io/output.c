@@ -169,7 +169,7 @@ static void close_unread(struct conn_impl *c)
 bool conn_may_push(struct conn *conn)
 {
     struct conn_impl *c = conn_impl(conn);
-    uint64_t waiting = output_end(c) - c->sent;
+    uint64_t waiting = output_end(c) - c->sent + (c->away ? conn->worker->away_out.len : 0);
 
     if (c->dead)
         return false;
@@ -195,7 +195,7 @@ struct buf *conn_out(struct conn *conn)
     struct conn_impl *c = conn_impl(conn);
     struct seg *s = c->tail;
 
-    if (GM_LIKELY(s != NULL && s->kind == SEG_MEM && s->mem.len < OUT_BUF_KEEP && !c->dead)) {
+    if (GM_LIKELY(s != NULL && s->kind == SEG_MEM && s->mem.len < OUT_BUF_KEEP && !c->dead && !c->away)) {
         output_mark_dirty(c);
         return &s->mem;
     }
@@ -203,6 +203,8 @@ struct buf *conn_out(struct conn *conn)
         buf_clear(&c->pub.worker->sink);
         return &c->pub.worker->sink;
     }
+    if (GM_UNLIKELY(c->away))
+        return &c->pub.worker->away_out;
     s = seg_take(c->pub.worker, SEG_MEM);
     buf_reserve(&s->mem, OUT_BUF_FIRST);
     push_seg(c, s);
@@ -220,6 +222,7 @@ static struct seg *borrow(struct conn_impl *c, enum seg_kind kind, size_t n, voi
             release(arg);
         return NULL;
     }
+    CHECK(!c->away);
     s = seg_take(c->pub.worker, kind);
     s->len = n;
     s->release = release;
@@ -231,8 +234,13 @@ static struct seg *borrow(struct conn_impl *c, enum seg_kind kind, size_t n, voi
 
 void conn_write_ref(struct conn *conn, const void *data, size_t n, void (*release)(void *arg), void *arg)
 {
-    struct seg *s = borrow(conn_impl(conn), SEG_REF, n, release, arg);
+    struct seg *s;
 
+    if (GM_UNLIKELY(conn_impl(conn)->away)) {
+        conn_write(conn, data, n);
+        n = 0;
+    }
+    s = borrow(conn_impl(conn), SEG_REF, n, release, arg);
     if (s != NULL)
         s->ref = data;
 }
@@ -571,7 +579,7 @@ void output_write_dirty(struct worker *w)
             __builtin_prefetch(next->tail);
         c->dirty = false;
         c->dirty_next = NULL;
-        if (!c->dead && (!c->write_blocked || c->closing || output_end(c) - c->sent > soft_max(c)))
+        if (!c->dead && !c->away && (!c->write_blocked || c->closing || output_end(c) - c->sent > soft_max(c)))
             flush_and_follow_up(c);
         c = next;
     }

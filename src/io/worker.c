@@ -260,6 +260,27 @@ static void turn(struct ev_loop *loop)
     before_poll(w);
 }
 
+static void end_wait(struct ev_loop *loop, ev_timer *watcher, int revents)
+{
+    (void)loop;
+    (void)watcher;
+    (void)revents;
+}
+
+void worker_serve_others(struct worker *w, unsigned wait_ms)
+{
+    ev_timer timer;
+
+    CHECK(worker_is_here(w) && w->away_read_buf != NULL);
+    ev_timer_init(&timer, end_wait, wait_ms / 1000.0, 0.0);
+    if (wait_ms != 0)
+        ev_timer_start(w->loop, &timer);
+    atomic_fetch_add_explicit(&w->quiescent, 1, memory_order_release); /* even, as between two turns */
+    ev_run(w->loop, wait_ms != 0 ? EVRUN_ONCE : EVRUN_NOWAIT);
+    atomic_fetch_add_explicit(&w->quiescent, 1, memory_order_seq_cst);
+    ev_timer_stop(w->loop, &timer);
+}
+
 static void wake_up(struct ev_loop *loop, ev_async *watcher, int revents)
 {
     /* Its work is to end the poll; before_poll looks at everything. */
@@ -314,6 +335,7 @@ static int worker_init(struct worker *w, struct workers *ws, unsigned index, siz
     list_init(&w->once);
     list_init(&w->conns);
     list_init(&w->resumes);
+    list_init(&w->resuming);
     list_init(&w->dead);
     for (unsigned i = 0; i < WHEEL_SLOTS; i++)
         list_init(&w->wheel[i]);

@@ -90,6 +90,10 @@ struct worker_stats {
 };
 void worker_get_stats(const struct worker *w, struct worker_stats *ret);
 
+/* From the `input` of a connection that has stepped away (conn.h): the loop turns for all others, and waits at
+ * most so long for something to do. Views that were read before are not valid behind it. */
+void worker_serve_others(struct worker *w, unsigned wait_ms);
+
 /* ---- turn-end hooks
  * ------------------------------------------------------------------------------------------- */
 struct worker_hook {

@@ -30,8 +30,8 @@ static bool expire_hold(struct partition *p)
     bool more;
 
     partition_enter_background(p, 0, &g);
-    if (!partition_writes(p)) {
-        partition_leave(&g); /* it stopped leading meanwhile */
+    if (!partition_writes(p) || partition_keys_rest(p)) {
+        partition_leave(&g); /* it stopped leading meanwhile, or keys are to stay */
         return false;
     }
     begun = clock_mono_us();
@@ -65,7 +65,7 @@ void partition_expire_along(struct partition_guard *g)
     struct partition *p = g->p;
 
     p->expiry_owed += 2 * (uint32_t)g->fx.batch->count;
-    if (p->expiry_owed < EXPIRE_ALONG)
+    if (p->expiry_owed < EXPIRE_ALONG || partition_keys_rest(p))
         return;
     p->expiry_owed = 0;
     p->expiry_behind = kv_expire_cycle(&g->kv, EXPIRE_ALONG) == EXPIRE_ALONG;
@@ -77,7 +77,7 @@ static void serve_due(struct partition *p)
     struct partition_guard g;
 
     partition_enter_background(p, 0, &g);
-    if (partition_writes(p) && log_append_prepare(p->main, EFFECT_ROOM) == 0)
+    if (partition_writes(p) && !partition_keys_rest(p) && log_append_prepare(p->main, EFFECT_ROOM) == 0)
         kv_blocked_come_due(&g.kv);
     partition_leave(&g);
 }
@@ -104,14 +104,19 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
 {
     bool soon = parking_nudge(ps);
     int64_t now_ms = clock_wall_ms();
+    uint64_t swept_us = 0;
 
     for (uint32_t i = 0; i < ps->o.count && !ALOAD(&ps->stopping); i++) {
         struct partition *p = &ps->all[i];
 
         if (partition_state(p) != PARTITION_OPEN)
             continue;
-        if (expiry && (ALOADX(&p->expires) | ALOADX(&p->timed)) != 0 && ALOADX(&ps->expiry_off) == 0)
+        if (expiry && (ALOADX(&p->expires) | ALOADX(&p->timed)) != 0 && ALOADX(&ps->expiry_off) == 0) {
+            uint64_t begun = clock_mono_us();
+
             *ret_behind = expire(p) || *ret_behind;
+            swept_us += clock_mono_us() - begun;
+        }
         if (partition_role(p) == PARTITION_LEADER && partitions_lease_ok(ps)) { /* without a lease nobody's use of a queue is known here */
             partition_queues_tick(&p->queues, now_ms);
             if (kv_blocked_due(p->kv) <= now_ms)
@@ -120,6 +125,8 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
         }
         soon = soon || partition_queues_due_soon(&p->queues, now_ms);
     }
+    if (swept_us != 0 && ps->o.swept != NULL)
+        ps->o.swept(ps->o.swept_arg, swept_us);
     return soon;
 }
 

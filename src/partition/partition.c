@@ -342,6 +342,28 @@ int partition_enter(struct partition *p, uint32_t db, struct partition_park *par
     return 0;
 }
 
+/* The thread's batch is needed for those; the partition's own, which serves sets, is idle under its lock. */
+static void exchange_builders(struct partition_guard *g)
+{
+    struct batch_builder own = g->p->builder;
+
+    CHECK(!g->in_set);
+    g->p->builder = *g->fx.batch;
+    *g->fx.batch = own;
+}
+
+void partition_guard_rest(struct partition_guard *g)
+{
+    exchange_builders(g);
+    NOTE_LEFT();
+}
+
+void partition_guard_resume(struct partition_guard *g)
+{
+    NOTE_ENTERED();
+    exchange_builders(g);
+}
+
 /* Why a partition that is not open cannot be entered, whatever its role. */
 static int refusal(const struct partition *p)
 {

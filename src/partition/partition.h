@@ -39,6 +39,9 @@ struct partitions_options {
      * NULL: never. */
     bool (*only_copy)(void *arg, uint32_t partition);
     void *only_copy_arg;
+    /* A sweep of expired keys over all partitions took so long. On the partitions' thread; may be NULL. */
+    void (*swept)(void *arg, uint64_t us);
+    void *swept_arg;
 };
 int partitions_new(const struct partitions_options *options, struct partitions **ret);
 /* The cluster id became known; before partitions_recover. */
@@ -98,6 +101,9 @@ struct partition_guard {
 int partition_enter(struct partition *p, uint32_t db, struct partition_park *park, struct partition_guard *g);
 /* Serves blocked clients, appends the effects, unlocks, wakes one parked. An append that failed marks the partition failed and is returned: replies written since enter must be taken back. */
 int partition_leave(struct partition_guard *g);
+/* Between these two the thread keeps the partition but works for others, who enter other partitions. */
+void partition_guard_rest(struct partition_guard *g);
+void partition_guard_resume(struct partition_guard *g);
 /* A queue that is needed is being opened (queue_open: ERR_AGAIN): `park`, whose worker and retry are set, is retried when an opening of this partition has ended. Under the lock; then leave. */
 void partition_park_opening(struct partition_guard *g, struct partition_park *park);
 /* It waits no more, if it did: its session goes away, or has an answer without the partition. On its worker. */
@@ -205,8 +211,12 @@ bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t ove
 /* For tests: every partition that is led here forgets its memory and builds it anew from its snapshot and log, while its clients wait. Background. */
 int partitions_reload(struct partitions *ps);
 /* Expired keys are removed only by who meets them, as long as somebody wants it so. Any thread. */
-enum { EXPIRY_TESTED = 1, EXPIRY_PAUSED = 2 };
+/* EXPIRY_SCRIPT: a script has left its partitions for a moment; neither does eviction or time change a key. */
+enum { EXPIRY_TESTED = 1, EXPIRY_PAUSED = 2, EXPIRY_SCRIPT = 8 };
 void partitions_set_expiry(struct partitions *ps, unsigned who, bool on);
+/* For tests: a snapshot first waits so long for each key; it follows a change at once. Any thread. */
+void partitions_set_snapshot_delay(struct partitions *ps, uint32_t us);
+uint32_t partitions_snapshot_delay(const struct partitions *ps);
 /* Asks for a snapshot now, on a background thread; one partition at a time. `index` UINT32_MAX: all. done(arg, err) on a background thread. */
 void partitions_snapshot(struct partitions *ps, uint32_t index, void (*done)(void *arg, int err), void *arg);
 

@@ -113,6 +113,7 @@ struct partitions {
     struct list snapshot_requests;
     bool snapshot_running;
     uint32_t expiry_off; /* atomic: EXPIRY_… */
+    uint32_t snapshot_delay_us; /* atomic */
     bool disk_short; /* atomic: no log is kept for who lags */
     uint32_t jobs; /* background jobs under way */
 
@@ -187,6 +188,11 @@ static inline int partition_admit(struct partition *p, struct partition_park *pa
 static inline bool partition_writes(const struct partition *p)
 {
     return __atomic_load_n(&p->role, __ATOMIC_RELAXED) >= PARTITION_LEADER;
+}
+/* Upkeep changes no key. Looked at under the lock. */
+static inline bool partition_keys_rest(const struct partition *p)
+{
+    return __atomic_load_n(&p->ps->expiry_off, __ATOMIC_RELAXED) & EXPIRY_SCRIPT;
 }
 int partition_stale_refusal(const struct partition *p);
 /* Looked at again when a command was executed (rule 20): ERR_NO_LEASE. */

@@ -199,6 +199,16 @@ static bool walk_has_room(void *arg)
     return log_store_has_rest(((struct partition *)arg)->ps->o.store);
 }
 
+void partitions_set_snapshot_delay(struct partitions *ps, uint32_t us)
+{
+    ASTOREX(&ps->snapshot_delay_us, us);
+}
+
+uint32_t partitions_snapshot_delay(const struct partitions *ps)
+{
+    return ALOADX(&ps->snapshot_delay_us);
+}
+
 static int take_once(struct partition *p)
 {
     struct kv_snapshot_lock lock = {walk_lock, walk_unlock, walk_wanted, walk_end, p, walk_has_room};
@@ -243,8 +253,11 @@ static int take_once(struct partition *p)
 static int take(struct partition *p)
 {
     uint64_t begun = clock_mono_us();
-    int err = take_once(p);
+    int err;
 
+    while (clock_mono_us() - begun < ALOADX(&p->keys) * partitions_snapshot_delay(p->ps) && !ALOAD(&p->ps->stopping))
+        nap();
+    err = take_once(p);
     while (err == ERR_AGAIN && !ALOAD(&p->ps->stopping) && clock_mono_us() - begun < AGAIN_US) {
         nap();
         if (partition_state(p) != PARTITION_RECOVERING)

@@ -26,6 +26,7 @@ struct server_listener {
 
 struct server {
     struct config *config; /* borrowed */
+    const char *config_file; /* borrowed; NULL: none */
     struct workers *workers;
     struct bus *bus; /* NULL: a node alone, as the next */
     struct replication *replication;

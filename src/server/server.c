@@ -253,11 +253,11 @@ static void server_key_lapsed(void *arg, uint32_t db, struct slice key, enum kv_
     resp_front_lapsed(s->resp, db, key, how);
 }
 
-static void server_key_changed(void *arg, uint32_t db, struct slice key)
+static void server_key_changed(void *arg, uint32_t db, struct slice key, bool expired)
 {
     struct server *s = arg;
 
-    resp_front_changed(s->resp, db, key);
+    resp_front_changed(s->resp, db, key, expired);
 }
 
 static void server_key_created(void *arg, uint32_t db, struct slice key)
@@ -265,6 +265,14 @@ static void server_key_created(void *arg, uint32_t db, struct slice key)
     struct server *s = arg;
 
     resp_front_created(s->resp, db, key);
+}
+
+static void server_keys_swept(void *arg, uint64_t us)
+{
+    struct server *s = arg;
+
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_STOPPING)
+        resp_front_swept(s->resp, us);
 }
 
 static uint64_t server_refused_resp(void *arg)
@@ -456,6 +464,8 @@ static int open_engines(struct server *s)
         .queue_claims = server_ask_claims,
         .only_copy = server_has_only_copy,
         .only_copy_arg = s,
+        .swept = server_keys_swept,
+        .swept_arg = s,
         .kv = {.lapsed = server_key_lapsed,
                .lapsed_arg = s,
                .shared = &s->forms,
@@ -528,6 +538,7 @@ static int open_fronts(struct server *s)
         .workers = s->workers,
         .partitions = s->partitions,
         .config = s->config,
+        .config_file = s->config_file,
         .store = s->logs,
         .admin = admin_submit,
         .cluster_mode = server_is_clustered(s),
@@ -779,6 +790,8 @@ static int start(struct server *s)
         err = open_engines(s);
     if (err == 0)
         err = open_fronts(s);
+    if (err == 0)
+        err = resp_front_configure(s->resp);
     if (err < 0)
         return err;
     config_on_change(s->config, apply_config, s);
@@ -807,6 +820,7 @@ static void stop(struct server *s)
 {
     __atomic_store_n(&s->state, SERVER_STOPPING, __ATOMIC_RELEASE);
     notify_send("STOPPING=1");
+    resp_front_stop(s->resp);
     /* What looks at listeners and partitions from other threads goes first. */
     http_stop(s->http);
     metrics_gauges_clear();
@@ -843,7 +857,7 @@ static void warn_of_limit(void *arg, const char *finding, const char *advice)
 
 int server_run(struct config *config, const char *file, int argc, char **argv)
 {
-    struct server s = {.config = config, .lock_fd = -1, .started_us = clock_mono_us()};
+    struct server s = {.config = config, .config_file = file, .lock_fd = -1, .started_us = clock_mono_us()};
     uint8_t seed[16];
     int signals, err;
 

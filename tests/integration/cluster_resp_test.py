@@ -456,6 +456,33 @@ def a_cut_off_exec_holds_others_for_a_second(survivor, rest):
     assert [str(e)[:15] for e in changed[1:]] == ["ERR no majority"] * 2, changed
 
 
+def writes_need_as_many_followers_in_sync_as_asked_for():
+    with formed() as cluster:
+        node = cluster.nodes[1]
+        c, mine = node.resp(), key_led_by(cluster, node)
+        c.call("CONFIG", "SET", "min-replicas-to-write", 3)
+        assert refused(c, "SET", mine, 1).startswith("NOREPLICAS") and c.call("GET", mine) is None
+        assert refused(c, "SET", key_led_by(cluster, cluster.nodes[2]), 1).startswith("MOVED")
+        c.call("CONFIG", "SET", "min-replicas-to-write", 2)
+        eventually(lambda: c.pipeline([("SET", mine, 1)]) == [b"OK"])
+        cluster.nodes[3].kill()
+        eventually(lambda: str(c.pipeline([("SET", mine, 2)])[0]).startswith("NOREPLICAS"), timeout=15)
+        c.call("CONFIG", "SET", "min-replicas-to-write", 1)
+        eventually(lambda: c.pipeline([("SET", mine, 3)]) == [b"OK"])
+
+
+def a_busy_script_ends_when_its_partition_goes_to_another_node():
+    with formed() as cluster:
+        node = cluster.nodes[1]
+        runner, other, mine = node.resp(timeout=30 * PATIENCE), node.resp(), key_led_by(cluster, node)
+        other.call("CONFIG", "SET", "busy-reply-threshold", 10)
+        runner.send(runner.encode("EVAL", "while true do redis.call('get', KEYS[1]) end", 1, mine))
+        eventually(lambda: str(other.pipeline([("PING",)])[0]).startswith("BUSY"))
+        other.call("GOMSG", "cluster", "drain", 1)
+        assert "its partition was lost" in str(runner.reply())
+        assert other.call("PING") == b"PONG"
+
+
 def the_minority_refuses():
     with formed(kv_ack="quorum") as cluster:
         survivor = cluster.nodes[1]
@@ -540,6 +567,7 @@ def many_writers_at_level_leader_see_their_own_writes():
 
 run_tests([every_slot_has_one_leader_and_nodes_have_addresses, links_are_listed_both_ways, what_the_controller_does_is_refused_with_a_hint, a_cluster_may_have_several_databases, keys_are_redirected_to_their_leader,
            keys_with_values_are_of_one_slot, transactions_stay_in_a_slot, functions_are_on_every_node, replicas_answer_reads_that_allow_it,
+           writes_need_as_many_followers_in_sync_as_asked_for, a_busy_script_ends_when_its_partition_goes_to_another_node,
            messages_reach_subscribers_on_every_node, a_message_reaches_all_nodes_or_is_refused, shard_channels_belong_to_a_slot, shard_channels_end_where_the_last_replica_goes,
            blocked_clients_are_sent_on, a_killed_leader_is_replaced_and_clients_find_the_next, a_reader_waits_for_what_a_lost_consumer_had, the_minority_refuses, redis_cli_follows_redirects,
            many_writers_at_level_leader_see_their_own_writes])

@@ -289,6 +289,33 @@ def a_damaged_file_changes_nothing() -> None:
         assert code == 1 and "No such file" in said, said
 
 
+def keys_migrate_to_redis() -> None:
+    real = Redis()
+    with Node().start() as node, real as theirs:
+        ours = Resp(node.ports["resp"])
+        for command in (
+            "SET string v PX 1000000",
+            "RPUSH list a 1",
+            "HSET hash f v",
+            "SADD set a 1",
+            "ZADD zset 1.5 a",
+            "XADD stream 1-1 f v",
+        ):
+            ours.call(*command.split())
+        keys = ours.call("KEYS", "*")
+        values = [value_of(ours, key) for key in keys]
+        assert ours.call("MIGRATE", "127.0.0.1", real.port, "", 0, 5000, "REPLACE", "KEYS", *keys) == b"OK"
+        assert [value_of(theirs, key) for key in keys] == values
+        assert ours.call("DBSIZE") == 0 and theirs.call("PTTL", "string") > 0
+
+
+def commands_and_parameters_of_redis_are_known() -> None:
+    with Node().start() as node, Redis() as theirs:
+        ours = Resp(node.ports["resp"])
+        assert set(theirs.call("COMMAND", "LIST")) - set(ours.call("COMMAND", "LIST")) == set()
+        assert set(theirs.call("CONFIG", "GET", "*")[::2]) - set(ours.call("CONFIG", "GET", "*")[::2]) == set()
+
+
 if __name__ == "__main__":
     if shutil.which("redis-server") is None:
         print("SKIP: redis-server is not installed (Debian package: redis-server)")
@@ -298,6 +325,8 @@ if __name__ == "__main__":
         [
             values_are_exchanged_by_dump_and_restore,
             errors_are_those_of_redis,
+            keys_migrate_to_redis,
+            commands_and_parameters_of_redis_are_known,
             a_file_of_redis_is_imported_and_one_for_it_is_exported,
             a_running_redis_is_followed_until_it_is_left,
             a_damaged_file_changes_nothing,

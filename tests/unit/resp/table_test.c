@@ -158,6 +158,28 @@ Test(table, every_syntax_is_read_into_one_well_formed_value)
     }
 }
 
+Test(table, several_words_are_repeated_together)
+{
+    static const struct {
+        const char *syntax, *has;
+        unsigned count;
+    } rows[] = {
+        {"key field value [field value ...]", "block\r\n$5\r\nflags\r\n*1\r\n+multiple\r\n", 2},
+        {"[GET a b [GET a b ...]]", "GET\r\n$5\r\nflags\r\n*3\r\n+optional\r\n+multiple\r\n+multiple_token", 1},
+        {"[KEYS key [key ...]]", "KEYS\r\n$5\r\nflags\r\n*2\r\n+optional\r\n+multiple\r\n", 1},
+    };
+
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        struct buf b = {0};
+        unsigned n;
+
+        cr_assert(command_syntax_reply(&(struct reply){.out = &b, .proto = 2}, rows[i].syntax, &n));
+        buf_put_u8(&b, 0);
+        cr_assert(n == rows[i].count && strstr((char *)b.data, rows[i].has) != NULL, "%s", (char *)b.data);
+        buf_fini(&b);
+    }
+}
+
 Test(table, broken_syntaxes_are_refused)
 {
     static const char *const broken[] = {"[a", "a]", "<a | b", "[a | b"};

@@ -6,9 +6,9 @@
 
 static uint32_t heeded;
 
-static void changed(void *arg, uint32_t db, struct slice key)
+static void changed(void *arg, uint32_t db, struct slice key, bool expired)
 {
-    resp_front_changed(((struct rig *)arg)->front, db, key);
+    resp_front_changed(((struct rig *)arg)->front, db, key, expired);
 }
 
 static void start(struct rig *r)
