@@ -141,6 +141,12 @@ static void debug_digest_value(struct exec *x)
     }
 }
 
+/* In the steps of 1,024 ms by which uses are dated: in seconds it would waver for a key that is not used. */
+static int64_t used_at(const struct exec *x, int64_t idle_s)
+{
+    return exec_now_ms(x) / 1024 - (idle_s * 1000 + 1023) / 1024;
+}
+
 static void debug_object(struct exec *x)
 {
     int64_t idle = 0;
@@ -161,7 +167,7 @@ static void debug_object(struct exec *x)
     snprintf(text, sizeof(text),
              "Value at:0x0 refcount:1 encoding:%s serializedlength:%llu lru:%llu lru_seconds_idle:%lld",
              kv_key_encoding(&whole, x->argv[2]), (unsigned long long)bytes,
-             (unsigned long long)(exec_now_ms(x) / 1000 - MAX_OF(idle, (int64_t)0)) & 0xffffff,
+             (unsigned long long)used_at(x, MAX_OF(idle, (int64_t)0)) & 0xffffff,
              (long long)MAX_OF(idle, (int64_t)0));
     reply_simple(&x->r, text);
 }

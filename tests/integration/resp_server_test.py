@@ -191,6 +191,14 @@ def a_key_that_expires_under_its_own_command_is_told_despite_noloop():
         assert c.reply() == [b"invalidate", [b"k"]]
 
 
+def debug_object_tells_the_same_time_of_use():
+    with Node().start() as node:
+        c = client(node)
+        c.call("SET", "k", 1)
+        told = c.pipeline([("DEBUG", "OBJECT", "k"), ("DEBUG", "SLEEP", "0.01")] * 110)[::2]
+        assert len({line.split(b" lru:")[1].split()[0] for line in told}) == 1
+
+
 def errors_of_scripts_are_counted_once():
     with Node().start() as node:
         c = client(node)
@@ -368,6 +376,7 @@ if __name__ == "__main__":
             the_node_ends_within_a_script,
             debug_sleep_is_a_slow_command,
             a_key_that_expires_under_its_own_command_is_told_despite_noloop,
+            debug_object_tells_the_same_time_of_use,
             errors_of_scripts_are_counted_once,
             a_library_that_is_there_is_not_written_again,
             a_node_alone_has_no_followers_to_write_to,
