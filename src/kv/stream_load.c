@@ -138,9 +138,7 @@ void kv_stream_load_place(struct kv_stream_load *l, struct kv_ctx *c, struct sli
     struct kv_entry *e;
     struct kv_ref r;
 
-    kv_ref_find(c->kv, c->db, key, &r);
-    CHECK(r.e == NULL);
-    r.clock = kv_entry_note_use(c, NULL);
+    CHECK(!kv_ref_write(c, key, &r)); /* one that has expired goes now */
     while (stream_part(l->s, &parts, EFFECT_BYTES, b, &kind))
         effect_add(c->fx, kind, c->db, key, buf_slice(b));
     stream_parts_fini(&parts);
