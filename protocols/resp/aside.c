@@ -8,6 +8,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/pause.h"
+#include "protocols/resp/retell.h"
 #include "protocols/resp/script.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
@@ -135,6 +136,8 @@ static void run(struct bg_job *job)
         transaction_run_beside(&a->x, a->tx);
     else
         a->x.cmd->handler(&a->x);
+    if (a->tx == NULL && a->guards[0].followed)
+        retell_command(&a->x);
     if (a->x.r.starved) {
         buf_clear(&a->out);
         reply_err(&a->x.r, ERR_NOMEM);

@@ -7,20 +7,23 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/number.h"
+#include "protocols/resp/retell.h"
 #include "protocols/resp/slowlog.h"
 
-enum wait_state { WAITING, COMES, SERVED, ENDED };
+enum wait_state { WAITING, COMES, MOVES, SERVED, ENDED };
 
 struct blocked_key {
     struct kv_blocked b;
     struct blocked *owner;
     uint32_t index; /* partition */
+    size_t name_at, name_len; /* in its owner's names */
     bool linked;    /* in the keyspace's list; under the partition's lock */
     bool settled;   /* the worker's: its partition was entered for the last time */
 };
 
 struct blocked {
     int state;         /* atomic, enum wait_state */
+    bool uncounted;    /* atomic: in its worker's blocked_now */
     struct session *s; /* NULL: nobody waits for the reply any more */
     struct resp_worker *w;
     struct mail mail;
@@ -31,6 +34,7 @@ struct blocked {
     uint16_t command;
     struct blocked_pop pop; /* `take` NULL: it waits for time and answers `answer` */
     int64_t answer;
+    struct buf names; /* owned: of its keys */
     /* of one whose element goes to another partition */
     bool apart, overdue;    /* overdue: its time ended while it was coming */
     uint32_t to_index;
@@ -65,9 +69,11 @@ static inline enum wait_state state_of(const struct blocked *b)
     return (enum wait_state)__atomic_load_n(&b->state, __ATOMIC_ACQUIRE);
 }
 
-static void count_blocked(struct resp_worker *w, int64_t by)
+/* Any thread: the client that served it must not find it counted, though its reply is still to be written. */
+static void count_no_more(struct blocked *b)
 {
-    __atomic_store_n(&w->blocked_now, w->blocked_now + (uint64_t)by, __ATOMIC_RELAXED);
+    if (!__atomic_exchange_n(&b->uncounted, true, __ATOMIC_RELAXED))
+        __atomic_sub_fetch(&b->w->blocked_now, 1, __ATOMIC_RELAXED);
 }
 
 /* ---- ending ---- */
@@ -114,7 +120,7 @@ static struct session *detach(struct blocked *b)
         return NULL;
     b->s = NULL;
     s->blocked = NULL;
-    count_blocked(b->w, -1);
+    count_no_more(b);
     if (b->condition != NULL) {
         b->condition->session = NULL;
         b->condition->release(b->condition);
@@ -148,6 +154,7 @@ static void finish(struct blocked *b)
     slow_free(b->slow);
     b->slow = NULL;
     buf_fini(&b->reply);
+    buf_fini(&b->names);
     mem_free((void *)b->key.data);
     mem_free(b->pop.request);
     if (!b->leaks)
@@ -198,6 +205,29 @@ static void settle(struct blocked *b)
     finish(b);
 }
 
+/* The answer of one that got nothing. */
+static void end_unserved(struct blocked *b, bool with_error)
+{
+    struct session *s = b->s;
+    struct reply r = session_reply(s);
+
+    __atomic_store_n(&b->state, ENDED, __ATOMIC_RELEASE);
+    if (with_error)
+        reply_error(&r, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
+    else if (b->condition != NULL)
+        b->condition->reply(b->condition, &r);
+    else if (b->pop.take != NULL)
+        reply_null_array(&r);
+    else if (b->answer == BLOCKED_ANSWER_OK)
+        reply_ok(&r);
+    else
+        reply_int(&r, b->answer);
+    log_slow(b);
+    detach(b);
+    session_unblock(s);
+    settle(b);
+}
+
 /* It comes for its element, which goes from one partition into another. */
 static void fetch(struct blocked *b)
 {
@@ -246,10 +276,57 @@ static void fetch(struct blocked *b)
     finish(b);
 }
 
+/* Its keys go from the lists of one database to those of another, where there may be something for it. */
+static void move_keys(struct blocked *b, struct partition_guard *guards, uint32_t n)
+{
+    for (uint32_t i = 0; i < b->count; i++) {
+        struct blocked_key *k = &b->keys[i];
+        struct slice key = slice_of(b->names.data + k->name_at, k->name_len);
+        struct partition_guard *g = guards;
+
+        while (g < guards + n - 1 && partition_index(g->p) != k->index)
+            g++;
+        if (k->linked)
+            kv_blocked_remove(g->kv.kv, &k->b);
+        k->linked = true;
+        kv_blocked_add(&g->kv, &k->b, key);
+        kv_blocked_replaced(&g->kv, key);
+    }
+}
+
+static void move(struct blocked *b)
+{
+    struct partitions *ps = b->w->front->o.partitions;
+    struct exec x = {.w = b->w};
+    struct session *s = b->s;
+    bool waits = s != NULL && !b->overdue;
+    uint32_t n = 0;
+    int err = 0;
+
+    for (uint32_t i = 0; i < b->count; i++)
+        n = exec_index_add(&x, n, b->keys[i].index);
+    if (waits)
+        err = partition_enter_set(ps, b->w->indexes, n, b->db, &b->park, b->w->guards);
+    if (err == ERR_PARKED)
+        return;
+    if (waits && err == 0) {
+        move_keys(b, b->w->guards, n);
+        __atomic_store_n(&b->state, WAITING, __ATOMIC_RELEASE);
+        (void)partition_leave_set(ps, b->w->guards, n); /* one that was served hears of a failure as it settles */
+    } else if (s != NULL) {
+        end_unserved(b, err != 0);
+    } else {
+        __atomic_store_n(&b->state, ENDED, __ATOMIC_RELEASE);
+        settle(b);
+    }
+}
+
 static void go_on(struct blocked *b)
 {
     if (state_of(b) == COMES)
         fetch(b);
+    else if (state_of(b) == MOVES)
+        move(b);
     else
         settle(b);
 }
@@ -291,10 +368,15 @@ static enum kv_serve serve(struct kv_ctx *c, struct kv_blocked *kb, struct slice
     if (!b->apart && leave_waiting(b, SERVED)) {
         struct reply r = {.out = &b->reply, .proto = b->proto};
 
+        count_no_more(b);
         b->served = k->index;
         b->cuts = partition_cuts(partitions_get(b->w->front->o.partitions, k->index));
         b->mark = log_commit_mark();
+        if (retell_wanted(c))
+            retell_end(c);
         CHECK(b->pop.take(&b->pop, c, key, c, &r)); /* a key that is there has an element */
+        if (retell_wanted(c))
+            retell_end(c);
         worker_post(b->w->worker, &b->mail);
     }
     return KV_SERVE_DONE;
@@ -303,32 +385,22 @@ static enum kv_serve serve(struct kv_ctx *c, struct kv_blocked *kb, struct slice
 bool blocked_end(struct session *s, bool with_error)
 {
     struct blocked *b = s->blocked;
-    struct reply r;
 
     if (b == NULL || !leave_waiting(b, ENDED))
         return false;
-    r = session_reply(s);
-    if (with_error)
-        reply_error(&r, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
-    else if (b->condition != NULL)
-        b->condition->reply(b->condition, &r);
-    else if (b->pop.take != NULL)
-        reply_null_array(&r);
-    else if (b->answer == BLOCKED_ANSWER_OK)
-        reply_ok(&r);
-    else
-        reply_int(&r, b->answer);
-    log_slow(b);
-    detach(b);
-    session_unblock(s);
-    settle(b);
+    end_unserved(b, with_error);
     return true;
 }
 
-void blocked_leave_database(struct session *s)
+void blocked_change_database(struct session *s)
 {
-    if (s->blocked != NULL && s->blocked->pop.take != NULL)
-        blocked_end(s, true);
+    struct blocked *b = s->blocked;
+
+    if (b == NULL || b->pop.take == NULL)
+        return;
+    b->db = s->db;
+    if (leave_waiting(b, MOVES))
+        move(b);
 }
 
 void blocked_redirect(struct session *s, uint32_t partition)
@@ -429,7 +501,7 @@ static struct blocked *blocked_new(struct exec *x, uint32_t count, uint64_t time
     if (timeout_ms != 0)
         io_timer_start(x->w->worker, &b->timer, timeout_ms, 0);
     x->s->blocked = b;
-    count_blocked(x->w, 1);
+    __atomic_add_fetch(&x->w->blocked_now, 1, __ATOMIC_RELAXED);
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
     return b;
@@ -462,12 +534,16 @@ void blocked_wait(struct exec *x, const struct command_keys *keys, const struct 
     b->proto = x->r.proto;
     b->slot = x->slot;
     b->db = x->s->db;
+    buf_reserve(&b->names, 1); /* an empty name has an address, too */
     if (pop->to.data != NULL)
         remember_names(b, x, x->argv[keys->first]);
     EACH_KEY(i, keys) {
         struct blocked_key *k = &b->keys[b->count++];
 
         k->owner = b;
+        k->name_at = b->names.len;
+        k->name_len = x->argv[i].len;
+        buf_put_slice(&b->names, x->argv[i]);
         k->index = exec_index_of_key(x, x->argv[i]);
         k->b.type = pop->type;
         k->b.when_gone = pop->when_gone;

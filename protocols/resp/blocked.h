@@ -9,7 +9,7 @@
  * was quicker it waits again, else it offers what is left to those behind it.
  *
  * One word decides who ends the wait: WAITING is left once, by compare-and-swap, to SERVED (any thread, under
- * a partition's lock) or COMES, or on the own worker to ENDED (timeout, CLIENT UNBLOCK, the connection is gone). A
+ * a partition's lock) or COMES, or on the own worker to MOVES (SWAPDB; it waits again) or ENDED (timeout, CLIENT UNBLOCK, the connection is gone). A
  * waiter whose session is gone frees itself when it is out of all lists.
  *
  * On the session's worker, but for `serve`. */
@@ -49,8 +49,8 @@ void blocked_wait(struct exec *x, const struct command_keys *keys, const struct 
 /* Waits for time to pass, then answers an integer, or OK. */
 #define BLOCKED_ANSWER_OK INT64_MIN
 void blocked_on_time(struct exec *x, uint64_t timeout_ms, int64_t answer);
-/* The database of the keys that it waits for is another's now: it is unblocked with an error. */
-void blocked_leave_database(struct session *s);
+/* The database of the keys that it waits for is another's now: it waits in the one that its session has. */
+void blocked_change_database(struct session *s);
 /* This node no longer leads the partition: who waits there is told who does. */
 void blocked_redirect(struct session *s, uint32_t partition);
 /* Waits for a condition; who made it ends the wait by blocked_end(c->session, false) when it is met. At the end, also

@@ -520,10 +520,7 @@ static void bitfield(struct exec *x, bool may_write)
     }
     if (!string_of(x, x->argv[1], &s) || !exec_claim_length(x, s.len, (end + 7) / 8))
         return;
-    /* It grows first, whatever the steps then do. */
     changed = (end + 7) / 8 > s.len;
-    if (changed)
-        kv_string_set_range(kv, x->argv[1], (end + 7) / 8 - 1, SLICE_LIT("\0"), &len);
     reply_array(&x->r, steps);
     for (uint32_t i = 2; i < x->argc; i += step_length(x, i)) {
         if (exec_arg_is(x, i, "overflow"))
@@ -531,6 +528,9 @@ static void bitfield(struct exec *x, bool may_write)
         else
             changed = run_step(x, i, how) || changed;
     }
+    /* It grows whatever the steps did. */
+    if (changed && kv_string_len(kv, x->argv[1], &len) == 0 && len < (end + 7) / 8)
+        kv_string_set_range(kv, x->argv[1], (end + 7) / 8 - 1, SLICE_LIT("\0"), &len);
     if (changed)
         notify(x->w->front, kv, NOTIFY_STRING, "setbit", x->argv[1]);
 }

@@ -22,6 +22,7 @@ static void describe_flags(const struct session *s, const char *peer, char flags
         char letter;
     } all[] = {
         {monitor_is(s), 'O'},
+        {s->follower != NULL, 'S'},
         {session_is_subscribed(s), 'P'},
         {s->in_multi, 'x'},
         {s->blocked != NULL || pause_waits(s), 'b'},
@@ -80,7 +81,7 @@ static bool matches(const struct gather *g, struct session *s)
         found = found || f->ids[i] == s->c->id;
     if (!found || (f->skip_me && s->c->id == g->conn_id))
         return false;
-    if (f->type != 0 && f->type != (session_is_subscribed(s) ? 2 : 1))
+    if (f->type != 0 && f->type != (s->follower != NULL ? 4 : session_is_subscribed(s) ? 2 : 1))
         return false;
     if (f->addr.len != 0) {
         conn_peer_text(s->c, text, sizeof(text));
@@ -125,8 +126,10 @@ static bool parse_type(struct exec *x, uint32_t i, int *ret)
         *ret = 1;
     } else if (exec_arg_is(x, i, "pubsub")) {
         *ret = 2;
-    } else if (exec_arg_is(x, i, "master") || exec_arg_is(x, i, "replica") || exec_arg_is(x, i, "slave")) {
+    } else if (exec_arg_is(x, i, "master")) {
         *ret = 3;
+    } else if (exec_arg_is(x, i, "replica") || exec_arg_is(x, i, "slave")) {
+        *ret = 4;
     } else {
         reply_errorf(&x->r, "ERR Unknown client type '%.*s'", (int)MIN_OF(x->argv[i].len, (size_t)128),
                      (const char *)x->argv[i].data);

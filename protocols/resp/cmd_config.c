@@ -201,6 +201,39 @@ static const char *set_keepalive(struct exec *x, struct slice value, bool apply)
     return NULL;
 }
 
+static void get_ping_period(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", __atomic_load_n(&x->w->front->ping_follower_s, __ATOMIC_RELAXED));
+}
+
+static const char *set_ping_period(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+
+    if (!slice_to_i64(value, &v))
+        return NOT_A_NUMBER;
+    if (v < 1 || v > INT32_MAX)
+        return OUT_OF_RANGE;
+    if (apply)
+        __atomic_store_n(&x->w->front->ping_follower_s, (uint32_t)v, __ATOMIC_RELAXED);
+    return NULL;
+}
+
+/* For followers alone: here large values are always freed in the background. */
+static void get_followers_unlink(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%s", __atomic_load_n(&x->w->front->followers_unlink, __ATOMIC_RELAXED) ? "yes" : "no");
+}
+
+static const char *set_followers_unlink(struct exec *x, struct slice value, bool apply)
+{
+    if (!slice_ieq(value, "yes") && !slice_ieq(value, "no"))
+        return "argument must be 'yes' or 'no'";
+    if (apply)
+        __atomic_store_n(&x->w->front->followers_unlink, slice_ieq(value, "yes"), __ATOMIC_RELAXED);
+    return NULL;
+}
+
 /* Up to where a type keeps its compact form: what is there already stays as it is, as in Redis. */
 #define FORM(name, field)                                                                                    \
     static void get_##name(struct exec *x, char *text, size_t size)                                          \

@@ -55,6 +55,7 @@ void cmd_select(struct exec *x)
 void cmd_quit(struct exec *x)
 {
     reply_ok(&x->r);
+    tracking_end(x->s);
     conn_close_soon(x->s->c, ERR_CLOSED);
 }
 

@@ -151,6 +151,7 @@ static void debug_object(struct exec *x)
     if (!enter_keys_from(x, 2))
         return;
     kv = exec_kv(x, x->argv[2]);
+    kv->spares = true;
     whole = *kv;
     whole.now_ms = 0;
     (void)kv_key_idle(kv, x->argv[2], &idle);
@@ -324,6 +325,11 @@ static bool debug_one(struct exec *x)
         if (!exec_arg_int(x, 2, &v))
             return true;
         __atomic_store_n(&x->w->front->debug_in_scripts, v != 0, __ATOMIC_RELAXED);
+        reply_ok(&x->r);
+    } else if (exec_arg_is(x, 1, "pause-cron") && x->argc == 3) { /* the sweep is all that Redis' would do here */
+        if (!exec_arg_int(x, 2, &v))
+            return true;
+        partitions_set_expiry(x->w->front->o.partitions, EXPIRY_NO_UPKEEP, v == 0);
         reply_ok(&x->r);
     } else if (exec_arg_is(x, 1, "set-active-expire") && x->argc == 3) {
         if (!exec_arg_int(x, 2, &v))

@@ -62,8 +62,18 @@ static int dump_timed_hash(struct kv_ctx *kv, struct slice key, uint64_t n, int6
 
 void dump_value(struct kv_ctx *kv, struct slice key, enum kv_type type, struct buf *out)
 {
+    int64_t first = type == KV_HASH ? kv_fields_first(kv, key) : 0;
+    uint64_t n;
+
+    if (first == 0)
+        dump_value_untimed(kv, key, type, out);
+    else
+        CHECK(kv_hash_len(kv, key, &n) == 0 && dump_timed_hash(kv, key, n, first, out) == 0);
+}
+
+void dump_value_untimed(struct kv_ctx *kv, struct slice key, enum kv_type type, struct buf *out)
+{
     struct slice string;
-    int64_t first;
     uint64_t n;
     int err = 0;
 
@@ -82,11 +92,6 @@ void dump_value(struct kv_ctx *kv, struct slice key, enum kv_type type, struct b
     case KV_SET:
     case KV_HASH:
         CHECK(kv_elements_len(kv, key, type, &n) == 0);
-        first = type == KV_HASH ? kv_fields_first(kv, key) : 0;
-        if (first != 0) {
-            err = dump_timed_hash(kv, key, n, first, out);
-            break;
-        }
         buf_put_u8(out, type == KV_SET ? RDB_PUT_SET : RDB_PUT_HASH);
         rdb_put_count(out, n);
         err = kv_elements_each(kv, key, type, type == KV_SET ? put_name : put_field, out);

@@ -4,9 +4,12 @@
 
 #include "base/err.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/cluster.h"
 #include "protocols/resp/expiry.h"
+#include "protocols/resp/feed.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
+#include "protocols/resp/retell.h"
 #include "protocols/resp/tracking.h"
 
 void cmd_del(struct exec *x)
@@ -283,6 +286,18 @@ static bool flush_every(struct exec *x, struct kv_ctx *kv, uint32_t index, void 
     return true;
 }
 
+/* Those that this node leads. False: an error was written, or the command is parked. */
+static bool enter_all(struct exec *x)
+{
+    const struct resp_front *f = x->w->front;
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++)
+        if (!cluster_on(f) || cluster_leads(f, i))
+            n = exec_index_add(x, n, i);
+    return n == 0 || exec_enter_indexes(x, n);
+}
+
 static void flush(struct exec *x, bool (*fn)(struct exec *x, struct kv_ctx *kv, uint32_t index, void *arg))
 {
     /* ASYNC and SYNC are one: the tables are swapped now and freed in the background. */
@@ -290,8 +305,13 @@ static void flush(struct exec *x, bool (*fn)(struct exec *x, struct kv_ctx *kv, 
         exec_syntax_error(x);
         return;
     }
+    /* Followers hear of it as of one command, so no write may come between two partitions. */
+    if (feed_wanted(x->w->front) && !x->in_exec && !enter_all(x))
+        return;
     if (exec_each_partition(x, 0, fn, NULL))
         reply_ok(&x->r);
+    if (x->guards_count != 0 && x->guards[0].followed)
+        retell_flushed(x);
     tracking_flushed(x->w->front); /* of a part, too, when it has to wait for the rest */
 }
 

@@ -3,6 +3,7 @@
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
+#include "protocols/resp/retell.h"
 
 static const char *push_event(enum kv_end end)
 {
@@ -167,6 +168,8 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
     if (p->count != 0)
         reply_array(r, MIN_OF(p->count, len));
     CHECK(kv_list_pop_many(kv, key, p->end, MAX_OF(p->count, 1ull), reply_element, r) == 0);
+    if (retell_wanted(kv))
+        retell_popped(kv, p->end == KV_HEAD ? "LPOP" : "RPOP", key, MIN_OF(p->count, len));
     notify_taken(p->front, kv, NOTIFY_LIST, pop_event(p->end), key);
     return true;
 }
@@ -215,6 +218,11 @@ void cmd_blmpop(struct exec *x)
 
 /* ---- from one list into another ---- */
 
+static struct slice end_word(enum kv_end end)
+{
+    return end == KV_HEAD ? SLICE_LIT("left") : SLICE_LIT("right");
+}
+
 static bool take_over(const struct blocked_pop *p, struct kv_ctx *kv, struct slice key, struct kv_ctx *to_kv, struct reply *r)
 {
     struct buf element = {0};
@@ -226,6 +234,10 @@ static bool take_over(const struct blocked_pop *p, struct kv_ctx *kv, struct sli
     else
         err = kv_list_move(kv, key, p->end, to_kv, p->to, p->to_end, &element);
     if (err == 0) {
+        struct slice argv[] = {SLICE_LIT("LMOVE"), key, p->to, end_word(p->end), end_word(p->to_end)};
+
+        if (retell_wanted(kv))
+            retell_as(kv, to_kv, argv, ARRAY_LEN(argv));
         reply_bulk(r, buf_slice(&element));
         notify(p->front, to_kv, NOTIFY_LIST, push_event(p->to_end), p->to);
         notify_taken(p->front, kv, NOTIFY_LIST, pop_event(p->end), key);

@@ -5,6 +5,7 @@
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
+#include "protocols/resp/retell.h"
 
 static void reply_count(struct exec *x, int err, uint64_t n)
 {
@@ -285,6 +286,8 @@ static bool take(const struct blocked_pop *b, struct kv_ctx *kv, struct slice ke
     if (b->count != 0)
         reply_array(r, MIN_OF(b->count, len));
     pop(b->front, kv, key, b->end, len, MAX_OF(b->count, 1ull), &p);
+    if (retell_wanted(kv))
+        retell_popped(kv, b->end == KV_HEAD ? "ZPOPMIN" : "ZPOPMAX", key, MIN_OF(b->count, len));
     return true;
 }
 

@@ -5,6 +5,7 @@
 #include "cluster/topology/commands.h"
 #include "config/config.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/feed.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/pause.h"
 #include "protocols/resp/tracking.h"
@@ -79,7 +80,8 @@ struct swap {
     unsigned home, at;
     uint64_t conn_id; /* who asked; 0: nobody */
     enum step step;
-    uint8_t from[KV_DATABASES], to[KV_DATABASES];
+    uint8_t to[KV_DATABASES];    /* the new order */
+    uint8_t heirs[KV_DATABASES]; /* of each database: the one that gets its index */
 };
 
 static void post_next(struct swap *s)
@@ -98,17 +100,14 @@ static void exchange(struct conn *c, void *arg)
 {
     struct swap *s = arg;
     struct session *one = session_find(&s->f->workers[s->at], c->id);
-    uint32_t i = 0;
 
     if (one == NULL)
         return;
-    while (i < KV_DATABASES - 1 && s->from[i] != one->db)
-        i++;
-    if (s->to[i] == one->db)
+    transaction_swapped(one, s->heirs);
+    if (s->heirs[one->db] == one->db)
         return;
-    one->db = s->to[i];
-    transaction_taint(one);
-    blocked_leave_database(one);
+    one->db = s->heirs[one->db];
+    blocked_change_database(one);
 }
 
 static void finish(struct swap *s)
@@ -141,7 +140,8 @@ static void adopt(struct swap *s)
         return;
     }
     for (uint32_t i = 0; i < KV_DATABASES; i++)
-        s->from[i] = (uint8_t)database_of(s->f, i);
+        s->heirs[database_of(s->f, i)] = s->to[i];
+    feed_swapped(s->f, s->to); /* first: a file that is written by the new order must not become a follower's */
     set_order(s->f, s->to);
     walk(s, EXCHANGE);
 }

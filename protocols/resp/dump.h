@@ -7,6 +7,8 @@
 
 /* Appends the type byte of a key that exists and its value. Any thread, as those of streams. */
 void dump_value(struct kv_ctx *kv, struct slice key, enum kv_type type, struct buf *out);
+/* The same without the times of a hash's fields, which Redis 7.2 does not read. */
+void dump_value_untimed(struct kv_ctx *kv, struct slice key, enum kv_type type, struct buf *out);
 void dump_stream(struct kv_ctx *kv, struct slice key, struct buf *out);
 /* A stream in a form of Redis, at `r`. *ret is made in any case, and the caller's. ERR_MALFORMED,
  * ERR_TOO_LARGE. */

@@ -12,10 +12,12 @@
 #include "protocols/resp/aside.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/feed.h"
 #include "protocols/resp/latency.h"
 #include "protocols/resp/migrate.h"
 #include "protocols/resp/monitor.h"
 #include "protocols/resp/notify.h"
+#include "protocols/resp/retell.h"
 #include "protocols/resp/run.h"
 #include "protocols/resp/script.h"
 #include "protocols/resp/slowlog.h"
@@ -261,7 +263,7 @@ bool exec_each_partition(struct exec *x, uint32_t from,
     uint32_t n = partitions_count(ps);
     bool cluster = cluster_on(x->w->front);
 
-    if (x->in_exec) {
+    if (x->in_exec || x->guards_count != 0) {
         CHECK(cluster || x->guards_count == n);
         for (uint32_t i = 0; i < x->guards_count; i++) {
             uint32_t index = partition_index(x->guards[i].p);
@@ -535,6 +537,8 @@ static __attribute__((noinline, cold)) void look_at(struct exec *x, uint64_t us)
     if (monitor_wanted(f) && !(x->cmd->flags & (CMD_SKIP_MONITOR | CMD_ADMIN)))
         monitor_show(x);
     tracking_note(x);
+    if (feed_wanted(f))
+        retell_command(x);
 }
 
 static __attribute__((noinline, cold)) void count_failed(struct exec *x, size_t mark)

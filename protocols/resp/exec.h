@@ -45,7 +45,7 @@ static inline int64_t exec_now_ms(const struct exec *x)
     /* The worker's time is its own; a handler may run on another thread (aside.h). */
     return x->guards_count != 0 ? x->guards[0].kv.now_ms : worker_wall_ms(x->w->worker);
 }
-/* Visits partitions one after another (P2), inside EXEC those that are held: fn under each; a fn that returns
+/* Visits partitions one after another (P2), inside EXEC, or when all were entered, those that are held: fn under each; a fn that returns
  * false ends the walk. `from` is where to begin. False: the command must stop, an error was written or it is
  * parked; what fn wrote stays in front of it. */
 bool exec_each_partition(struct exec *x, uint32_t from,

@@ -11,6 +11,7 @@
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
+#include "protocols/resp/feed.h"
 #include "protocols/resp/functions.h"
 #include "protocols/resp/info.h"
 #include "protocols/resp/latency.h"
@@ -66,6 +67,8 @@ void front_set_look(struct resp_front *f)
     if (latency_ms != 0)
         us = MIN_OF(us, latency_ms * 1000);
     if (__atomic_load_n(&f->monitors, __ATOMIC_SEQ_CST) != 0 || __atomic_load_n(f->o.heeded, __ATOMIC_SEQ_CST) != 0)
+        us = 0;
+    if (feed_wanted(f))
         us = 0;
     __atomic_store_n(&f->look_ns, us > UINT64_MAX / 1000 ? UINT64_MAX : us * 1000, __ATOMIC_RELAXED);
     mutex_unlock(&f->rare);
@@ -136,6 +139,8 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
         f->o.heeded = &f->own_heeded;
     mutex_init(&f->rare);
     databases_load(f);
+    f->feed = feed_new(f);
+    f->ping_follower_s = 10;
     f->parameters = parameters_new();
     if (f->o.forms == NULL)
         f->o.forms = &f->own_forms;
@@ -202,6 +207,7 @@ void resp_front_free(struct resp_front *f)
         mem_free(w->spare_hold);
     }
     tracking_free(f->tracking);
+    feed_free(f->feed);
     free(f->workers);
     pubsub_free(f->pubsub);
     saves_free(f->saves);
@@ -265,6 +271,7 @@ static void hear_role(struct worker *worker, struct mail *m)
 
 void resp_front_role_changed(struct resp_front *f, uint32_t partition)
 {
+    feed_lose(f, true, "a partition changed its leader");
     for (unsigned i = 0; i < f->workers_count; i++) {
         struct role_news *n = mem_zalloc(sizeof(*n));
 

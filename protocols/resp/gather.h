@@ -20,7 +20,7 @@ struct gather {
         uint64_t *ids; /* owned */
         uint32_t ids_count;
         struct buf addr, laddr, user; /* empty: any */
-        int type;                     /* 0 any, 1 normal, 2 pubsub, 3 a kind that does not exist here */
+        int type;                     /* 0 any, 1 normal, 2 pubsub, 3 master: none is, 4 follower */
         bool skip_me, with_error, old_form;
     } filter;
 };

@@ -13,6 +13,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/exec.h"
+#include "protocols/resp/feed.h"
 #include "protocols/resp/functions.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/info.h"
@@ -44,6 +45,7 @@ enum base {
     BASE_NET_IN,
     BASE_NET_OUT,
     BASE_REFUSED,
+    BASE_FREED,
     BASE_CALLS
 };
 static uint64_t since_reset(const struct resp_front *f, unsigned i, uint64_t now)
@@ -180,7 +182,10 @@ static uint64_t keys_gone(struct resp_front *f, bool evicted)
 void cmd_config_resetstat(struct exec *x)
 {
     struct resp_front *f = x->w->front;
+    uint64_t freeing, freed;
 
+    partitions_freeing(f->o.partitions, &freeing, &freed);
+    set_base(f, BASE_FREED, freed);
     set_base(f, BASE_COMMANDS, SUM(f, commands));
     set_base(f, BASE_CONNECTIONS, SUM(f, connections_total));
     set_base(f, BASE_ERRORS, SUM(f, error_replies));
@@ -273,6 +278,7 @@ static void section_server(struct exec *x, const struct keyspace *ks, struct buf
     buf_printf(b, "redis_version:%s\r\ngomsg_version:%s\r\nredis_mode:%s\r\nos:%s %s %s\r\narch_bits:%d\r\n",
                RESP_REDIS_VERSION, PACKAGE_VERSION, f->o.cluster_mode ? "cluster" : "standalone", u.sysname,
                u.release, u.machine, (int)sizeof(long) * 8);
+    buf_put_str(b, "redis_git_sha1:00000000\r\n"); /* as a Redis that was not built from its repository */
     buf_printf(
         b, "multiplexing_api:libev\r\ngcc_version:%d.%d.%d\r\nprocess_id:%ld\r\nrun_id:%s\r\ntcp_port:%u\r\n",
         __GNUC__, __GNUC_MINOR__, __GNUC_PATCHLEVEL__, (long)getpid(), f->run_id, f->o.tcp_port);
@@ -304,6 +310,7 @@ static void section_memory(struct exec *x, const struct keyspace *ks, struct buf
     const struct functions *fs = functions_now(x->w);
     uint64_t used = mem_allocated(), rss = mem_rss(),
              peak = MAX_OF(__atomic_load_n(&f->memory_peak, __ATOMIC_RELAXED), used);
+    uint64_t freeing, freed;
     char policy[32];
 
     (void)ks;
@@ -325,6 +332,9 @@ static void section_memory(struct exec *x, const struct keyspace *ks, struct buf
     buf_put_str(b, "mem_allocator:libc\r\n");
 #endif
     field(b, "active_defrag_running", 0);
+    partitions_freeing(f->o.partitions, &freeing, &freed);
+    field(b, "lazyfree_pending_objects", freeing);
+    field(b, "lazyfreed_objects", since_reset(f, BASE_FREED, freed));
 }
 
 static void field_signed(struct buf *b, const char *name, int64_t v)
@@ -424,10 +434,11 @@ static void section_replication(struct exec *x, const struct keyspace *ks, struc
     struct role_followers followers = role_followers(x->s);
 
     (void)ks;
-    buf_printf(b, "role:master\r\nconnected_slaves:%u\r\n", cluster_on(f) ? cluster_followers(f) : 0);
+    buf_printf(b, "role:master\r\nconnected_slaves:%u\r\n", (cluster_on(f) ? cluster_followers(f) : 0) + feed_count(f));
     for (uint32_t i = 0; i < followers.count; i++)
         buf_printf(b, "slave%u:ip=%s,port=%u,state=online,offset=%lld,lag=%llu\r\n", i, followers.list[i].host, followers.list[i].port,
                    (long long)followers.list[i].offset, (unsigned long long)followers.list[i].lag_ms / 1000);
+    feed_describe(f, followers.count, b);
     mem_free(followers.list);
     buf_printf(b, "master_failover_state:no-failover\r\nmaster_replid:%s\r\n", f->run_id);
     field_signed(b, "master_repl_offset", role_offset(f));

@@ -71,6 +71,8 @@ libresp_a_SOURCES = \
 	%D%/errors.def \
 	%D%/exec.c \
 	%D%/exec.h \
+	%D%/feed.c \
+	%D%/feed.h \
 	%D%/expiry.h \
 	%D%/front.c \
 	%D%/functions.c \
@@ -114,6 +116,9 @@ libresp_a_SOURCES = \
 	%D%/request_parser.h \
 	%D%/request_slow.c \
 	%D%/resp.h \
+	%D%/retell.c \
+	%D%/retell.h \
+	%D%/retell_effects.c \
 	%D%/role.h \
 	%D%/run.h \
 	%D%/saves.c \

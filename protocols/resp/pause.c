@@ -44,7 +44,7 @@ uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n)
 
 static void count_waiting(struct resp_worker *w, int64_t by)
 {
-    __atomic_store_n(&w->blocked_now, w->blocked_now + (uint64_t)by, __ATOMIC_RELAXED);
+    __atomic_add_fetch(&w->blocked_now, (uint64_t)by, __ATOMIC_RELAXED);
 }
 
 static void start_timer(struct resp_worker *w)

@@ -77,6 +77,8 @@ int request_parse_slow(struct request_parser *p, struct request_scan *scan,
 void request_parser_trim(struct request_parser *p, uint32_t last_size);
 /* "Protocol error: …" without the leading "-ERR "; valid until the next call. */
 const char *request_error(const struct request_parser *p);
+/* That error was a line without an end: nothing says how much more the client will send. */
+bool request_is_endless(const struct request_parser *p);
 
 /* The quoting rules of an inline command: blanks separate, "…" with \n \r \t \b \a \xHH, '…' with \'. Appends
  * the arguments to text and argv (argv points into text, which must have room for len bytes). The count, or

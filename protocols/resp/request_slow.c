@@ -87,6 +87,11 @@ const char *request_error(const struct request_parser *p)
     return p->error;
 }
 
+bool request_is_endless(const struct request_parser *p)
+{
+    return strstr(p->error, "too big") != NULL;
+}
+
 static int refuse(struct request_parser *p, const char *what)
 {
     snprintf(p->error, sizeof(p->error), "Protocol error: %s", what);

@@ -19,6 +19,7 @@ struct config;
 struct log_store;
 struct replication;
 struct topology_store;
+struct partition_guard;
 struct partitions;
 struct workers;
 struct resp_front;
@@ -63,6 +64,8 @@ void resp_front_set_port(struct resp_front *f, uint16_t port); /* before workers
 void resp_front_set_replication(struct resp_front *f, struct replication *r); /* cluster mode: before partitions are ready */
 /* A message published on another node (what `cast` was given there). Any worker. ERR_MALFORMED. */
 int resp_front_receive(struct resp_front *f, struct slice message);
+/* partitions_options.left. */
+void resp_front_left(struct resp_front *f, struct partition_guard *guards, uint32_t n, bool appended);
 /* A key has expired, or is evicted, and is being removed; under its partition's lock. Any thread. */
 void resp_front_lapsed(struct resp_front *f, uint32_t db, struct slice key, enum kv_lapse how);
 /* A key has changed in any way, or with data NULL a whole database; while somebody heeds it. The same. */

@@ -15,6 +15,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/dump.h"
+#include "protocols/resp/feed.h"
 #include "protocols/resp/keys.h"
 #include "protocols/resp/migrate.h"
 #include "protocols/resp/monitor.h"
@@ -116,6 +117,7 @@ static void session_closed(struct conn *c, int reason)
     keys_abandon(s);
     aside_abandon(s);
     sync_abandon(s);
+    feed_detach(s);
     migrate_abandon(s);
     transaction_drop(s);
     pubsub_drop(s);
@@ -157,6 +159,8 @@ static void session_tick(struct conn *c, uint64_t now_us)
     int64_t timeout_ms = cfg == NULL ? 0 : CONFIG_GET(cfg, resp_idle_timeout_ms);
 
     count_traffic(s);
+    if (s->follower != NULL)
+        feed_tick(s, now_us);
     if (timeout_ms > 0 && !s->waiting && !s->ctl && !session_is_subscribed(s) &&
         now_us > c->last_input_us + (uint64_t)timeout_ms * 1000)
         conn_close_soon(c, ERR_TIMEOUT);
@@ -263,6 +267,8 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
             reply_errorf(&r, "ERR %s", request_error(w->parser));
             session_count_error(w, (const uint8_t *)"ERR ", 4);
             conn_close_soon(c, ERR_MALFORMED);
+            if (request_is_endless(w->parser))
+                conn_linger_briefly(c);
             return (ssize_t)len;
         }
         if (run_slow(s, &q, &outcome))
@@ -309,6 +315,8 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
     ssize_t n;
 
     worker_note_reply(c->worker);
+    if (GM_UNLIKELY(s->track != NULL))
+        tracking_catch_up(s);
     w->current = s;
     if (GM_UNLIKELY(hold_wanted(w->front)))
         hold_begin(s);

@@ -32,6 +32,8 @@ struct acl_rules;
 struct aside;
 struct blocked;
 struct cluster_retry;
+struct feed;
+struct follower;
 struct keys_job;
 struct latency;
 struct migration;
@@ -73,6 +75,7 @@ struct session {
     struct aside *aside;         /* a long write under way on another thread (aside.c); NULL mostly */
     struct migration *migration; /* owned: a MIGRATE under way (migrate.h); NULL mostly */
     struct sync_job *sync;       /* a SYNC under way (cmd_sync.c); NULL mostly */
+    struct follower *follower;   /* counted: it said SYNC and gets all changes (feed.h); NULL mostly */
     struct cluster_retry *retry; /* owned: waits for a partition that is being opened; NULL mostly */
     struct writes *writes;       /* owned: what WAIT covers; NULL until something was written in a cluster */
     struct list subscriptions;   /* pubsub.c */
@@ -99,17 +102,18 @@ struct session {
     bool kill_me;         /* CLIENT KILL named its own connection */
     bool full;            /* input paused until output drains */
     bool readonly;        /* READONLY: replicas may answer reads */
+    uint16_t listening_port; /* what a follower said by REPLCONF */
     uint8_t rdb;          /* RDB_…: what REPLCONF asked for, as a file from SYNC */
 };
 
-enum { RDB_FILE = 1, RDB_WITH_KEYS = 2, RDB_WITH_FUNCTIONS = 4 }; /* without the first it wants to be a replica */
+enum { RDB_ONLY = 1, RDB_NO_KEYS = 2, RDB_NO_FUNCTIONS = 4 }; /* without the first it wants to follow */
 
 static inline bool session_is_subscribed(const struct session *s)
 {
     return s->channels + s->patterns + s->shard_channels > 0;
 }
 
-/* One a worker; only its worker writes it. Counters are read by others (relaxed). */
+/* One a worker; only its worker writes it, but for blocked_now. Counters are read by others (relaxed). */
 struct resp_worker {
     struct resp_front *front;
     struct worker *worker;
@@ -150,6 +154,10 @@ struct resp_front {
     struct saves *saves;         /* owned */
     struct latency *latency;     /* owned */
     struct tracking *tracking;   /* owned */
+    struct feed *feed;           /* owned */
+    uint32_t followers;          /* atomic; connections of the feed */
+    uint32_t ping_follower_s;    /* atomic; repl-ping-replica-period */
+    bool followers_unlink;       /* atomic; lazyfree-lazy-server-del */
     struct metrics_protocol metrics;
     const struct metrics_family *rejected, *failed;
     struct codes *codes;         /* owned: of errors that have none of RESP_CODES; info.c */

@@ -343,19 +343,17 @@ static void tell_sent_on(struct tracking *t, struct resp_worker *w, uint64_t to,
         put_news(t, from_worker, NEWS_BROKEN, from, 0, 0, SLICE_NONE);
 }
 
-static void deliver(struct worker *worker, struct mail *mail)
+static void open_box(struct box *b, bool by_mail)
 {
-    struct box *b = CONTAINER_OF(mail, struct box, mail);
     struct resp_worker *w = &b->t->f->workers[b->worker];
     struct changes changes = {0};
     struct buf news;
     struct reader r;
 
-    (void)worker;
     mutex_lock(&b->mu);
     news = b->news;
     b->news = (struct buf){0};
-    b->posted = false;
+    b->posted = b->posted && !by_mail;
     mutex_unlock(&b->mu);
     r = reader_of(buf_slice(&news));
     while (reader_left(&r) > 0) {
@@ -390,6 +388,17 @@ static void deliver(struct worker *worker, struct mail *mail)
     buf_fini(&news);
 }
 
+static void deliver(struct worker *worker, struct mail *mail)
+{
+    (void)worker;
+    open_box(CONTAINER_OF(mail, struct box, mail), true);
+}
+
+void tracking_catch_up(struct session *s)
+{
+    open_box(&s->w->front->tracking->boxes[worker_index(s->w->worker)], false);
+}
+
 /* ---- changes ---- */
 
 /* The connection whose command this thread runs; 0: none. */
@@ -418,9 +427,8 @@ void tracking_flushed(struct resp_front *f)
 {
     struct tracking *t = f->tracking;
 
-    if (__atomic_load_n(f->o.heeded, __ATOMIC_ACQUIRE) == 0)
-        return;
-    forget_all(t);
+    if (read_counter(&t->keys) != 0) /* also those of clients that track no more */
+        forget_all(t);
     for (unsigned i = 0; i < f->workers_count; i++)
         if (__atomic_load_n(&t->boxes[i].tracks, __ATOMIC_ACQUIRE) != 0)
             put_news(t, i, NEWS_ALL, 0, 0, 0, SLICE_NONE);

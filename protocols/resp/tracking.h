@@ -46,6 +46,8 @@ void tracking_free(struct tracking *t);
 void tracking_begin(struct session *s, unsigned options, uint64_t redirect, unsigned redirect_worker,
                     const struct slice *prefixes, uint32_t n);
 void tracking_end(struct session *s); /* nothing happens to who does not track */
+/* Before its commands run: it is told of all changes that others may have been answered for. */
+void tracking_catch_up(struct session *s);
 /* It waits no more, and has its reply. */
 void tracking_go_on(struct session *s);
 /* A command of a session that tracks ran; its partitions are still held. */

@@ -11,6 +11,7 @@
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/pause.h"
+#include "protocols/resp/retell.h"
 #include "protocols/resp/script.h"
 
 /* A key watched already is not watched again, as far as that is found quickly; twice does no harm. */
@@ -246,10 +247,44 @@ uint32_t transaction_flags(const struct session *s)
     return s->tx != NULL ? s->tx->flags : 0;
 }
 
-void transaction_taint(struct session *s)
+/* A key that is in neither database has not changed (Redis, multi.c, touchAllWatchedKeysInDb). False: it has, or its
+ * partition cannot be asked at once. */
+static bool move_watch(struct partitions *ps, struct watched *wd, uint32_t to)
 {
-    if (s->tx != NULL && !list_empty(&s->tx->watched))
-        s->tx->tainted = true;
+    struct partition_guard g;
+    struct buf key = {0};
+    bool same;
+
+    if (partition_enter(partitions_get(ps, wd->index), wd->watch.db, NULL, &g) != 0)
+        return false;
+    g.kv.spares = true;
+    g.kv.uses = KV_USES_UNTOLD;
+    same = !kv_watch_is_dirty(&g.kv, &wd->watch) && wd->watch.key != NULL;
+    if (same) {
+        buf_put(&key, wd->watch.key, wd->watch.key_len);
+        same = kv_key_type(&g.kv, buf_slice(&key)) == KV_NONE;
+        g.kv.db = to;
+        same = same && kv_key_type(&g.kv, buf_slice(&key)) == KV_NONE;
+    }
+    if (same) {
+        kv_watch_remove(g.kv.kv, &wd->watch);
+        kv_watch_add(&g.kv, &wd->watch, buf_slice(&key));
+    }
+    partition_leave(&g);
+    buf_fini(&key);
+    return same;
+}
+
+void transaction_swapped(struct session *s, const uint8_t heirs[KV_DATABASES])
+{
+    if (s->tx == NULL)
+        return;
+    LIST_FOREACH (n, &s->tx->watched) {
+        struct watched *wd = LIST_ENTRY(n, struct watched, node);
+
+        if (!s->tx->tainted && heirs[wd->watch.db] != wd->watch.db)
+            s->tx->tainted = !move_watch(s->w->front->o.partitions, wd, heirs[wd->watch.db]);
+    }
 }
 
 int transaction_count(const struct session *s)
@@ -732,6 +767,8 @@ void transaction_run_beside(struct exec *x, struct transaction *tx)
         inner.r.refusable = !(q->cmd->flags & CMD_WRITE);
         if (exec_holds_keys(&inner))
             q->cmd->handler(&inner);
+        if (x->guards_count != 0 && x->guards[0].followed)
+            retell_command(&inner);
         if (inner.r.starved) {
             inner.r.starved = false;
             x->r.out->len = q->reply_at;

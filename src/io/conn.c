@@ -382,13 +382,18 @@ static bool collect(struct conn_impl *c)
     return true;
 }
 
+void conn_linger_briefly(struct conn *conn)
+{
+    conn_impl(conn)->endless = true;
+}
+
 /* Closing: what the peer still says is thrown away, up to the longest message: it is in the middle of one and reads the
  * last reply, which a reset would take from it, behind that. */
 static void discard_input(struct conn_impl *c)
 {
     ssize_t n = sock_read(c, c->pub.worker->read_buf, c->pub.worker->read_buf_size, 0);
 
-    if (n > 0 && c->shut && (c->used += (size_t)n) <= c->pub.ops->input_max)
+    if (n > 0 && c->shut && !c->endless && (c->used += (size_t)n) <= c->pub.ops->input_max)
         c->deadline_us = MAX_OF(c->deadline_us, c->pub.worker->now_us + LINGER_US);
     if (n > 0 || (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)))
         return;

@@ -137,6 +137,8 @@ struct buf conn_take_input(struct conn *c);
  * --------------------------------------------------------------------------------------------------- */
 void conn_close_soon(struct conn *c,
                      int reason);            /* no more input; flush output (as long as some is taken every 5 s), then close */
+/* Behind conn_close_soon: what the peer is sending has no end to wait for. */
+void conn_linger_briefly(struct conn *c);
 void conn_abort(struct conn *c, int reason); /* at once; `closed` runs at the turn's end */
 /* What was begun for it has to come to its end, whatever happens to the peer: until it is let go conn_abort only remembers
  * the reason, unless the worker stops. */

@@ -75,6 +75,7 @@ struct conn_impl {
     bool in_input : 1;      /* `input` is on the stack */
     bool eof : 1;           /* the peer sends no more */
     bool closing : 1;
+    bool endless : 1; /* conn_linger_briefly */
     bool shut : 1;   /* closing, all flushed, FIN sent: waiting for the peer's */
     bool dead : 1;   /* in worker->dead */
     bool opened : 1; /* `open` succeeded, so `closed` is due */

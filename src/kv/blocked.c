@@ -72,6 +72,11 @@ void kv_blocked_gone(struct kv *kv, uint32_t db, struct slice key)
     kv_blocked_ready(kv, db, key);
 }
 
+void kv_blocked_replaced(struct kv_ctx *c, struct slice key)
+{
+    kv_blocked_gone(c->kv, c->db, key);
+}
+
 static void count_when_gone(void *entry, void *arg)
 {
     const struct kv_name *n = entry;
@@ -188,6 +193,7 @@ static __attribute__((noinline)) void serve_ready(struct kv_ctx *c)
     struct kv *kv = c->kv;
     struct kv_ctx before = *c;
 
+    c->spares = true;
     while (!list_empty(&kv->ready)) {
         struct kv_name *n = LIST_ENTRY(kv->ready.next, struct kv_name, ready);
 
@@ -202,6 +208,7 @@ static __attribute__((noinline)) void serve_ready(struct kv_ctx *c)
             kv_name_drop(&kv->blocked, n);
     }
     c->db = before.db;
+    c->spares = before.spares;
     c->known = before.known;
     c->known_hash = before.known_hash;
 }

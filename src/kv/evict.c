@@ -122,8 +122,9 @@ void kv_key_set_idle(struct kv_ctx *c, struct slice key, int64_t idle_s)
     struct kv_ref r;
 
     idle_s = MIN_OF(MIN_OF(idle_s, most_s), c->now_ms / 1000);
+    /* In whole steps of the clock, so that it is never told as less. */
     if (!kv_counts_uses(c->kv) && find_unused(c, key, &r))
-        entry_use(r.e, entry_clock(c->now_ms - idle_s * 1000));
+        entry_use(r.e, entry_clock(c->now_ms - MIN_OF((idle_s * 1000 + 1023) / 1024 * 1024, c->now_ms)));
 }
 
 /* ---- which go ---- */

@@ -66,3 +66,35 @@ uint32_t kv_expire_cycle(struct kv_ctx *c, uint32_t max)
     c->db = saved;
     return MIN_OF(max, total + fields);
 }
+
+/* ---- keys that readers meet ---- */
+
+/* Those that find no room are left to the sweep. */
+void kv_note_met(struct kv_ctx *c, struct slice key)
+{
+    struct buf *b = &c->kv->met;
+
+    if (c->spares)
+        return;
+    c->met = true;
+    if (b->len + 1 + kv_lslice_size(key) > KV_MET_BYTES)
+        return;
+    buf_put_u8(b, (uint8_t)c->db);
+    buf_put_lslice(b, key);
+}
+
+void kv_expire_met(struct kv_ctx *c, bool may_delete)
+{
+    struct reader rd = reader_of(buf_slice(&c->kv->met));
+
+    while (may_delete && reader_left(&rd) > 0) {
+        uint32_t db = reader_u8(&rd);
+        struct kv_ref r;
+
+        kv_ref_find(c->kv, db, reader_lslice(&rd), &r);
+        if (r.e != NULL && entry_is_expired(r.e, c->now_ms))
+            kv_ref_expired(c, &r);
+    }
+    buf_fini(&c->kv->met);
+    c->met = false;
+}

@@ -164,6 +164,7 @@ void kv_free(struct kv *kv)
     }
     buf_fini(&kv->scratch);
     buf_fini(&kv->value);
+    buf_fini(&kv->met);
     mem_free(kv);
 }
 
@@ -185,14 +186,22 @@ void kv_ref_find_hashed(struct kv *kv, uint32_t db, struct slice key, uint64_t h
     *ret = (struct kv_ref){kv, d, db, hash, key, slot, slot == NULL ? NULL : table_slot_entry(*slot), 0};
 }
 
+/* By KV_DEL_MANY, as all keys that go without a command: who reads the effects can tell them from a command's. */
+void kv_ref_expired(struct kv_ctx *c, struct kv_ref *r)
+{
+    uint8_t len[VARINT_MAX];
+    struct slice parts[] = {slice_of(len, uvarint_put(len, r->key.len)), r->key};
+
+    effect_add_parts(c->fx, EFFECT_KV_DEL_MANY, r->db_index, SLICE_NONE, parts, 2);
+    c->kv->expired_total++;
+    kv_ref_lapse(r);
+}
+
 bool kv_ref_write(struct kv_ctx *c, struct slice key, struct kv_ref *ret)
 {
     kv_ref_look_up(c, key, ret);
-    if (ret->e != NULL && entry_is_expired(ret->e, c->now_ms)) {
-        effect_add(c->fx, EFFECT_KV_DEL, c->db, key, SLICE_NONE);
-        c->kv->expired_total++;
-        kv_ref_lapse(ret);
-    }
+    if (ret->e != NULL && entry_is_expired(ret->e, c->now_ms))
+        kv_ref_expired(c, ret);
     return ret->e != NULL;
 }
 
@@ -495,6 +504,7 @@ struct scan {
     void (*fn)(struct slice key, enum kv_type type, void *arg);
     void *arg;
     uint64_t seen;
+    bool meets; /* expired keys are noted */
 };
 
 static void scan_visit(void *entry, void *arg)
@@ -504,12 +514,14 @@ static void scan_visit(void *entry, void *arg)
     s->seen++;
     if (!entry_is_expired(entry, s->c->now_ms))
         s->fn(entry_key(entry), entry_type(entry), s->arg);
+    else if (s->meets)
+        kv_note_met(s->c, entry_key(entry));
 }
 
 /* At most ten buckets an element asked for, as Redis does it, so that an empty stretch ends. */
 uint64_t kv_scan(struct kv_ctx *c, uint64_t cursor, uint32_t count, void (*fn)(struct slice key, enum kv_type type, void *arg), void *arg)
 {
-    struct scan s = {c, fn, arg, 0};
+    struct scan s = {c, fn, arg, 0, true};
     uint64_t buckets = 0;
 
     do {
@@ -522,7 +534,7 @@ uint64_t kv_scan(struct kv_ctx *c, uint64_t cursor, uint32_t count, void (*fn)(s
 enum kv_walk_step kv_walk_keys(struct kv_ctx *c, struct kv_walk *w, uint32_t count, void (*fn)(struct slice key, enum kv_type type, void *arg), void *arg)
 {
     const struct table *t = &c->kv->dbs[c->db].keys;
-    struct scan s = {c, fn, arg, 0};
+    struct scan s = {c, fn, arg, 0, false};
     uint64_t buckets = 0, families;
 
     /* A key's family of a level holds for good while the table has that level or a higher one, flushed and filled anew though it may be. */
@@ -553,6 +565,7 @@ bool kv_key_random(struct kv_ctx *c, struct slice *ret)
             *ret = entry_key(e);
             return true;
         }
+        kv_note_met(c, entry_key(e));
     }
     return false;
 }

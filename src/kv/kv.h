@@ -41,6 +41,8 @@ struct kv_ctx {
     struct slice known; /* a key whose hash is known already, recognised by its address; from the first look-ahead (P6) */
     uint64_t known_hash;
     uint8_t uses;       /* enum kv_uses: what a key that is looked up knows of it */
+    bool spares;        /* expired keys that a reader meets are not noted */
+    bool met;           /* some were: kv_expire_met */
 };
 
 /* A context is made, under the lock: takes over how uses are noted. True: a snapshot walk runs (effects.snapshot_running). */
@@ -330,6 +332,8 @@ void kv_blocked_add(struct kv_ctx *c, struct kv_blocked *b, struct slice key);
 void kv_blocked_remove(struct kv *kv, struct kv_blocked *b);
 /* What is in a key goes to those who wait for it, as if it had come just now. */
 void kv_blocked_offer(struct kv_ctx *c, struct slice key);
+/* The key holds something else all at once: those with `when_gone` hear of it, too. */
+void kv_blocked_replaced(struct kv_ctx *c, struct slice key);
 /* The time has come for some: as if something had come to their keys just now. */
 void kv_blocked_come_due(struct kv_ctx *c);
 /* When that is to be called, INT64_MAX: not yet. Any thread, without the lock. */
@@ -340,6 +344,10 @@ void kv_blocked_serve(struct kv_ctx *c);
 /* ---- expiry: kv/expire.c ------------------------------------------------------------------------------------------------------- */
 /* Deletes up to `max` expired keys, sampled as Redis does, as one effect, and as many fields that are due; returns how many were deleted. The caller bounds the time by max and loops. */
 uint32_t kv_expire_cycle(struct kv_ctx *c, uint32_t max);
+/* Deletes the expired keys that readers have met, or only forgets them; their names are at most KV_MET_BYTES.
+ * Readers change nothing themselves: they may be replicas, or in the midst of a walk. */
+#define KV_MET_BYTES (16u << 10)
+void kv_expire_met(struct kv_ctx *c, bool may_delete);
 
 /* ---- eviction: kv/evict.c ------------------------------------------------------------------------------------------------------ */
 /* Redis' maxmemory-policy; the order is that of kv.maxmemory_policy's words. */

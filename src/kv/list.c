@@ -28,6 +28,7 @@ struct chunk {
 struct kv_list {
     struct chunk **chunks; /* [first, first + n) of room */
     uint32_t first, n, room;
+    bool was_long; /* list_is_short */
     uint64_t bytes;
 };
 
@@ -406,6 +407,14 @@ static bool pack_one(int64_t index, struct slice value, void *arg)
     return p->size <= p->size_max && p->count <= p->count_max;
 }
 
+/* Where a number of elements is the bound, a list that has passed it is short again at half of it, as in Redis. */
+static void note_length(const struct kv *kv, struct kv_list *l, int64_t before, int64_t after)
+{
+    int32_t most = __atomic_load_n(&kv->forms->list_listpack_size, __ATOMIC_RELAXED);
+
+    l->was_long = most > 0 && (l->was_long || before > most) && after > most / 2;
+}
+
 bool list_is_short(const struct kv *kv, const struct kv_list *l)
 {
     int32_t wanted = __atomic_load_n(&kv->forms->list_listpack_size, __ATOMIC_RELAXED);
@@ -415,6 +424,8 @@ bool list_is_short(const struct kv *kv, const struct kv_list *l)
         p.size_max = (size_t)4096 << (MIN_OF(-(int64_t)wanted, (int64_t)5) - 1);
         p.count_max = UINT64_MAX;
     }
+    if (l->was_long)
+        return false;
     list_walk(l, list_head(l), pack_one, &p);
     return p.size <= p.size_max && p.count <= p.count_max;
 }
@@ -500,13 +511,15 @@ int kv_list_push(struct kv_ctx *c, struct slice key, enum kv_end end, const stru
 
 static void cut(struct kv_ctx *c, struct kv_ref *r, enum kv_end end, int64_t limit)
 {
+    struct kv_list *l = entry_object(r->e);
     uint8_t b[VARINT_MAX];
 
     effect_add(c->fx, end == KV_HEAD ? EFFECT_KV_LIST_HEAD : EFFECT_KV_LIST_TAIL, c->db, r->key, slice_of(b, varint_put(b, limit)));
+    note_length(c->kv, l, list_tail(l) - list_head(l), end == KV_HEAD ? list_tail(l) - limit : limit - list_head(l));
     if (end == KV_HEAD)
-        list_cut_head(c->kv, entry_object(r->e), limit);
+        list_cut_head(c->kv, l, limit);
     else
-        list_cut_tail(c->kv, entry_object(r->e), limit);
+        list_cut_tail(c->kv, l, limit);
 }
 
 struct take {
@@ -702,6 +715,7 @@ int kv_list_walk(struct kv_ctx *c, struct slice key, enum kv_end end, bool (*fn)
 int kv_list_set(struct kv_ctx *c, struct slice key, int64_t index, struct slice value)
 {
     struct buf *b = kv_value_begin(c->kv);
+    struct kv_list *l;
     struct kv_ref r;
 
     if (!kv_ref_write(c, key, &r))
@@ -716,7 +730,9 @@ int kv_list_set(struct kv_ctx *c, struct slice key, int64_t index, struct slice 
     buf_put_lslice(b, value);
     effect_add(c->fx, EFFECT_KV_LIST_PUT, c->db, key, buf_slice(b));
     kv_value_done(c->kv);
-    list_put(c->kv, entry_object(r.e), index, value);
+    l = entry_object(r.e);
+    list_put(c->kv, l, index, value);
+    note_length(c->kv, l, list_tail(l) - list_head(l) + 1, list_tail(l) - list_head(l)); /* Redis counts it as one more */
     kv_ref_touch(&r);
     return 0;
 }

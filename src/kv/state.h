@@ -14,7 +14,7 @@
 #include "kv/times.h"
 
 #define KV_DB_COUNT (KV_DATABASES + 1)
-#define KV_FREE_LATER 256 /* objects with more elements are freed in the background */
+#define KV_FREE_LATER 64 /* objects with more elements are freed in the background */
 
 struct kv_db {
     struct table keys;    /* struct kv_entry, owned */
@@ -37,6 +37,7 @@ struct kv {
     const struct kv_forms *forms;
     struct buf scratch; /* integers rendered, names gathered */
     struct buf value;   /* an effect's, while a command makes it */
+    struct buf met;     /* expire.c: expired keys that readers have met, each a byte for its database and an lslice */
     uint64_t expired_total, evicted_total;
     uint64_t keys, expires; /* of the databases that SELECT reaches */
     uint64_t timed;         /* hashes with fields that have a time to live */
@@ -143,16 +144,20 @@ static inline void kv_ref_look_up(struct kv_ctx *c, struct slice key, struct kv_
     if (ret->e != NULL)
         entry_use(ret->e, ret->clock);
 }
+void kv_note_met(struct kv_ctx *c, struct slice key); /* expire.c: it has expired */
 /* For reading: an expired key is missing. */
 static inline bool kv_ref_read(struct kv_ctx *c, struct slice key, struct kv_ref *ret)
 {
     kv_ref_look_up(c, key, ret);
     if (ret->e != NULL && entry_is_expired(ret->e, c->now_ms)) {
+        kv_note_met(c, key);
         ret->e = NULL;
         ret->slot = NULL;
     }
     return ret->e != NULL;
 }
+/* Removes a key that has expired, with its effect. */
+void kv_ref_expired(struct kv_ctx *c, struct kv_ref *r);
 /* For writing: an expired key is removed, with its effect. */
 bool kv_ref_write(struct kv_ctx *c, struct slice key, struct kv_ref *ret);
 /* Links a new entry at a missing key. */

@@ -201,8 +201,10 @@ int kv_string_set(struct kv_ctx *c, struct slice key, struct slice value, int64_
     if (GM_UNLIKELY(value.len > c->kv->o.size_max) || !kv_key_fits(c->kv, key))
         return ERR_TOO_LARGE;
     kv_ref_look_up(c, key, &r);
+    if (r.e != NULL && GM_UNLIKELY(entry_is_expired(r.e, c->now_ms))) /* kv_ref_write, inline */
+        kv_ref_expired(c, &r);
     if (expire_at == KV_EXPIRE_KEEP)
-        expire_at = r.e != NULL && !entry_is_expired(r.e, c->now_ms) ? entry_expire_at(r.e) : 0;
+        expire_at = r.e != NULL ? entry_expire_at(r.e) : 0;
     add_set_effect(c, key, value, expire_at);
     kv_string_put(&r, value, expire_at);
     kv_ref_touch(&r);

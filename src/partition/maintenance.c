@@ -71,6 +71,16 @@ void partition_expire_along(struct partition_guard *g)
     p->expiry_behind = kv_expire_cycle(&g->kv, EXPIRE_ALONG) == EXPIRE_ALONG;
 }
 
+/* A reader must not fail for it, nor wait for replicas that are not there. */
+void partition_expire_met(struct partition_guard *g, bool may_write)
+{
+    struct partition *p = g->p;
+
+    kv_expire_met(&g->kv, may_write && !(ALOADX(&p->ps->expiry_off) & EXPIRY_PAUSED) && partition_quorum_ok(p) &&
+                              partition_guard_room(g) > EFFECT_ROOM &&
+                              log_append_prepare(p->main, g->fx.batch->bytes.len + EFFECT_ROOM) == 0);
+}
+
 /* Clients that wait for time to pass, too, are asked whether it has brought them something. */
 static void serve_due(struct partition *p)
 {

@@ -16,8 +16,26 @@
 
 /* ---- background freeing ---------------------------------------------------------------------------------------------------- */
 
+struct freeing {
+    uint64_t refs; /* atomic: the partitions, and each job that waits */
+    uint64_t done; /* atomic */
+};
+
+static void freeing_unref(struct freeing *f)
+{
+    if (__atomic_sub_fetch(&f->refs, 1, __ATOMIC_ACQ_REL) == 0)
+        mem_free(f);
+}
+
+void partitions_freeing(const struct partitions *ps, uint64_t *ret_pending, uint64_t *ret_done)
+{
+    *ret_pending = ALOAD(&ps->freeing->refs) - 1;
+    *ret_done = ALOAD(&ps->freeing->done);
+}
+
 struct free_job {
     struct bg_job job;
+    struct freeing *counts;
     void (*fn)(void *p);
     void *p;
 };
@@ -27,6 +45,8 @@ static void run_free(struct bg_job *job)
     struct free_job *f = CONTAINER_OF(job, struct free_job, job);
 
     f->fn(f->p);
+    __atomic_add_fetch(&f->counts->done, 1, __ATOMIC_RELAXED);
+    freeing_unref(f->counts);
     mem_free(f);
 }
 
@@ -35,6 +55,8 @@ static void free_later(void *arg, void (*fn)(void *p), void *p)
     struct partitions *ps = arg;
     struct free_job *f = mem_zalloc(sizeof(*f));
 
+    f->counts = ps->freeing;
+    __atomic_add_fetch(&f->counts->refs, 1, __ATOMIC_RELAXED);
     f->fn = fn;
     f->p = p;
     f->job.run = run_free;
@@ -96,6 +118,8 @@ int partitions_new(const struct partitions_options *options, struct partitions *
         ps->o.kv.free_later = free_later;
         ps->o.kv.free_arg = ps;
     }
+    ps->freeing = mem_zalloc(sizeof(*ps->freeing));
+    ps->freeing->refs = 1;
     kv_forms_default(&ps->o.kv.forms);
     mutex_init(&ps->mutex);
     mutex_init(&ps->park_mutex);
@@ -180,6 +204,7 @@ void partitions_free(struct partitions *ps)
     mutex_fini(&ps->park_mutex);
     mem_free((char *)ps->o.data_dir);
     MAGIC_FINI(ps, PARTITIONS_MAGIC);
+    freeing_unref(ps->freeing);
     mem_free(ps);
 }
 
@@ -306,11 +331,19 @@ void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, str
     g->end = 0;
     g->mark = log_commit_mark();
     g->wrote = g->background = g->in_set = g->stale = g->unknown = false;
+    g->followed = ALOAD(&p->ps->followers) != 0;
+    g->retold = 0;
+    g->retelling = NULL;
     g->set_at = 0;
     batch_begin(builder, now);
     g->fx = (struct effects){builder, now, false};
     g->kv = (struct kv_ctx){.kv = p->kv, .fx = &g->fx, .db = db, .now_ms = now, .rand = thread_rand()};
     g->fx.snapshot_running = kv_ctx_ready(&g->kv);
+}
+
+void partitions_follow(struct partitions *ps, int by)
+{
+    __atomic_add_fetch(&ps->followers, (uint32_t)by, __ATOMIC_SEQ_CST);
 }
 
 /* Lock order, in debug builds: who holds one partition enters no other; sets are taken by set.c in one go. */
@@ -394,7 +427,7 @@ void partition_enter_background(struct partition *p, uint32_t db, struct partiti
     NOTE_ENTERED();
     partition_note_time(p);
     guard_fill(g, p, db, thread_builder());
-    g->background = true;
+    g->background = g->kv.spares = true;
 }
 
 void partition_note_counts(struct partition *p)
@@ -415,6 +448,9 @@ static int leave_reader(struct partition_guard *g)
 {
     struct partition *p = g->p;
 
+    if (g->kv.met)
+        partition_expire_met(g, false);
+    partition_tell_left(g, 1, false);
     if (p->queues_stirred)
         queue_table_flush(p->queues.table, NULL); /* exclusive queues live here whoever leads (rule 18) */
     if (!batch_is_empty(g->fx.batch)) {
@@ -444,6 +480,8 @@ int partition_leave(struct partition_guard *g)
     /* Under the lock the role stands still: who entered as a leader's client leaves as one. */
     if (GM_UNLIKELY(g->stale || !partition_writes(p) || (g->background && ALOADX(&p->rebuilding))))
         return leave_reader(g);
+    if (GM_UNLIKELY(g->kv.met))
+        partition_expire_met(g, true);
     kv_blocked_serve(&g->kv);
     if (GM_UNLIKELY(p->queues_stirred))
         queue_table_flush(p->queues.table, NULL);
@@ -455,6 +493,7 @@ int partition_leave(struct partition_guard *g)
         if (GM_UNLIKELY(ALOADX(&p->ps->evict_owed) > 0))
             partition_evict_along(g);
         err = partition_batch_fits(g) ? log_append(p->main, g->fx.batch, &base) : ERR_TOO_LARGE;
+        partition_tell_left(g, 1, err == 0);
         if (GM_LIKELY(err == 0)) {
             g->wrote = true;
             g->end = log_end(p->main);
@@ -465,6 +504,8 @@ int partition_leave(struct partition_guard *g)
         if (GM_UNLIKELY(g->fx.batch->bytes.cap > PARTITION_BUILDER_KEPT))
             batch_builder_fini(g->fx.batch);
         partition_note_counts(p);
+    } else {
+        partition_tell_left(g, 1, true);
     }
     NOTE_LEFT();
     partition_unlock(p);

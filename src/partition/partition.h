@@ -14,7 +14,9 @@
 #include "queue/queue.h"
 
 struct partition;
+struct partition_guard;
 struct partitions;
+struct retelling;
 
 enum partition_state { PARTITION_CLOSED, PARTITION_RECOVERING, PARTITION_OPEN, PARTITION_FAILED };
 
@@ -39,6 +41,9 @@ struct partitions_options {
      * NULL: never. */
     bool (*only_copy)(void *arg, uint32_t partition);
     void *only_copy_arg;
+    /* A visit ends that began while somebody followed (partitions_follow): the guards' batches are in their logs, or with `appended` false never will be. Under the locks. */
+    void (*left)(void *arg, struct partition_guard *guards, uint32_t n, bool appended);
+    void *left_arg;
 };
 int partitions_new(const struct partitions_options *options, struct partitions **ret);
 /* The cluster id became known; before partitions_recover. */
@@ -90,6 +95,9 @@ struct partition_guard {
     bool background;
     bool stale; /* only reads */
     bool in_set;
+    bool followed; /* partitions_options.left will be told */
+    size_t retold; /* for who follows: how much of the batch it has dealt with ... */
+    struct retelling *retelling; /* ... and what it has made of the visit; its own, NULL at first */
     uint32_t set_at; /* its place among the guards of partition_enter_set */
 };
 
@@ -135,6 +143,11 @@ int partition_enter_upkeep(struct partition *p, struct partition_park *park, str
 /* Background threads: waits as long as it takes, honours P1. */
 void partition_enter_background(struct partition *p, uint32_t db, struct partition_guard *g);
 bool partition_is_wanted(const struct partition *p); /* a worker waits: leave soon */
+
+/* One more or one less wants to hear of every visit that begins from now on. Any thread. */
+void partitions_follow(struct partitions *ps, int by);
+/* Values and tables that wait to be freed in the background, and all that were. Any thread. */
+void partitions_freeing(const struct partitions *ps, uint64_t *ret_pending, uint64_t *ret_done);
 
 /* ---- roles ----------------------------------------------------------------------------------------------------------------------------------------------
  * What this node is to a partition follows the topology; cluster/replicate steps it. On a node alone every partition is LEADER at epoch 1 without lease, and none of this costs anything.
@@ -204,8 +217,8 @@ bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t ove
 /* ---- snapshots ------------------------------------------------------------------------------------------------------------------------------------------ */
 /* For tests: every partition that is led here forgets its memory and builds it anew from its snapshot and log, while its clients wait. Background. */
 int partitions_reload(struct partitions *ps);
-/* Expired keys are removed only by who meets them, as long as somebody wants it so. Any thread. */
-enum { EXPIRY_TESTED = 1, EXPIRY_PAUSED = 2 };
+/* Expired keys are removed only by who meets them, and with EXPIRY_PAUSED only by who writes them, as long as somebody wants it so. Any thread. */
+enum { EXPIRY_TESTED = 1, EXPIRY_PAUSED = 2, EXPIRY_NO_UPKEEP = 4 };
 void partitions_set_expiry(struct partitions *ps, unsigned who, bool on);
 /* Asks for a snapshot now, on a background thread; one partition at a time. `index` UINT32_MAX: all. done(arg, err) on a background thread. */
 void partitions_snapshot(struct partitions *ps, uint32_t index, void (*done)(void *arg, int err), void *arg);

@@ -101,6 +101,7 @@ struct partitions {
     struct waker *wakers;
     unsigned waker_count;
     bool ready; /* atomic */
+    uint32_t followers; /* atomic */
     bool judging; /* atomic: recovery has not looked for incomplete commands yet */
     uint64_t lease_until_us; /* atomic: CLOCK_BOOTTIME; UINT64_MAX: for ever */
 
@@ -115,6 +116,7 @@ struct partitions {
     uint32_t expiry_off; /* atomic: EXPIRY_… */
     bool disk_short; /* atomic: no log is kept for who lags */
     uint32_t jobs; /* background jobs under way */
+    struct freeing *freeing; /* counted: what is freed in the background may outlive this */
 
     /* evict.c; all atomic */
     uint32_t evict_policy; /* enum kv_policy */
@@ -161,6 +163,15 @@ void partition_note_time(struct partition *p);
 static inline bool partition_batch_fits(const struct partition_guard *g)
 {
     return GM_LIKELY(g->fx.batch->bytes.len <= PARTITION_BUILDER_KEPT) || g->fx.batch->bytes.len <= g->p->ps->o.batch_max;
+}
+/* Before blocked clients are served: the expired keys that readers have met go, where a write may be made. */
+void partition_expire_met(struct partition_guard *g, bool may_write);
+static inline void partition_tell_left(struct partition_guard *guards, uint32_t n, bool appended)
+{
+    const struct partitions_options *o = &guards[0].p->ps->o;
+
+    if (GM_UNLIKELY(guards[0].followed) && o->left != NULL)
+        o->left(o->left_arg, guards, n, appended);
 }
 void partition_note_counts(struct partition *p); /* under the lock: for who looks without it */
 void partitions_job_begin(struct partitions *ps);

@@ -46,6 +46,7 @@ int partition_enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t
         guard_fill(&guards[i], p, db, &p->builder);
         guards[i].in_set = true;
         guards[i].set_at = i;
+        guards[i].followed = guards[0].followed;
     }
     return 0;
 }
@@ -111,6 +112,8 @@ int partition_leave_set(struct partitions *ps, struct partition_guard *guards, u
         struct partition *p = guards[i].p;
 
         CHECK(guards[i].in_set && guards[i].set_at == i);
+        if (GM_UNLIKELY(guards[i].kv.met)) /* in a cluster a reader makes no write over several partitions */
+            partition_expire_met(&guards[i], !ps->o.clustered);
         kv_blocked_serve(&guards[i].kv);
         if (p->queues_stirred)
             queue_table_flush(p->queues.table, NULL);
@@ -119,6 +122,7 @@ int partition_leave_set(struct partitions *ps, struct partition_guard *guards, u
     if (written > 1)
         name_participants(guards, n, written);
     err = written == 0 ? 0 : append_all(guards, n);
+    partition_tell_left(guards, n, err == 0);
     for (uint32_t i = 0; i < n; i++) {
         if (guards[i].wrote) {
             guards[i].end = log_end(guards[i].main);

@@ -253,6 +253,13 @@ static void server_key_lapsed(void *arg, uint32_t db, struct slice key, enum kv_
     resp_front_lapsed(s->resp, db, key, how);
 }
 
+static void server_partitions_left(void *arg, struct partition_guard *guards, uint32_t n, bool appended)
+{
+    struct server *s = arg;
+
+    resp_front_left(s->resp, guards, n, appended);
+}
+
 static void server_key_changed(void *arg, uint32_t db, struct slice key)
 {
     struct server *s = arg;
@@ -456,6 +463,8 @@ static int open_engines(struct server *s)
         .queue_claims = server_ask_claims,
         .only_copy = server_has_only_copy,
         .only_copy_arg = s,
+        .left = server_partitions_left,
+        .left_arg = s,
         .kv = {.lapsed = server_key_lapsed,
                .lapsed_arg = s,
                .shared = &s->forms,

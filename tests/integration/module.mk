@@ -32,6 +32,8 @@ integration_tests = \
 	%D%/ctl_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/redis_data_test.py \
+	%D%/redis_follower_test.py \
+	%D%/resp_keyspace_test.py \
 	%D%/resp_test.py
 TESTS += $(integration_tests)
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/node.py %D%/run %D%/wire.py
