@@ -54,7 +54,7 @@ bool pause_is_asked(const struct resp_front *f)
 
 static void count_waiting(struct resp_worker *w, int64_t by)
 {
-    __atomic_store_n(&w->blocked_now, w->blocked_now + (uint64_t)by, __ATOMIC_RELAXED);
+    __atomic_add_fetch(&w->blocked_now, (uint64_t)by, __ATOMIC_RELAXED);
 }
 
 static void start_timer(struct resp_worker *w)
