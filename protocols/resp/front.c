@@ -9,8 +9,10 @@
 #include "config/config.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
+#include "protocols/resp/feed.h"
 #include "protocols/resp/functions.h"
 #include "protocols/resp/info.h"
 #include "protocols/resp/latency.h"
@@ -66,6 +68,8 @@ void front_set_look(struct resp_front *f)
     if (latency_ms != 0)
         us = MIN_OF(us, latency_ms * 1000);
     if (__atomic_load_n(&f->monitors, __ATOMIC_SEQ_CST) != 0 || __atomic_load_n(f->o.heeded, __ATOMIC_SEQ_CST) != 0)
+        us = 0;
+    if (feed_wanted(f))
         us = 0;
     __atomic_store_n(&f->look_ns, us > UINT64_MAX / 1000 ? UINT64_MAX : us * 1000, __ATOMIC_RELAXED);
     mutex_unlock(&f->rare);
@@ -128,6 +132,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     f->slowlog = slowlog_new();
     f->acl_log = acl_log_new();
     f->scripts = scripts_new();
+    f->busy = busy_new();
     f->saves = saves_new(options->partitions);
     f->latency = latency_new();
     f->memory_start = mem_allocated();
@@ -136,6 +141,8 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
         f->o.heeded = &f->own_heeded;
     mutex_init(&f->rare);
     databases_load(f);
+    f->feed = feed_new(f);
+    f->ping_follower_s = 10;
     f->parameters = parameters_new();
     if (f->o.forms == NULL)
         f->o.forms = &f->own_forms;
@@ -202,6 +209,7 @@ void resp_front_free(struct resp_front *f)
         mem_free(w->spare_hold);
     }
     tracking_free(f->tracking);
+    feed_free(f->feed);
     free(f->workers);
     pubsub_free(f->pubsub);
     saves_free(f->saves);
@@ -210,14 +218,15 @@ void resp_front_free(struct resp_front *f)
     slowlog_free(f->slowlog);
     acl_log_free(f->acl_log);
     scripts_free(f->scripts);
+    busy_free(f->busy);
     parameters_free(f->parameters);
     info_free(f);
     mem_free(f);
 }
 
-void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key)
+void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key, bool expired)
 {
-    tracking_changed(f, db, key);
+    tracking_changed(f, db, key, expired);
 }
 
 void resp_front_save(struct resp_front *f, void (*done)(void *arg, int err), void *arg)
@@ -265,6 +274,7 @@ static void hear_role(struct worker *worker, struct mail *m)
 
 void resp_front_role_changed(struct resp_front *f, uint32_t partition)
 {
+    feed_lose(f, true, "a partition changed its leader");
     for (unsigned i = 0; i < f->workers_count; i++) {
         struct role_news *n = mem_zalloc(sizeof(*n));
 

@@ -10,8 +10,12 @@ libresp_a_SOURCES = \
 	%D%/arguments.c \
 	%D%/aside.c \
 	%D%/aside.h \
+	%D%/away.c \
+	%D%/away.h \
 	%D%/blocked.c \
 	%D%/blocked.h \
+	%D%/busy.c \
+	%D%/busy.h \
 	%D%/change.c \
 	%D%/change.h \
 	%D%/cluster.c \
@@ -72,6 +76,8 @@ libresp_a_SOURCES = \
 	%D%/errors.def \
 	%D%/exec.c \
 	%D%/exec.h \
+	%D%/feed.c \
+	%D%/feed.h \
 	%D%/expiry.h \
 	%D%/front.c \
 	%D%/functions.c \
@@ -115,6 +121,9 @@ libresp_a_SOURCES = \
 	%D%/request_parser.h \
 	%D%/request_slow.c \
 	%D%/resp.h \
+	%D%/retell.c \
+	%D%/retell.h \
+	%D%/retell_effects.c \
 	%D%/role.h \
 	%D%/run.h \
 	%D%/saves.c \

@@ -15,6 +15,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/dump.h"
+#include "protocols/resp/feed.h"
 #include "protocols/resp/keys.h"
 #include "protocols/resp/migrate.h"
 #include "protocols/resp/monitor.h"
@@ -120,6 +121,7 @@ static void session_closed(struct conn *c, int reason)
     keys_abandon(s);
     aside_abandon(s);
     sync_abandon(s);
+    feed_detach(s);
     migrate_abandon(s);
     transaction_drop(s);
     pubsub_drop(s);
@@ -141,6 +143,8 @@ static void session_hangup(struct conn *c)
     struct session *s = c->session;
 
     if ((!s->waiting && !pause_waits(s)) || s->keys != NULL || s->aside != NULL || s->migration != NULL || transaction_in_pieces(s))
+        return;
+    if (!s->waiting && !pause_is_asked(s->w->front)) /* it waits for a long command */
         return;
     conn_abort(c, ERR_CLOSED);
 }
@@ -165,6 +169,8 @@ static void session_tick(struct conn *c, uint64_t now_us)
     login_tick(&s->login, now_us);
     if (s->login.expires_ms != 0 && worker_wall_ms(c->worker) >= s->login.expires_ms)
         conn_abort(c, ERR_AUTH);
+    if (s->follower != NULL)
+        feed_tick(s, now_us);
     if (timeout_ms > 0 && !s->waiting && !s->ctl && !session_is_subscribed(s) &&
         now_us > c->last_input_us + (uint64_t)timeout_ms * 1000)
         conn_close_soon(c, ERR_TIMEOUT);
@@ -230,6 +236,7 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
         uint32_t n = 0, ran;
         int err;
 
+        w->hears_busy = false;
         if (GM_UNLIKELY(conn_output_full(c))) {
             /* Input would be gathered meanwhile, which is too much memory for a stranger. */
             if (s->login.pending != NULL) {
@@ -274,6 +281,8 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
             reply_errorf(&r, "ERR %s", request_error(w->parser));
             session_count_error(w, (const uint8_t *)"ERR ", 4);
             conn_close_soon(c, ERR_MALFORMED);
+            if (request_is_endless(w->parser))
+                conn_linger_briefly(c);
             return (ssize_t)len;
         }
         if (run_slow(s, &q, &outcome))
@@ -320,7 +329,10 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
     ssize_t n;
 
     worker_note_reply(c->worker);
+    if (GM_UNLIKELY(s->track != NULL))
+        tracking_catch_up(s);
     w->current = s;
+    w->current_len = len;
     if (GM_UNLIKELY(hold_wanted(w->front)))
         hold_begin(s);
     n = read_commands(s, data, len);

@@ -31,8 +31,12 @@ struct acl;
 struct acl_log;
 struct acl_rules;
 struct aside;
+struct away;
 struct blocked;
+struct busy;
 struct cluster_retry;
+struct feed;
+struct follower;
 struct keys_job;
 struct latency;
 struct migration;
@@ -74,6 +78,7 @@ struct session {
     struct aside *aside;         /* a long write under way on another thread (aside.c); NULL mostly */
     struct migration *migration; /* owned: a MIGRATE under way (migrate.h); NULL mostly */
     struct sync_job *sync;       /* a SYNC under way (cmd_sync.c); NULL mostly */
+    struct follower *follower;   /* counted: it said SYNC and gets all changes (feed.h); NULL mostly */
     struct cluster_retry *retry; /* owned: waits for a partition that is being opened; NULL mostly */
     struct writes *writes;       /* owned: what WAIT covers; NULL until something was written in a cluster */
     struct list subscriptions;   /* pubsub.c */
@@ -101,18 +106,19 @@ struct session {
     bool kill_me;         /* CLIENT KILL named its own connection */
     bool full;            /* input paused until output drains */
     bool readonly;        /* READONLY: replicas may answer reads */
+    uint16_t listening_port; /* what a follower said by REPLCONF */
     uint8_t rdb;          /* RDB_…: what REPLCONF asked for, as a file from SYNC */
     struct login login;
 };
 
-enum { RDB_FILE = 1, RDB_WITH_KEYS = 2, RDB_WITH_FUNCTIONS = 4 }; /* without the first it wants to be a replica */
+enum { RDB_ONLY = 1, RDB_NO_KEYS = 2, RDB_NO_FUNCTIONS = 4 }; /* without the first it wants to follow */
 
 static inline bool session_is_subscribed(const struct session *s)
 {
     return s->channels + s->patterns + s->shard_channels > 0;
 }
 
-/* One a worker; only its worker writes it. Counters are read by others (relaxed). */
+/* One a worker; only its worker writes it, but for blocked_now. Counters are read by others (relaxed). */
 struct resp_worker {
     struct resp_front *front;
     struct worker *worker;
@@ -123,6 +129,10 @@ struct resp_worker {
     struct log_hold *hold;        /* of the input call that runs now */
     struct log_hold *spare_hold;  /* owned */
     struct session *current;      /* whose input call runs now; NULL: none */
+    size_t current_len;           /* bytes that it was given */
+    struct away *away;            /* owned: the loop turns within a long command; NULL mostly */
+    bool hears_busy;              /* the commands in hand came while a script was busy */
+    uint64_t busy_heard;          /* atomic; busy.c */
     struct list monitors, tracks, paused; /* sessions that are shown everything, that track, that wait for the end of a pause */
     uint32_t monitors_now;        /* atomic */
     struct io_timer pause_timer;
@@ -150,9 +160,14 @@ struct resp_front {
     struct slowlog *slowlog;     /* owned */
     struct acl_log *acl_log;     /* owned */
     struct scripts *scripts;     /* owned */
+    struct busy *busy;           /* owned */
     struct saves *saves;         /* owned */
     struct latency *latency;     /* owned */
     struct tracking *tracking;   /* owned */
+    struct feed *feed;           /* owned */
+    uint32_t followers;          /* atomic; connections of the feed */
+    uint32_t ping_follower_s;    /* atomic; repl-ping-replica-period */
+    bool followers_unlink;       /* atomic; lazyfree-lazy-server-del */
     struct metrics_protocol metrics;
     const struct metrics_family *rejected, *failed;
     struct codes *codes;         /* owned: of errors that have none of RESP_CODES; info.c */
@@ -171,6 +186,10 @@ struct resp_front {
     uint64_t slow_us;                  /* atomic; slowlog-log-slower-than, UINT64_MAX: never */
     uint64_t latency_ms;               /* atomic; latency-monitor-threshold, 0: off */
     uint32_t pause_mode;               /* atomic; enum pause_mode, and PAUSE_HELD */
+    uint32_t away, sleepers;           /* atomic; workers within a long command, and those in DEBUG SLEEP (away.h) */
+    uint32_t busy_count;               /* atomic; busy.h */
+    uint32_t min_replicas;             /* atomic; min-replicas-to-write */
+    bool stopping;                     /* atomic; resp_front_stop */
     uint8_t databases[KV_DATABASES];   /* atomic; databases.h */
     uint32_t monitors;                 /* atomic; connections that said MONITOR */
     uint64_t pause_until_us;           /* atomic */

@@ -75,6 +75,7 @@ struct conn_impl {
     bool in_input : 1;      /* `input` is on the stack */
     bool eof : 1;           /* the peer sends no more */
     bool closing : 1;
+    bool endless : 1; /* conn_linger_briefly */
     bool shut : 1;   /* closing, all flushed, FIN sent: waiting for the peer's */
     bool dead : 1;   /* in worker->dead */
     bool opened : 1; /* `open` succeeded, so `closed` is due */
@@ -84,6 +85,8 @@ struct conn_impl {
     bool behind : 1;     /* paused until no hold is open */
     bool kept : 1;       /* conn_keep */
     bool bulky : 1;      /* more comes at once than is worth reading ahead */
+    bool away : 1;       /* conn_step_away */
+    bool was_away : 1;   /* in this call of `input`: worker->away_out is its */
     uint8_t peer_family; /* AF_INET, AF_INET6, AF_UNIX */
     uint16_t peer_port;
     uint32_t pauses;
@@ -161,6 +164,7 @@ struct worker {
 
     /* connections */
     struct list conns, resumes, dead;
+    struct list resuming; /* of `resumes`, those whose turn this is */
     struct conn_impl *dirty;
     struct list wheel[WHEEL_SLOTS];
     unsigned wheel_at, wheel_next;
@@ -170,6 +174,8 @@ struct worker {
     struct ahead ahead[AHEAD]; /* the older first */
     unsigned ahead_count, ahead_at;
     uint8_t *ahead_buf; /* owned: AHEAD + 1 pieces, used in turn */
+    uint8_t *away_read_buf, *away_ahead_buf; /* owned: those two, put by while a connection is away */
+    struct buf away_out;                     /* what others have written to that one */
     struct buf sink; /* output of the dead goes here */
     struct seg *pool_mem, *pool_plain;
     unsigned pool_mem_count, pool_plain_count;

@@ -30,8 +30,8 @@ static bool expire_hold(struct partition *p)
     bool more;
 
     partition_enter_background(p, 0, &g);
-    if (!partition_writes(p)) {
-        partition_leave(&g); /* it stopped leading meanwhile */
+    if (!partition_writes(p) || partition_keys_rest(p)) {
+        partition_leave(&g); /* it stopped leading meanwhile, or keys are to stay */
         return false;
     }
     begun = clock_mono_us();
@@ -65,10 +65,20 @@ void partition_expire_along(struct partition_guard *g)
     struct partition *p = g->p;
 
     p->expiry_owed += 2 * (uint32_t)g->fx.batch->count;
-    if (p->expiry_owed < EXPIRE_ALONG)
+    if (p->expiry_owed < EXPIRE_ALONG || partition_keys_rest(p))
         return;
     p->expiry_owed = 0;
     p->expiry_behind = kv_expire_cycle(&g->kv, EXPIRE_ALONG) == EXPIRE_ALONG;
+}
+
+/* A reader must not fail for it, nor wait for replicas that are not there. */
+void partition_expire_met(struct partition_guard *g, bool may_write)
+{
+    struct partition *p = g->p;
+
+    kv_expire_met(&g->kv, may_write && !(ALOADX(&p->ps->expiry_off) & EXPIRY_PAUSED) && partition_quorum_ok(p) &&
+                              partition_guard_room(g) > EFFECT_ROOM &&
+                              log_append_prepare(p->main, g->fx.batch->bytes.len + EFFECT_ROOM) == 0);
 }
 
 /* Clients that wait for time to pass, too, are asked whether it has brought them something. */
@@ -77,7 +87,7 @@ static void serve_due(struct partition *p)
     struct partition_guard g;
 
     partition_enter_background(p, 0, &g);
-    if (partition_writes(p) && log_append_prepare(p->main, EFFECT_ROOM) == 0)
+    if (partition_writes(p) && !partition_keys_rest(p) && log_append_prepare(p->main, EFFECT_ROOM) == 0)
         kv_blocked_come_due(&g.kv);
     partition_leave(&g);
 }
@@ -104,14 +114,19 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
 {
     bool soon = parking_nudge(ps);
     int64_t now_ms = clock_wall_ms();
+    uint64_t swept_us = 0;
 
     for (uint32_t i = 0; i < ps->o.count && !ALOAD(&ps->stopping); i++) {
         struct partition *p = &ps->all[i];
 
         if (partition_state(p) != PARTITION_OPEN)
             continue;
-        if (expiry && (ALOADX(&p->expires) | ALOADX(&p->timed)) != 0 && ALOADX(&ps->expiry_off) == 0)
+        if (expiry && (ALOADX(&p->expires) | ALOADX(&p->timed)) != 0 && ALOADX(&ps->expiry_off) == 0) {
+            uint64_t begun = clock_mono_us();
+
             *ret_behind = expire(p) || *ret_behind;
+            swept_us += clock_mono_us() - begun;
+        }
         if (partition_role(p) == PARTITION_LEADER && partitions_lease_ok(ps)) { /* without a lease nobody's use of a queue is known here */
             partition_queues_tick(&p->queues, now_ms);
             if (kv_blocked_due(p->kv) <= now_ms)
@@ -120,6 +135,8 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
         }
         soon = soon || partition_queues_due_soon(&p->queues, now_ms);
     }
+    if (swept_us != 0 && ps->o.swept != NULL)
+        ps->o.swept(ps->o.swept_arg, swept_us);
     return soon;
 }
 
