@@ -438,9 +438,9 @@ static bool refuse_growth(struct exec *x)
 /* A write, or an EXEC that runs one. Where only some partitions lack followers it is refused on entering. */
 static bool refuse_unfollowed(struct exec *x)
 {
-    uint32_t flags = x->cmd->flags | (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : 0);
+    bool writes = (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : x->cmd->flags) & CMD_WRITE;
 
-    if (!(flags & CMD_WRITE) || !exec_all_lack_followers(x))
+    if (!writes || !exec_all_lack_followers(x))
         return false;
     refuse_short(x, ERR_NO_REPLICAS);
     return true;
