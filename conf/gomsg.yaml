@@ -41,6 +41,8 @@ resp:
   idle_timeout: 0
   # A script that ran so long makes others answer BUSY. Reloadable
   busy_reply_threshold: 5s
+  # A script that has written nothing is ended after so long; 0: never. Reloadable
+  script_max_time: 1m
   # Parameters of CONFIG SET that are no options, as in: notify-keyspace-events Ex; slowlog-max-len 1000
   parameters: ''
   # Databases that SELECT chooses from on nodes of a cluster; Redis Cluster has one

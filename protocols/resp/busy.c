@@ -34,6 +34,7 @@ struct long_run {
     bool is_function;
     uint64_t number; /* among all that became busy, from 1; 0: it is not busy */
     uint64_t turn_ns;
+    bool overdue; /* it was killed for its time */
     /* while it has left its partitions */
     struct partition_guard *guards; /* borrowed: where they were */
     uint32_t *indexes;              /* owned */
@@ -183,6 +184,21 @@ static void end_with_node(struct lua_home *h)
     _exit(EXIT_SUCCESS); /* as if killed now, which costs nothing that was acknowledged */
 }
 
+static bool is_overdue(const struct lua_home *h, uint64_t now_ns)
+{
+    const struct config *cfg = h->w->front->o.config;
+    uint64_t most_ms = cfg == NULL ? 0 : (uint64_t)CONFIG_GET(cfg, resp_script_max_time_ms);
+
+    return most_ms != 0 && (now_ns - h->began_ns) / 1000000 >= most_ms;
+}
+
+const char *busy_why_killed(const struct lua_home *h)
+{
+    if (h->long_run != NULL && h->long_run->overdue)
+        return "Script killed after resp.script_max_time";
+    return "Script killed by user with SCRIPT KILL...";
+}
+
 void busy_look(struct lua_home *h)
 {
     struct resp_front *f = h->w->front;
@@ -204,6 +220,8 @@ void busy_look(struct lua_home *h)
         return;
     if (r->number == 0 && now - h->began_ns >= threshold_ns)
         become_busy(h, r);
+    if (is_overdue(h, now) && phase_of(h->w) == LUA_RUNS)
+        r->overdue = kill_script(h->w);
     if (__atomic_load_n(&f->stopping, __ATOMIC_RELAXED) && (r->number != 0 || now - h->began_ns >= LAST_NS))
         end_with_node(h);
     if (r->number != 0 && x->guards_count != 0 && !x->in_exec && !x->guards[0].stale &&

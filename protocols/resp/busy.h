@@ -31,6 +31,8 @@ static inline bool busy_is_on(const struct resp_front *f)
 
 /* Now and then while a script runs. */
 void busy_look(struct lua_home *h);
+/* The error of one that was killed. */
+const char *busy_why_killed(const struct lua_home *h);
 /* Before a command of a script that has a long_run. False: it has not got its partitions again, and is killed. */
 bool busy_hold(struct lua_home *h);
 /* Behind such a script. False: its partitions were lost, and what it has read must not be answered. */

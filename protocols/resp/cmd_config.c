@@ -171,6 +171,27 @@ static void get_port(struct exec *x, char *text, size_t size)
     snprintf(text, size, "%u", x->w->front->o.tcp_port);
 }
 
+static void get_tls_port(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", x->w->front->o.tls_port);
+}
+
+#define GET_TEXT(name, of_cfg)                                                                               \
+    static void name(struct exec *x, char *text, size_t size)                                                \
+    {                                                                                                        \
+        const struct config *cfg = config_of(x);                                                             \
+                                                                                                             \
+        snprintf(text, size, "%s", cfg == NULL ? "" : (of_cfg));                                             \
+    }
+GET_TEXT(get_dir, cfg->node_data_dir)
+GET_TEXT(get_tls_certificate, cfg->tls_certificate)
+GET_TEXT(get_tls_key, cfg->tls_key)
+GET_TEXT(get_tls_ca, cfg->tls_ca)
+GET_TEXT(get_tls_ciphers, cfg->tls_ciphers)
+GET_TEXT(get_tls_cluster, cfg->cluster_tls ? "yes" : "no")
+GET_TEXT(get_tls_protocols, cfg->tls_min_version == 0 ? "TLSv1.2 TLSv1.3" : "TLSv1.3")
+GET_TEXT(get_tls_clients, ((const char *[]){"no", "optional", "yes"})[cfg->tls_client_certificates])
+
 static const char *set_port(struct exec *x, struct slice value, bool apply)
 {
     int64_t v;
@@ -225,11 +246,6 @@ static const char *set_clients_memory(struct exec *x, struct slice value, bool a
     if (percent && v > 100)
         return "percentage argument must be less or equal to 100";
     return v == 0 ? NULL : "each client's output is bounded by itself: resp.output_max_bytes";
-}
-
-static void get_dir(struct exec *x, char *text, size_t size)
-{
-    snprintf(text, size, "%s", config_of(x) == NULL ? "" : config_of(x)->node_data_dir);
 }
 
 /* Whether a client from another machine is let in without a password. */

@@ -182,9 +182,9 @@ void resp_front_settings_changed(struct resp_front *f)
     databases_follow(f);
 }
 
-void resp_front_set_port(struct resp_front *f, uint16_t port)
+void resp_front_set_port(struct resp_front *f, bool tls, uint16_t port)
 {
-    f->o.tcp_port = port;
+    *(tls ? &f->o.tls_port : &f->o.tcp_port) = port;
 }
 
 void resp_front_set_replication(struct resp_front *f, struct replication *r)

@@ -146,7 +146,7 @@ static const char *refuse(struct lua_home *h, struct exec *x)
     if (!__atomic_compare_exchange_n(&h->w->script_phase, &runs, LUA_WROTE, false, __ATOMIC_ACQ_REL,
                                      __ATOMIC_ACQUIRE) &&
         runs == LUA_KILLED)
-        return "Script killed by user with SCRIPT KILL...";
+        return busy_why_killed(h);
     return NULL;
 }
 
@@ -164,7 +164,7 @@ static int call(lua_State *L, bool raise)
     if (!take_arguments(h, L, n))
         return fail(L, raise, "Lua redis lib command arguments must be strings or integers");
     if (GM_UNLIKELY(h->long_run != NULL) && !busy_hold(h))
-        return fail(L, true, "Script killed by user with SCRIPT KILL...");
+        return fail(L, true, busy_why_killed(h));
     buf_clear(&h->out);
     x = (struct exec){.s = h->x->s,
                       .w = h->w,

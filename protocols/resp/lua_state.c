@@ -71,7 +71,7 @@ static void hook(lua_State *L, lua_Debug *ar)
         /* Behind a pcall it would go on: from now on every line fails. */
         lua_sethook(L, hook, LUA_MASKLINE | LUA_MASKCOUNT, 1);
         h->spent = true;
-        luaL_error(L, "Script killed by user with SCRIPT KILL...");
+        luaL_error(L, "%s", busy_why_killed(h));
     }
 }
 

@@ -36,6 +36,7 @@ struct resp_options {
     const char *config_file; /* for CONFIG REWRITE, borrowed for ever; NULL: there is none */
     const char *run_id;    /* 40 hex digits, borrowed for ever; NULL: made up at random */
     uint16_t tcp_port;     /* shown by INFO and CLUSTER-aware clients; 0 until known: resp_front_set_port */
+    uint16_t tls_port;     /* 0: none */
     resp_admin_submit *admin; /* GOMSG; NULL: unknown command */
     void *admin_arg;
     struct logins *logins; /* borrowed */
@@ -61,7 +62,7 @@ struct resp_options {
 int resp_front_new(const struct resp_options *options, struct resp_front **ret);
 /* Takes over the option resp.parameters; before workers_start. ERR_INVALID: diagnostics say what is wrong. */
 int resp_front_configure(struct resp_front *f);
-void resp_front_set_port(struct resp_front *f, uint16_t port); /* before workers_start */
+void resp_front_set_port(struct resp_front *f, bool tls, uint16_t port); /* before workers_start */
 void resp_front_set_replication(struct resp_front *f, struct replication *r); /* cluster mode: before partitions are ready */
 /* A message published on another node (what `cast` was given there). Any worker. ERR_MALFORMED. */
 int resp_front_receive(struct resp_front *f, struct slice message);

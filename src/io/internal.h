@@ -180,6 +180,7 @@ struct worker {
     struct seg *pool_mem, *pool_plain;
     unsigned pool_mem_count, pool_plain_count;
     struct list unread;     /* sessions of TLS with input that waits inside OpenSSL, where no poll sees it */
+    struct list reading;    /* of `unread`, those whose turn this is */
     struct list handshakes; /* of TLS, under way; the oldest first */
     unsigned handshake_count, handshake_steps;
     uint64_t handshake_turn; /* in which those steps were made */

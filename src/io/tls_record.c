@@ -107,11 +107,12 @@ void tls_read_on(struct conn_impl *c)
 
 void tls_run_unread(struct worker *w)
 {
-    struct list now, *n;
+    struct list *n;
 
-    list_init(&now);
-    list_splice(&now, &w->unread);
-    while ((n = list_pop_front(&now)) != NULL) {
+    /* The list is the worker's: the loop may turn within the input of one, and then serves the others. */
+    if (!list_empty(&w->unread))
+        list_splice(&w->reading, &w->unread);
+    while ((n = list_pop_front(&w->reading)) != NULL) {
         struct conn_impl *c = LIST_ENTRY(n, struct tls_conn, unread)->conn;
 
         if (ev_is_active(&c->rio)) /* else whoever starts it comes back by tls_read_on */

@@ -219,7 +219,7 @@ static void before_poll(struct worker *w)
     conn_run_ahead(w);
     worker_drain_mail(w);
     conn_run_resumes(w);
-    if (GM_UNLIKELY(!list_empty(&w->unread)))
+    if (GM_UNLIKELY(!list_empty(&w->unread) || !list_empty(&w->reading)))
         tls_run_unread(w);
     run_hooks(w);
     output_write_dirty(w);
@@ -340,6 +340,7 @@ static int worker_init(struct worker *w, struct workers *ws, unsigned index, siz
     list_init(&w->resuming);
     list_init(&w->dead);
     list_init(&w->unread);
+    list_init(&w->reading);
     list_init(&w->handshakes);
     for (unsigned i = 0; i < WHEEL_SLOTS; i++)
         list_init(&w->wheel[i]);

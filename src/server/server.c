@@ -196,7 +196,9 @@ static int open_resp(struct server *s)
     err = open_listeners(s, "resp", &s->config->resp_listen, &s->config->resp_tls_listen, resp_front_ops(s->resp), s->resp,
                          (uint32_t)s->config->resp_max_connections, resp_refuse_text);
     if (err == 0 && s->config->resp_listen.count > 0)
-        resp_front_set_port(s->resp, listener_port(s->listeners[1].listener));
+        resp_front_set_port(s->resp, false, listener_port(s->listeners[1].listener));
+    if (err == 0 && s->config->resp_tls_listen.count > 0)
+        resp_front_set_port(s->resp, true, listener_port(s->listeners[1 + s->config->resp_listen.count].listener));
     return err;
 }
 

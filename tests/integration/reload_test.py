@@ -30,6 +30,9 @@ def resp_refuses(node, *command):
         return True
 
 
+HALF_A_SECOND = "local t = os.clock() while os.clock() < t + 0.5 do end"
+
+
 def uses_are_counted(node):
     eventually(lambda: not resp_refuses(node, "SET", "used", "v"))  # a row before this makes memory short
     c = Resp(node.ports["resp"])
@@ -165,6 +168,7 @@ ROWS = {
     "resp.idle_timeout": ("500ms", idle_client_is_closed),
     # No script runs here that could be too long: what is told of it follows.
     "resp.busy_reply_threshold": ("777ms", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "busy-reply-threshold")[1] == b"777"),
+    "resp.script_max_time": ("200ms", lambda n: resp_refuses(n, "EVAL", HALF_A_SECOND, 0)),
     # A node alone has all its databases: cluster_resp_test.py looks for the effect.
     "resp.cluster_databases": ("4", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "cluster-databases")[1] == b"4"),
     "kafka.message_max_bytes": ("2000", long_batch_is_refused),

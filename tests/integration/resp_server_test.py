@@ -6,6 +6,7 @@ import socket
 import stat
 import tempfile
 import threading
+import time
 
 from node import Node, StartError, eventually, free_port, run_tests
 from wire import Amqp, Kafka, Resp, RespError, batch
@@ -69,6 +70,16 @@ def a_busy_script_is_killed_from_any_connection():
             assert "only call FUNCTION KILL" in ask(other, "SCRIPT", "KILL")
             assert other.call("FUNCTION", "KILL") == b"OK"
             assert "killed by user" in str(runner.reply())
+
+
+def a_script_without_end_is_ended_unless_it_has_written():
+    with Node(*ONE_THREAD, "--resp.script_max_time=200ms").start() as node:
+        c = client(node)
+        assert "resp.script_max_time" in ask(c, "EVAL", ENDLESS, 0)
+        runner, other = begin(node, ("EVAL", "redis.call('set', 'n', 1) " + counting_until(4) + "return 7", 0))
+        time.sleep(0.4)
+        fourth = client(node)
+        assert runner.reply() == 7 and fourth.call("GET", "n") == b"1"
 
 
 def queues_and_topics_go_on_beside_a_busy_script():
@@ -368,6 +379,7 @@ if __name__ == "__main__":
     run_tests(
         [
             a_busy_script_is_killed_from_any_connection,
+            a_script_without_end_is_ended_unless_it_has_written,
             queues_and_topics_go_on_beside_a_busy_script,
             messages_follow_the_reply_that_is_being_written,
             what_a_long_script_writes_is_whole,

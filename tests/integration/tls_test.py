@@ -147,6 +147,18 @@ def a_client_that_ends_its_side_gets_its_replies():
         eventually(lambda: b"blocked_clients:0" in other.call("INFO", "clients"))
 
 
+def a_long_script_is_killed_over_tls():
+    with Authority() as ca, secure_node(ca, "--node.threads=1", "--resp.busy_reply_threshold=20ms") as node:
+        port = node.start().ports["resp_tls"]
+        runner, long = Resp(port, tls=ca.context()), b"x" * 40000
+        told = dict(zip(*[iter(runner.call("CONFIG", "GET", "tls-*"))] * 2))
+        assert (told[b"tls-port"], told[b"tls-auth-clients"]) == (b"%d" % port, b"no")
+        assert os.path.exists(told[b"tls-cert-file"])
+        runner.send(runner.encode("EVAL", "while true do end", 0) + runner.encode("ECHO", long))
+        eventually(lambda: Resp(port, tls=ca.context()).pipeline([("SCRIPT", "KILL")]) == [b"OK"])
+        assert "killed by user" in str(runner.reply()) and runner.reply() == long
+
+
 def a_slow_reader_gets_every_byte():
     with Authority() as ca, secure_node(ca) as node:
         node.start()
@@ -421,6 +433,7 @@ if __name__ == "__main__":
             three_protocols_beside_their_plain_ports,
             what_openssl_holds_is_read_without_more_from_the_socket,
             a_client_that_ends_its_side_gets_its_replies,
+            a_long_script_is_killed_over_tls,
             a_slow_reader_gets_every_byte,
             the_wrong_kind_of_client_is_told_so,
             client_certificates_are_judged,
