@@ -221,9 +221,9 @@ void resp_front_free(struct resp_front *f)
     mem_free(f);
 }
 
-void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key)
+void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed)
 {
-    tracking_changed(f, db, key);
+    tracking_changed(f, db, key, lapsed);
 }
 
 void resp_front_save(struct resp_front *f, void (*done)(void *arg, int err), void *arg)

@@ -69,7 +69,7 @@ void resp_front_left(struct resp_front *f, struct partition_guard *guards, uint3
 /* A key has expired, or is evicted, and is being removed; under its partition's lock. Any thread. */
 void resp_front_lapsed(struct resp_front *f, uint32_t db, struct slice key, enum kv_lapse how);
 /* A key has changed in any way, or with data NULL a whole database; while somebody heeds it. The same. */
-void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key);
+void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed);
 /* A command has made a key; while somebody wants to know (kv_forms.tell_created). The same. */
 void resp_front_created(struct resp_front *f, uint32_t db, struct slice key);
 /* A snapshot of every partition, which LASTSAVE and INFO tell of; done(arg, err) on a background thread. Any thread. */

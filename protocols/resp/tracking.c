@@ -434,7 +434,7 @@ void tracking_flushed(struct resp_front *f)
             put_news(t, i, NEWS_ALL, 0, 0, 0, SLICE_NONE);
 }
 
-void tracking_changed(struct resp_front *f, uint32_t db, struct slice key)
+void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed)
 {
     struct tracking *t = f->tracking;
     struct tracked *k = NULL;
@@ -448,7 +448,7 @@ void tracking_changed(struct resp_front *f, uint32_t db, struct slice key)
         tracking_flushed(f);
         return;
     }
-    by = who_does_it(f);
+    by = lapsed ? 0 : who_does_it(f); /* also with NOLOOP a client hears of an expired key that it has met */
     st = stripe_of(t, key);
     mutex_lock(&st->mu);
     n = strmap_find(&st->keys, key);

@@ -54,7 +54,7 @@ void tracking_go_on(struct session *s);
 void tracking_note(struct exec *x);
 
 /* A key changed, or with data NULL a whole database. Under the lock of its partition. Any thread. */
-void tracking_changed(struct resp_front *f, uint32_t db, struct slice key);
+void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed);
 /* Databases were emptied by a command. Any worker. */
 void tracking_flushed(struct resp_front *f);
 

@@ -262,7 +262,7 @@ static void evict(struct kv_ctx *c, struct slice key, const struct kv_entry *e)
     buf_put_lslice(&kv->value, key);
     kv_ref_find(kv, c->db, key, &r);
     CHECK(r.e == e);
-    kv_ref_touch(&r);
+    kv_touched(kv, c->db, key, true);
     if (kv->o.lapsed != NULL)
         kv->o.lapsed(kv->o.lapsed_arg, c->db, key, KV_LAPSE_EVICTED);
     kv_ref_remove(&r);

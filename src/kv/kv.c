@@ -468,7 +468,7 @@ static void clear(struct kv *kv, uint32_t db)
 void kv_db_clear(struct kv *kv, uint32_t db)
 {
     if (kv->dbs[db].keys.count != 0 && __atomic_load_n(kv->o.heeded, __ATOMIC_RELAXED) != 0)
-        kv->o.changed(kv->o.changed_arg, db, SLICE_NONE);
+        kv->o.changed(kv->o.changed_arg, db, SLICE_NONE, false);
     clear(kv, db);
 }
 

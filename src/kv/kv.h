@@ -74,8 +74,8 @@ struct kv_options {
     void (*lapsed)(void *arg, uint32_t db, struct slice key, enum kv_lapse how);
     void *lapsed_arg;
     /* A key has changed, expired or gone, or with data NULL its whole database, but by kv_db_flush, whose caller knows; under the lock, on any thread.
-     * Told while *heeded is not 0 (atomic); NULL: never. */
-    void (*changed)(void *arg, uint32_t db, struct slice key);
+     * Told while *heeded is not 0 (atomic); NULL: never. `lapsed`: it has expired or is evicted, which no client has done. */
+    void (*changed)(void *arg, uint32_t db, struct slice key, bool lapsed);
     void *changed_arg;
     const uint32_t *heeded;
     /* A command has made a key, before it says so itself; replay makes none. As the others; NULL: nobody is told. */

@@ -175,7 +175,7 @@ void kv_ref_lapse(struct kv_ref *r);
 /* Frees what an entry owns besides itself, at once or later, and takes it from the byte count. */
 void kv_entry_release_object(struct kv *kv, struct kv_entry *e);
 
-void kv_touched(struct kv *kv, uint32_t db, struct slice key, bool lapsed); /* watch.c; lapsed: removed because it had expired */
+void kv_touched(struct kv *kv, uint32_t db, struct slice key, bool lapsed); /* watch.c; lapsed: removed because it had expired, or evicted */
 void kv_touched_all(struct kv *kv, uint32_t db);                            /* watch.c: a flush */
 void kv_blocked_ready(struct kv *kv, uint32_t db, struct slice key); /* blocked.c: it got elements */
 void kv_blocked_gone(struct kv *kv, uint32_t db, struct slice key);  /* blocked.c: a stream or one of its groups has gone */

@@ -134,7 +134,7 @@ void kv_touched(struct kv *kv, uint32_t db, struct slice key, bool lapsed)
     if (s != NULL)
         mark(table_slot_entry(*s), lapsed);
     if (__atomic_load_n(kv->o.heeded, __ATOMIC_RELAXED) != 0)
-        kv->o.changed(kv->o.changed_arg, db, key);
+        kv->o.changed(kv->o.changed_arg, db, key, lapsed);
 }
 
 struct flush {

@@ -260,11 +260,11 @@ static void server_partitions_left(void *arg, struct partition_guard *guards, ui
     resp_front_left(s->resp, guards, n, appended);
 }
 
-static void server_key_changed(void *arg, uint32_t db, struct slice key)
+static void server_key_changed(void *arg, uint32_t db, struct slice key, bool lapsed)
 {
     struct server *s = arg;
 
-    resp_front_changed(s->resp, db, key);
+    resp_front_changed(s->resp, db, key, lapsed);
 }
 
 static void server_key_created(void *arg, uint32_t db, struct slice key)

@@ -127,6 +127,15 @@ def a_change_that_was_answered_is_told_before_the_next_reply():
         assert info(other, "tracking_total_keys") == 0
 
 
+def a_client_with_noloop_hears_of_the_expired_key_that_it_meets():
+    with debuggable() as node:
+        c = started(node)
+        c.call("HELLO", 3)
+        c.call("CLIENT", "TRACKING", "ON", "BCAST", "NOLOOP")
+        expired(c, "k")
+        assert c.call("GET", "k") is None and c.reply() == [b"invalidate", [b"k"]]
+
+
 def what_is_freed_in_the_background_is_counted():
     with debuggable() as node:
         c = started(node)
@@ -174,6 +183,7 @@ if __name__ == "__main__":
             a_client_that_was_served_is_not_counted_as_blocked,
             swapdb_changes_a_watched_key_only_where_there_is_one,
             a_change_that_was_answered_is_told_before_the_next_reply,
+            a_client_with_noloop_hears_of_the_expired_key_that_it_meets,
             what_is_freed_in_the_background_is_counted,
             objects_are_described_as_redis_does,
             a_line_without_an_end_does_not_keep_its_connection,

@@ -6,9 +6,9 @@
 
 static uint32_t heeded;
 
-static void changed(void *arg, uint32_t db, struct slice key)
+static void changed(void *arg, uint32_t db, struct slice key, bool lapsed)
 {
-    resp_front_changed(((struct rig *)arg)->front, db, key);
+    resp_front_changed(((struct rig *)arg)->front, db, key, lapsed);
 }
 
 static void start(struct rig *r)
