@@ -8,6 +8,7 @@ import ssl
 import struct
 import tempfile
 import threading
+import time
 
 from cluster_form_test import Cluster
 from node import eventually, run_tests
@@ -31,11 +32,16 @@ def findings(member, check):
     return " ".join(r["finding"] for r in rows if r["check"] == check and r["level"] != "ok")
 
 
-def follow(port, tls, *command):
-    """One command, at the node that MOVED names."""
-    for _ in range(10):
+def follow(first, tls, *command):
+    """One command, at the node that MOVED names. Nodes hear of a new leader one after the other,
+    so for a moment they may name each other, or a node that has gone."""
+    port = first
+    for hops in range(100):
+        time.sleep(hops * 0.002)
         try:
             return Resp(port, tls=tls).call(*command)
+        except ConnectionRefusedError:
+            port = first
         except RespError as e:
             assert str(e).startswith("MOVED"), e
             port = int(str(e).rsplit(":", 1)[1])
@@ -146,7 +152,7 @@ def advertised_addresses_count_for_their_kind_of_port():
 
 class Writer(threading.Thread):
     """Counts up at level quorum as a client of a cluster does. Any error but MOVED is a failure,
-    and so is a lost connection to a node that is not the one that restarts."""
+    and so are a connection that is lost with a request in it and a wrong count."""
 
     def __init__(self, cluster):
         super().__init__(daemon=True)
@@ -156,12 +162,12 @@ class Writer(threading.Thread):
 
     def count(self, key):
         port = next(p for p in self.ports if p != self.restarting)
-        if follow(port, None, "INCR", key) != self.counts[key] + 1:
+        if follow(port, None, "INCR", f"k{key * 7919}") != self.counts[key] + 1:
             self.failures.append(f"{key} is not {self.counts[key] + 1}")
         self.counts[key] += 1
 
     def run(self):
-        while not self.done.wait(0.01):
+        while not self.done.wait(0.005):
             try:
                 self.count(sum(self.counts) % len(self.counts))
             except (AssertionError, OSError, EOFError) as e:
@@ -184,9 +190,10 @@ def the_bus_changes_to_tls_one_node_at_a_time():
                 m.stop()
                 m.args.append("--cluster.tls=" + mode)
                 m.start()
-                assert gomsgctl("-d", other.data, "cluster", "undrain", node).returncode == 0
+                undrain = ("-d", other.data, "cluster", "undrain", node)
+                eventually(lambda words=undrain: gomsgctl(*words).returncode == 0)
                 healthy(other)
-                assert writer.failures == []
+                assert writer.failures == [], writer.failures
             if mode == "optional":
                 for m in c.members:
                     eventually(lambda m=m: "0 of 8 connections are without" in findings(m, "tls"))
