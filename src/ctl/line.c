@@ -21,7 +21,7 @@ static const struct known {
     [USER] = {"user", 'u', "NAME", "log in; the password: $GOMSG_PASSWORD or typed"},
     [PASSWORD_FILE] = {"password-file", 0, "FILE", "or in this file's first line; -: standard input"},
     [TLS] = {"tls", 0, NULL, "connect with TLS; the next three say so, too"},
-    [CACERT] = {"cacert", 0, "FILE", "the CA to trust; else those of the system"},
+    [CACERT] = {"cacert", 0, "FILE", "the CA of the node; else those of the system"},
     [CERT] = {"cert", 0, "FILE", "a certificate to show"},
     [KEY] = {"key", 0, "FILE", "its key, unless that is in the same file"},
     [TIMEOUT] = {"timeout", 0, "TIME", "how long to wait: 30, 500ms, 2m"},
