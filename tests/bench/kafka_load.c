@@ -2,7 +2,7 @@
  * Load for a Kafka broker over raw sockets: one connection produces, one fetches, one thread.
  *
  *   kafka_load HOST PORT [record=1024] [batch=65536] [partitions=4] [depth=5] [acks=1] [window=64] [fetch=1]
- * [seconds=5] [mb=0]
+ * [seconds=5] [mb=0] [tls=0]
  *
  * Produce v7 with one batch (format v2, uncompressed, made once: the CRC does not cover what the broker
  * writes) a request, `depth` requests in flight, partitions in turn; Fetch v11 of all partitions, one request
@@ -10,17 +10,20 @@
  * not yet fetched; mb: stop after so many MiB. Prints one line of JSON: operations are MiB produced and
  * fetched.
  */
+#include <fcntl.h>
+#include <openssl/ssl.h>
 #include <time.h>
 
 #include "base/crc32c.h"
 #include "tests/bench/load.h"
 
 static double record_o = 1024, batch_o = 65536, partitions_o = 4, depth_o = 5, acks_o = 1, window_o = 64,
-              fetch_o = 1, seconds_o = 5, mb_o = 0;
+              fetch_o = 1, seconds_o = 5, mb_o = 0, tls_o = 0;
 static const struct option_row rows[] = {
     {"record", &record_o}, {"batch", &batch_o},     {"partitions", &partitions_o},
     {"depth", &depth_o},   {"acks", &acks_o},       {"window", &window_o},
     {"fetch", &fetch_o},   {"seconds", &seconds_o}, {"mb", &mb_o},
+    {"tls", &tls_o},
 };
 
 #define MAX_PARTITIONS 64
@@ -122,12 +125,62 @@ struct in {
     int fd;
     uint8_t *b;
     size_t n, room;
+    SSL *tls; /* NULL: plain; else the socket does not block */
 };
+
+/* TLS 1.3 with AES-128-GCM; the server's certificate is not looked at. */
+static void tls_begin(struct in *in)
+{
+    SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+
+    SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256");
+    in->tls = SSL_new(context);
+    SSL_CTX_free(context);
+    if (SSL_set_fd(in->tls, in->fd) != 1 || SSL_connect(in->tls) != 1 || fcntl(in->fd, F_SETFL, O_NONBLOCK) != 0)
+        die("the TLS handshake failed");
+}
+
+static void tls_wait(struct in *in, int ms)
+{
+    int why = SSL_get_error(in->tls, 0);
+
+    if (why != SSL_ERROR_WANT_READ && why != SSL_ERROR_WANT_WRITE)
+        die("the server closed the connection");
+    if (ms != 0)
+        poll(&(struct pollfd){.fd = in->fd, .events = why == SSL_ERROR_WANT_READ ? POLLIN : POLLOUT}, 1, ms);
+}
+
+static bool tls_fill(struct in *in, bool waits)
+{
+    size_t before = in->n, n;
+
+    while (in->n < in->room) {
+        if (SSL_read_ex(in->tls, in->b + in->n, in->room - in->n, &n) != 1) {
+            tls_wait(in, waits && in->n == before ? 1000 : 0);
+            break;
+        }
+        in->n += n;
+    }
+    return in->n != before;
+}
+
+static void say(struct in *in, const void *data, size_t len)
+{
+    size_t n;
+
+    if (in->tls == NULL)
+        send_all(in->fd, data, len);
+    while (in->tls != NULL && SSL_write_ex(in->tls, data, len, &n) != 1)
+        tls_wait(in, 1000);
+}
 
 static bool in_fill(struct in *in, int flags)
 {
-    ssize_t n = recv(in->fd, in->b + in->n, in->room - in->n, flags);
+    ssize_t n;
 
+    if (in->tls != NULL)
+        return tls_fill(in, flags == 0);
+    n = recv(in->fd, in->b + in->n, in->room - in->n, flags);
     if (n < 0 && (errno == EAGAIN || errno == EINTR))
         return false;
     if (n <= 0)
@@ -197,7 +250,7 @@ static void make_topic(struct in *in)
         put_str(&o, topic);
         put8(&o, 1);
         finish(&o);
-        send_all(in->fd, o.b, o.n);
+        say(in, o.b, o.n);
         while ((len = in_answer(in)) == 0)
             in_fill(in, 0);
         r = (struct reader){in->b + 8, in->b + len};
@@ -257,7 +310,7 @@ static void wait_for_leaders(struct in *in)
             put64(&o, -1);
         }
         finish(&o);
-        send_all(in->fd, o.b, o.n);
+        say(in, o.b, o.n);
         while ((len = in_answer(in)) == 0)
             in_fill(in, 0);
         r = (struct reader){in->b + 8, in->b + len};
@@ -292,7 +345,7 @@ static void send_produce(uint8_t *request, size_t len, size_t partition_at, size
     be32_put(request + partition_at, sent % (unsigned)n_partitions);
     sent_at[sent % MAX_DEPTH] = clock_mono_ns();
     sent++;
-    send_all(pro.fd, request, len);
+    say(&pro, request, len);
     if (acks_o != 0)
         in_flight++;
     else
@@ -346,7 +399,7 @@ static void send_fetch(void)
     put32(&o, 0);
     put_str(&o, "");
     finish(&o);
-    send_all(con.fd, o.b, o.n);
+    say(&con, o.b, o.n);
     fetching = true;
 }
 
@@ -426,6 +479,10 @@ int main(int argc, char **argv)
     snprintf(topic, sizeof(topic), "load-%d", (int)getpid());
     pro = (struct in){.fd = tcp_connect(argv[1], atoi(argv[2])), .b = malloc(1 << 20), .room = 1 << 20};
     con = (struct in){.fd = tcp_connect(argv[1], atoi(argv[2])), .b = malloc(8 << 20), .room = 8 << 20};
+    if (tls_o != 0) {
+        tls_begin(&pro);
+        tls_begin(&con);
+    }
     make_topic(&pro);
     wait_for_leaders(&pro);
 
