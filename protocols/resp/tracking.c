@@ -479,7 +479,7 @@ static void keep_to_max(struct tracking *t)
         if (!list_empty(&st->order)) {
             k = LIST_ENTRY(st->order.next, struct tracked, order);
             take_out(t, st, k);
-            tries = 0;
+            tries = -1; /* a whole round, which ends at this stripe */
         }
         mutex_unlock(&st->mu);
         if (k != NULL)

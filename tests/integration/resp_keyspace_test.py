@@ -136,6 +136,17 @@ def a_client_with_noloop_hears_of_the_expired_key_that_it_meets():
         assert c.call("GET", "k") is None and c.reply() == [b"invalidate", [b"k"]]
 
 
+def the_table_of_tracked_keys_keeps_to_its_bound():
+    with debuggable() as node:
+        c, other = started(node), Resp(node.ports["resp"])
+        c.call("CLIENT", "TRACKING", "ON")
+        for i in range(20):
+            other.call("CONFIG", "SET", "tracking-table-max-keys", 0)
+            c.call("MGET", *(f"{i}:{k}" for k in range(250)))
+            other.call("CONFIG", "SET", "tracking-table-max-keys", 1)
+            assert info(other, "tracking_total_keys") == 1
+
+
 def what_is_freed_in_the_background_is_counted():
     with debuggable() as node:
         c = started(node)
@@ -184,6 +195,7 @@ if __name__ == "__main__":
             swapdb_changes_a_watched_key_only_where_there_is_one,
             a_change_that_was_answered_is_told_before_the_next_reply,
             a_client_with_noloop_hears_of_the_expired_key_that_it_meets,
+            the_table_of_tracked_keys_keeps_to_its_bound,
             what_is_freed_in_the_background_is_counted,
             objects_are_described_as_redis_does,
             a_line_without_an_end_does_not_keep_its_connection,
