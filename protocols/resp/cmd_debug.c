@@ -141,10 +141,10 @@ static void debug_digest_value(struct exec *x)
     }
 }
 
-/* In the steps of 1,024 ms by which uses are dated: in seconds it would waver for a key that is not used. */
+/* Seconds, by way of the steps of 1,024 ms in which uses are dated: else it would waver for a key that is not used. */
 static int64_t used_at(const struct exec *x, int64_t idle_s)
 {
-    return exec_now_ms(x) / 1024 - (idle_s * 1000 + 1023) / 1024;
+    return (exec_now_ms(x) / 1024 - (idle_s * 1000 + 1023) / 1024) * 1024 / 1000;
 }
 
 static void debug_object(struct exec *x)

@@ -459,9 +459,10 @@ static bool is_nothing(const struct log *l)
     return l->mark_off < 0 || err == ERR_MISMATCH || err == ERR_FOREIGN || err == ERR_CORRUPT || err == ERR_NOT_FOUND;
 }
 
-static void begin_empty(struct log *l)
+static int begin_empty(struct log *l)
 {
-    store_trash(l->store, l->dir);
+    if (store_trash(l->store, l->dir) != 0)
+        return ERR_IO;
     l->created = false;
     while (l->seg_count > 0)
         segment_remove(l, l->seg_count - 1);
@@ -470,6 +471,7 @@ static void begin_empty(struct log *l)
     l->mark_seg = -1;
     l->mark_pos = 0;
     epochs_clear(l);
+    return 0;
 }
 
 /* Readers and appenders wait in log_touch; nobody else looks at the list yet, which is why the stripe is not taken. */
@@ -487,8 +489,8 @@ int log_recover_files(struct log *l)
     if (sc.cut)
         ASTORE(&l->was_cut, true);
     sc.killed = !sc.cut; /* by whichever way the others ended: a clean stop synced what it had not looked at */
-    if (nothing)
-        begin_empty(l);
+    if (nothing && (err = begin_empty(l)) != 0)
+        return err;
     mark = MAX_OF(l->mark_off, 0);
     for (unsigned tries = 0; (err = list_files(l, &bases, &n)) == ERR_NOFILE && tries < 100; tries++)
         usleep(20000); /* clients hold them all: better late than failed */

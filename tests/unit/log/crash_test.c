@@ -498,6 +498,29 @@ Test(crash, an_identity_that_cannot_be_read_is_no_damage)
     rig_fini(&r);
 }
 
+Test(crash, no_log_is_made_on_top_of_what_another_one_left)
+{
+    struct log_options next = {.kind = LOG_TOPIC, .dir = topic, .log_id = 2};
+    char trash[160];
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    rig_crash(&r, never_synced);
+    rig_open(&r);
+    snprintf(trash, sizeof(trash), "%s/trash", r.dir);
+    (void)rmdir(trash);
+    cr_assert_eq(symlink("/dev/null", trash), 0);
+    cr_assert_eq(log_open(r.s, &next, &l), ERR_IO);
+    log_close(l);
+    cr_assert_eq(unlink(trash), 0);
+    cr_assert_eq(log_open(r.s, &next, &l), 0);
+    cr_assert_eq(log_end(l), 0);
+    log_close(l);
+    rig_fini(&r);
+}
+
 /* ---- holes ----------------------------------------------------------------------------------- */
 
 /* As a leader sends it: one batch at `base`. */
