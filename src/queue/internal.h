@@ -84,6 +84,7 @@ struct queue {
     _Atomic bool stop;  /* ... give up */
     bool unclaimed;     /* clients may hold deliveries of a former leader, and have not told yet */
     bool forwarding;    /* between queue_forward_begin and _end, or queue_whole_begin and _end: one batch, whatever its size */
+    _Atomic bool hw_wanted; /* somebody waits for what lies above the high watermark */
     int failed;
     struct queue_table *table;
     struct queue *hash_next;
@@ -91,7 +92,6 @@ struct queue {
     struct list follow_node; /* in table->followed */
     struct log_watch hw_watch;   /* of its log: the high watermark moved */
     struct list hw_node;         /* in table->hw_news, under its mutex */
-    _Atomic bool hw_wanted;      /* somebody waits for what lies above it */
     struct queue_spec spec;
     struct log *log;
     struct ackmap acks;
