@@ -132,10 +132,24 @@ void acl_begin(struct session *s)
     take_login(s);
 }
 
+bool acl_knows_users(const struct resp_worker *w)
+{
+    return w->acl->known;
+}
+
+/* Clients give up when they hear that their password is wrong, and try again when the node is loading. Their
+ * attempts must not count as failures either, or they would be kept waiting when it is ready. */
+static bool is_too_early(const struct session *s, struct slice user)
+{
+    return !acl_knows_users(s->w) && s->login.attempt == NULL &&
+           topo_user_find(topology_view(s->w->front->o.topology), user) == NULL;
+}
+
 bool acl_login(struct exec *x, struct slice user, struct slice password)
 {
     struct session *s = x->s;
-    enum login_verdict verdict = login_password(&s->login, user, password, !x->in_exec);
+    enum login_verdict verdict =
+        is_too_early(s, user) ? LOGIN_REFUSED : login_password(&s->login, user, password, !x->in_exec);
     char *name;
 
     if (verdict == LOGIN_OK) {
@@ -144,6 +158,10 @@ bool acl_login(struct exec *x, struct slice user, struct slice password)
     }
     if (verdict == LOGIN_WAIT) {
         x->outcome = EXEC_PARKED;
+        return false;
+    }
+    if (!acl_knows_users(s->w)) {
+        reply_err(&x->r, ERR_AGAIN);
         return false;
     }
     name = mem_strdup_slice(user);

@@ -55,9 +55,10 @@ enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopb
                                     struct slice password)
 {
     struct server *s = arg;
+    int state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
     enum topo_rights rights;
 
-    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_STARTING) { /* there are no users yet */
+    if (state == SERVER_STARTING) { /* there are no users yet */
         bool open = CONFIG_GET(s->config, security_allow_unauthenticated) != 0 ||
                     (from_loopback && CONFIG_GET(s->config, security_trust_loopback) != 0);
 
@@ -68,7 +69,8 @@ enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopb
         return rights >= TOPO_MONITORS ? HTTP_ALLOWED : HTTP_FORBIDDEN;
     case LOGIN_WAIT:
         return HTTP_TOO_MANY;
-    default:
-        return HTTP_LOG_IN;
+    default: /* the others may not have told this node of the user yet */
+        return state == SERVER_RECOVERING && server_is_clustered(s) && user.data != NULL ? HTTP_NOT_YET
+                                                                                         : HTTP_LOG_IN;
     }
 }

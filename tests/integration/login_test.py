@@ -12,6 +12,7 @@ import urllib.error
 import urllib.request
 
 from amqp_cluster import formed
+from cluster_form_test import Cluster
 from logins import HASHES, PASSWORD_MECHANISMS, Issuer, RefusedError, SaslAmqp, SaslKafka, admin
 from node import Node, StartError, eventually, run_tests
 from secure import Authority, reload, secure_node
@@ -280,6 +281,22 @@ def connections_end_with_their_user_on_every_node():
             other.declare("q")
 
 
+def a_node_that_starts_calls_no_password_wrong():
+    with Cluster(2, FAR[-1]) as c:
+        node, other = c.members
+        admin(node, "user", "add", "ada", "pw")
+        for m in c.members:
+            m.kill()
+        node.args.append("--security.login_failure_rate=1")
+        node.begin()
+        for login in [("ada", "pw"), ("pw",)] * 10:
+            assert refusal(resp, node, *login).startswith("LOADING")
+        assert metrics(node, "ada", "pw") == 503
+        other.begin()
+        eventually(node.is_ready, timeout=15)
+        assert resp(node).pipeline([("AUTH", "ada", "pw"), ("PING",)]) == [b"OK", b"PONG"]
+
+
 def a_user_has_so_many_connections():
     with Node(*SMALL) as node:
         node.start()
@@ -351,6 +368,7 @@ run_tests(
         tokens_log_in_and_expire,
         a_certificate_logs_in,
         connections_end_with_their_user_on_every_node,
+        a_node_that_starts_calls_no_password_wrong,
         a_user_has_so_many_connections,
         a_stranger_has_little_time_and_room,
         guessing_is_slowed_and_others_are_served,
