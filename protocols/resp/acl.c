@@ -132,16 +132,20 @@ void acl_begin(struct session *s)
     take_login(s);
 }
 
-bool acl_knows_users(const struct resp_worker *w)
+bool acl_default_lacks_password(struct resp_worker *w)
 {
-    return w->acl->known;
+    struct topology_store *t = w->front->o.topology;
+    const struct topo_user *u = t == NULL ? NULL : topo_user_find(topology_view(t), SLICE_LIT("default"));
+
+    /* A user without rules was made by gomsgctl, with a password. */
+    return w->acl->known && acl_find(w, SLICE_LIT("default"))->nopass && (u == NULL || u->rules.len != 0);
 }
 
 /* Clients give up when they hear that their password is wrong, and try again when the node is loading. Their
  * attempts must not count as failures either, or they would be kept waiting when it is ready. */
 static bool is_too_early(const struct session *s, struct slice user)
 {
-    return !acl_knows_users(s->w) && s->login.attempt == NULL &&
+    return !s->w->acl->known && s->login.attempt == NULL &&
            topo_user_find(topology_view(s->w->front->o.topology), user) == NULL;
 }
 
@@ -160,7 +164,7 @@ bool acl_login(struct exec *x, struct slice user, struct slice password)
         x->outcome = EXEC_PARKED;
         return false;
     }
-    if (!acl_knows_users(s->w)) {
+    if (!s->w->acl->known) {
         reply_err(&x->r, ERR_AGAIN);
         return false;
     }

@@ -18,8 +18,8 @@ void acl_free(struct acl *a);
 void acl_begin(struct session *s);
 /* The session's login has lapsed (login.h). */
 void acl_lapsed(struct login *l, const char *why);
-/* False while a node of a cluster starts: its users may be those of long ago. */
-bool acl_knows_users(const struct resp_worker *w);
+/* Whether it is certain that the user "default" has none: not while a node of a cluster starts. */
+bool acl_default_lacks_password(struct resp_worker *w);
 /* False: nothing changed; an error was written, or the command is parked. */
 bool acl_login(struct exec *x, struct slice user, struct slice password);
 static inline const char *acl_name(const struct session *s)

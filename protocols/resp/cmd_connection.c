@@ -62,11 +62,9 @@ void cmd_quit(struct exec *x)
 
 void cmd_auth(struct exec *x)
 {
-    const struct acl_rules *r = acl_find(x->w, SLICE_LIT("default"));
-
     if (x->argc > 3)
         exec_syntax_error(x);
-    else if (x->argc == 2 && r->nopass && acl_knows_users(x->w))
+    else if (x->argc == 2 && acl_default_lacks_password(x->w))
         reply_error(&x->r, "ERR AUTH <password> called without any password configured for the default user. "
                            "Are you sure your configuration is correct?");
     else if (acl_login(x, x->argc == 2 ? SLICE_LIT("default") : x->argv[1], x->argv[x->argc - 1]))

@@ -15,7 +15,7 @@ from amqp_cluster import formed
 from cluster_form_test import Cluster
 from logins import HASHES, PASSWORD_MECHANISMS, Issuer, RefusedError, SaslAmqp, SaslKafka, admin
 from node import Node, StartError, eventually, run_tests
-from secure import Authority, reload, secure_node
+from secure import Authority, gomsgctl, reload, secure_node
 from wire import AmqpClosed, Resp, RespError, Stream, batch
 
 SMALL = ("--node.threads=2", "--cluster.total_partitions=2")
@@ -297,6 +297,14 @@ def a_node_that_starts_calls_no_password_wrong():
         assert resp(node).pipeline([("AUTH", "ada", "pw"), ("PING",)]) == [b"OK", b"PONG"]
 
 
+def the_user_default_logs_in_with_a_password_from_gomsgctl():
+    with Node(*FAR) as node:
+        node.start()
+        admin(node, "user", "add", "default", "pw")
+        assert ways_in(node, "default", "pw") == ALL and ways_in(node, "default", "wrong") == set()
+        assert resp(node, "pw").call("PING") == b"PONG" and refusal(resp, node, "wrong")
+
+
 def a_user_has_so_many_connections():
     with Node(*SMALL) as node:
         node.start()
@@ -369,6 +377,7 @@ run_tests(
         a_certificate_logs_in,
         connections_end_with_their_user_on_every_node,
         a_node_that_starts_calls_no_password_wrong,
+        the_user_default_logs_in_with_a_password_from_gomsgctl,
         a_user_has_so_many_connections,
         a_stranger_has_little_time_and_room,
         guessing_is_slowed_and_others_are_served,
