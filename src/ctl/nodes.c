@@ -193,6 +193,22 @@ static bool look(struct nodes *n)
     return found;
 }
 
+/* Asked before anything is sent: a node takes no long value from a stranger, and does not tell it why. */
+static bool lets_in(void *unused, const struct ctl_options *o)
+{
+    int code;
+    redisContext *c = client_connect(o, true, &code);
+    redisReply *r = c == NULL ? NULL : redisCommand(c, "PING");
+    bool refused = r != NULL && r->type == REDIS_REPLY_ERROR && strncmp(r->str, "NOAUTH ", 7) == 0;
+
+    (void)unused;
+    if (refused)
+        fprintf(stderr, "gomsgctl: the node at %s asks for a login: name a user with -u NAME\n", o->server);
+    freeReplyObject(r);
+    redisFree(c);
+    return !refused;
+}
+
 struct nodes *nodes_open(const struct ctl_options *o, nodes_answer_fn *fn, void *arg, int *ret_code)
 {
     redisContext *c = client_connect(o, false, ret_code);
@@ -216,6 +232,10 @@ struct nodes *nodes_open(const struct ctl_options *o, nodes_answer_fn *fn, void 
     }
     if (n->cluster && !read_map(n, map)) {
         fprintf(stderr, "gomsgctl: the cluster has no leaders yet; see gomsgctl cluster health\n");
+        *ret_code = EXIT_REFUSED;
+        nodes_free(n);
+        n = NULL;
+    } else if ((n->cluster || o->server != NULL) && !nodes_each_leader(n, lets_in, NULL)) {
         *ret_code = EXIT_REFUSED;
         nodes_free(n);
         n = NULL;

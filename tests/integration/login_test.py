@@ -305,6 +305,27 @@ def the_user_default_logs_in_with_a_password_from_gomsgctl():
         assert resp(node, "pw").call("PING") == b"PONG" and refusal(resp, node, "wrong")
 
 
+def an_import_without_a_login_says_so():
+    with Cluster(2) as c:
+        node = c.members[0]
+        dump, password = node.root + "/dump.rdb", node.root + "/password"
+        admin(node, "user", "add", "ada", "pw")
+        eventually(lambda: admin(node, "cluster", "health")["healthy"], timeout=30)
+        for m in c.members:
+            resp(m).pipeline([("SET", i, "x") for i in range(20)])
+        assert gomsgctl("-d", node.data, "export", "rdb", dump).returncode == 0
+        for m in c.members:
+            admin(m, "config", "set", "security.trust_loopback", "false")
+        for way in (("-d", node.data), ("-s", "127.0.0.1:%d" % node.ports["resp"])):
+            for verb in (("import", "rdb", "--replace", dump), ("export", "rdb", dump + "2")):
+                done = gomsgctl(*way, *verb)
+                assert done.returncode == 1 and done.stdout == "" and "-u NAME" in done.stderr, done
+        with open(password, "w") as f:
+            f.write("pw")
+        login = ("-d", node.data, "-u", "ada", "--password-file", password)
+        assert gomsgctl(*login, "import", "rdb", "--replace", dump).returncode == 0
+
+
 def a_user_has_so_many_connections():
     with Node(*SMALL) as node:
         node.start()
@@ -378,6 +399,7 @@ run_tests(
         connections_end_with_their_user_on_every_node,
         a_node_that_starts_calls_no_password_wrong,
         the_user_default_logs_in_with_a_password_from_gomsgctl,
+        an_import_without_a_login_says_so,
         a_user_has_so_many_connections,
         a_stranger_has_little_time_and_room,
         guessing_is_slowed_and_others_are_served,
