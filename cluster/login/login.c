@@ -18,6 +18,7 @@ enum {
     REFUSAL_MS = 100,
     WAIT_MAX_US = 5000000, /* an attempt whose turn is further off is refused unseen */
     NONCE_BYTES = 24,
+    UNREAD_MAX = 64 << 10, /* of answers before a login, beyond what the socket has taken */
 };
 
 #define TOO_MANY "too many logins from this address have failed; try again later"
@@ -241,6 +242,8 @@ void login_tick(struct login *l, uint64_t now_us)
             lapse(l, "a login is needed from now on");
         else if (timeout_us != 0 && now_us > l->since_us + timeout_us)
             lapse(l, "no login within security.login_timeout");
+        else if (conn_output_pending(l->conn) > UNREAD_MAX)
+            lapse(l, "it has not logged in, and reads no answers");
     }
 }
 

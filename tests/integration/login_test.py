@@ -326,6 +326,15 @@ def an_import_without_a_login_says_so():
         assert gomsgctl(*login, "import", "rdb", "--replace", dump).returncode == 0
 
 
+def a_stranger_who_reads_nothing_is_closed():
+    with Node(*FAR, "--security.login_timeout=1h") as node:
+        node.start()
+        deaf = kafka(node)
+        with contextlib.suppress(ConnectionError):
+            deaf.send(struct.pack(">ihhih", 10, 18, 0, 1, -1) * (4 << 20))  # ApiVersions
+            raise AssertionError("all was taken")
+
+
 def a_user_has_so_many_connections():
     with Node(*SMALL) as node:
         node.start()
@@ -400,6 +409,7 @@ run_tests(
         a_node_that_starts_calls_no_password_wrong,
         the_user_default_logs_in_with_a_password_from_gomsgctl,
         an_import_without_a_login_says_so,
+        a_stranger_who_reads_nothing_is_closed,
         a_user_has_so_many_connections,
         a_stranger_has_little_time_and_room,
         guessing_is_slowed_and_others_are_served,
