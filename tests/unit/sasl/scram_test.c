@@ -1,4 +1,7 @@
 #include <criterion/criterion.h>
+#include <openssl/evp.h>
+#include <openssl/hmac.h>
+#include <openssl/sha.h>
 
 #include "base/check.h"
 #include "sasl/base64.h"
@@ -66,16 +69,35 @@ Test(scram, the_exchange_of_rfc_7677)
     cr_assert_not(scram_password_ok(&v, SLICE_LIT("pencel")));
 }
 
-/* Section 5. Its proof is of SHA-1, which is not offered: the messages up to it are the same. */
+static void sign_by_sha1(const uint8_t key[SHA_DIGEST_LENGTH], struct slice text, uint8_t *ret)
+{
+    cr_assert(HMAC(EVP_sha1(), key, SHA_DIGEST_LENGTH, text.data, text.len, ret, NULL) != NULL);
+}
+
+/* Section 5. It is of SHA-1, which is not offered, so that its proof is refused. The test signs what the
+ * exchange has gathered, and has to come to the proof and the server's signature that the RFC prints. */
 Test(scram, the_messages_of_rfc_5802)
 {
     struct scram_verifier v = verifier("QSXCR+Q6sek8bf92", "pencil");
+    uint8_t salted[SHA_DIGEST_LENGTH], key[SHA_DIGEST_LENGTH], stored[SHA_DIGEST_LENGTH];
+    uint8_t signature[SHA_DIGEST_LENGTH];
 
     cr_assert(begin("n,,n=user,r=fyko+d2lbbFgONRv9qkxdawL"));
     scram_write_first(&x, &v, SLICE_LIT("3rfcNHYJY1ZVvWVs7j"), &out);
     cr_assert(wrote("r=fyko+d2lbbFgONRv9qkxdawL3rfcNHYJY1ZVvWVs7j,s=QSXCR+Q6sek8bf92,i=4096"));
     cr_assert_not(scram_read_final(
         &x, SLICE_LIT("c=biws,r=fyko+d2lbbFgONRv9qkxdawL3rfcNHYJY1ZVvWVs7j,p=v0X8v3Bz2T0CJGbJQyF0X+HI4Ts=")));
+
+    cr_assert(PKCS5_PBKDF2_HMAC_SHA1("pencil", -1, v.salt, (int)v.salt_len, 4096, sizeof(salted), salted));
+    sign_by_sha1(salted, SLICE_LIT("Client Key"), key);
+    sign_by_sha1(SHA1(key, sizeof(key), stored), buf_slice(&x.said), signature);
+    for (size_t i = 0; i < sizeof(key); i++)
+        key[i] ^= signature[i];
+    cr_assert(slice_eq(buf_slice(&x.proof), slice_of(key, sizeof(key))));
+    sign_by_sha1(salted, SLICE_LIT("Server Key"), key);
+    sign_by_sha1(key, buf_slice(&x.said), signature);
+    base64_put(&out, slice_of(signature, sizeof(signature)));
+    cr_assert(wrote("rmF9pqV8S7suAoZWja4dJRkFsKQ="));
 }
 
 Test(scram, first_messages_are_read_strictly)
