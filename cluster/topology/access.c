@@ -211,6 +211,32 @@ static bool pattern_matches(const struct entry *e, struct slice pattern)
     return begins_with(fixed, e->fixed) || begins_with(e->fixed, fixed);
 }
 
+/* The words of a binding's key before its first * or #, without the dot that # may take away. */
+static bool has_wildcard(struct slice key, struct slice *ret_before)
+{
+    for (size_t at = 0; at < key.len; at++) {
+        if ((key.data[at] == '*' || key.data[at] == '#') && (at == 0 || key.data[at - 1] == '.') &&
+            (at + 1 == key.len || key.data[at + 1] == '.')) {
+            *ret_before = slice_of(key.data, at == 0 ? 0 : at - 1);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the name, which is not the denial's, might yet lead to one that is. */
+static bool might_match(const struct entry *e, const struct access_question *q)
+{
+    struct slice before;
+
+    if (q->kind != RULE_ROUTING_KEY || !(q->operations & MAY_READ) || !has_wildcard(q->name, &before))
+        return false;
+    if (e->test != WHOLE && begins_with(before, e->fixed))
+        return true;
+    return begins_with(e->fixed, before) &&
+           (before.len == 0 || before.len == e->fixed.len || e->fixed.data[before.len] == '.');
+}
+
 static bool is_within(const struct entry *e, const struct access_question *q)
 {
     const struct topo_rule *r = e->rule;
@@ -223,7 +249,8 @@ static inline bool applies(const struct entry *e, const struct access_question *
 {
     return (e->selector == 0 || e->selector == q->selector) && (q->vhost.len == 0 || is_within(e, q)) &&
            (e->hosts.bits == 0 || rule_hosts_have(&e->hosts, q->host)) &&
-           (q->is_pattern ? pattern_matches(e, q->name) : name_matches(e, q->name));
+           (q->is_pattern ? pattern_matches(e, q->name)
+                          : name_matches(e, q->name) || (e->rule->deny && might_match(e, q)));
 }
 
 static struct access_verdict because(bool allowed, const char *why)

@@ -391,6 +391,24 @@ def a_changed_rule_holds_for_open_connections():
         assert "read access to queue 'q' in vhost '/' refused" in refusal(rabbit.delivery)
 
 
+def no_wildcard_binds_a_routing_key_that_is_denied():
+    with Node().start() as node:
+        admin = Admin(node)
+        admin.user("ada")
+        Rabbit(node, "ada").declare("q")
+
+        def bound(*keys):
+            return [k for k in keys if refusal(Rabbit(node, "ada").bind, "q", "amq.topic", k) is None]
+
+        admin("acl add --deny ada read routing-key:eu.pay on amq.topic")
+        admin("acl add --deny ada read routing-key:us.pay.* on amq.topic")
+        assert bound("#", "*.pay", "eu.*", "eu.pay.#", "us.#", "us.*.x") == []
+        assert bound("eu.news.#", "asia.#", "eu.*x", "e.#") == ["eu.news.#", "asia.#", "eu.*x", "e.#"]
+        assert not admin.allows("ada read routing-key:# on amq.topic")
+        admin("acl add --deny ada read routing-key:~pay$ on amq.topic")
+        assert bound("asia.*", "asia.news") == ["asia.news"]
+
+
 def administrators_stay_in_and_nobody_becomes_one():
     with Node().start() as node:
         admin = Admin(node)
@@ -444,6 +462,7 @@ if __name__ == "__main__":
         mistakes_are_named,
         kafkas_filters_and_hosts,
         a_changed_rule_holds_for_open_connections,
+        no_wildcard_binds_a_routing_key_that_is_denied,
         administrators_stay_in_and_nobody_becomes_one,
         rules_hold_on_every_node_and_after_a_crash,
     ])  # fmt: skip
