@@ -229,6 +229,9 @@ static bool might_match(const struct entry *e, const struct access_question *q)
 {
     struct slice before;
 
+    /* The dot of a regular expression matches no zero, and the * of a binding does. */
+    if (e->test == REGEX && q->name.len != 0 && memchr(q->name.data, 0, q->name.len) != NULL)
+        return true;
     if (q->kind != RULE_ROUTING_KEY || !(q->operations & MAY_READ) || !has_wildcard(q->name, &before))
         return false;
     if (e->test != WHOLE && begins_with(before, e->fixed))

@@ -409,6 +409,15 @@ def no_wildcard_binds_a_routing_key_that_is_denied():
         assert bound("asia.*", "asia.news") == ["asia.news"]
 
 
+def no_zero_byte_gets_past_a_denial():
+    with Node().start() as node:
+        admin = Admin(node)
+        admin.user("ada")
+        admin("acl add --deny ada write routing-key:~^eu[.].*[.]pay$ on amq.topic")
+        Rabbit(node, "ada").send_to("amq.topic", "eu.x.news")
+        assert refusal(Rabbit(node, "ada").send_to, "amq.topic", "eu.\0.pay")
+
+
 def administrators_stay_in_and_nobody_becomes_one():
     with Node().start() as node:
         admin = Admin(node)
@@ -463,6 +472,7 @@ if __name__ == "__main__":
         kafkas_filters_and_hosts,
         a_changed_rule_holds_for_open_connections,
         no_wildcard_binds_a_routing_key_that_is_denied,
+        no_zero_byte_gets_past_a_denial,
         administrators_stay_in_and_nobody_becomes_one,
         rules_hold_on_every_node_and_after_a_crash,
     ])  # fmt: skip
