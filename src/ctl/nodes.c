@@ -193,6 +193,21 @@ static bool look(struct nodes *n)
     return found;
 }
 
+/* A node without a port of the kind that we came by is listed without a host. */
+static void say_no_map(const redisReply *map)
+{
+    for (size_t i = 0; i < map->elements; i++) {
+        const redisReply *node = map->element[i]->elements < 3 ? NULL : map->element[i]->element[2];
+
+        if (node != NULL && node->elements != 0 && node->element[0]->type == REDIS_REPLY_NIL) {
+            fprintf(stderr, "gomsgctl: a node has no Redis port of this kind; -d and -s go by resp.listen, "
+                            "-s with --tls by resp.tls_listen\n");
+            return;
+        }
+    }
+    fprintf(stderr, "gomsgctl: the cluster has no leaders yet; see gomsgctl cluster health\n");
+}
+
 /* Asked before anything is sent: a node takes no long value from a stranger, and does not tell it why. */
 static bool lets_in(void *unused, const struct ctl_options *o)
 {
@@ -231,7 +246,7 @@ struct nodes *nodes_open(const struct ctl_options *o, nodes_answer_fn *fn, void 
         redisFree(c);
     }
     if (n->cluster && !read_map(n, map)) {
-        fprintf(stderr, "gomsgctl: the cluster has no leaders yet; see gomsgctl cluster health\n");
+        say_no_map(map);
         *ret_code = EXIT_REFUSED;
         nodes_free(n);
         n = NULL;

@@ -144,6 +144,18 @@ def advertised_addresses_count_for_their_kind_of_port():
         assert "as k.example, which its certificate does not name" in findings(m, "tls")
 
 
+def an_export_from_nodes_without_plain_ports_says_where_to_go():
+    with Authority() as ca, secure_cluster(ca, "--resp.listen=") as c:
+        for m in c.members:
+            m.start(wait=None)
+        node = c.members[0]
+        eventually(lambda: gomsgctl("-d", node.data, "cluster", "health").returncode == 0, 30)
+        export = ("export", "rdb", ca.file("dump"))
+        assert "resp.tls_listen" in gomsgctl("-d", node.data, *export).stderr
+        secure = ("-s", f"127.0.0.1:{node.ports['resp_tls']}", "--cacert", ca.file("ca.crt"))
+        assert gomsgctl(*secure, *export).returncode == 0
+
+
 class Writer(threading.Thread):
     """Counts up at level quorum as a client of a cluster does. Any error but MOVED is a failure,
     and so is a lost connection to a node that is not the one that restarts."""
@@ -254,6 +266,7 @@ if __name__ == "__main__":
         [
             clients_stay_on_their_kind_of_port_and_survive_a_node,
             advertised_addresses_count_for_their_kind_of_port,
+            an_export_from_nodes_without_plain_ports_says_where_to_go,
             the_bus_changes_to_tls_one_node_at_a_time,
             only_nodes_get_onto_the_bus,
             a_cluster_for_development_has_tls_if_asked,
