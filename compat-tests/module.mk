@@ -36,6 +36,8 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/apps/rq/run %D%/apps/rq/app.py %D%/apps/rq/jobs.py %D%/apps/rq/clients.txt \
 	%D%/apps/django/run %D%/apps/django/app.py %D%/apps/django/clients.txt \
 	%D%/apps/limiter/run %D%/apps/limiter/app.js %D%/apps/limiter/package.json %D%/apps/limiter/package-lock.json \
+	%D%/cross/secure/run %D%/cross/secure/clients.txt %D%/cross/secure/package.json %D%/cross/secure/package-lock.json \
+	%D%/cross/secure/pom.xml %D%/cross/secure/python_clients.py %D%/cross/secure/amqplib_client.js %D%/cross/secure/JavaClient.java \
 	%D%/cross/failover/trial.py %D%/cross/failover/steady.py %D%/cross/failover/steady.js %D%/cross/failover/Steady.java %D%/cross/failover/steady.go \
 	%D%/cross/redis_failover/run %D%/cross/redis_failover/clients.txt %D%/cross/redis_failover/package.json %D%/cross/redis_failover/package-lock.json \
 	%D%/cross/redis_failover/pom.xml %D%/cross/redis_failover/go.mod %D%/cross/redis_failover/go.sum %D%/cross/redis_failover/redis_py_client.py \

@@ -40,13 +40,13 @@ def free_port(n=1):
 class DevCluster:
     """Three nodes made by gomsgctl dev for the length of a block; `rows` are their addresses."""
 
-    def __init__(self, ctl):
-        self.ctl = ctl
+    def __init__(self, ctl, *options):
+        self.ctl, self.options = ctl, options
 
     def __enter__(self):
         self.root = tempfile.mkdtemp(prefix="gomsg-cluster-")
         try:
-            self.rows = json.loads(self.dev("up", "-n", "3", "--base-port", "auto"))
+            self.rows = json.loads(self.dev("up", "-n", "3", "--base-port", "auto", *self.options))
         except Exception:
             self.__exit__(None)
             raise
