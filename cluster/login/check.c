@@ -80,7 +80,8 @@ static bool is_anybody(const struct topo_user *u, const struct login_claim *c)
 {
     if (c->proof != LOGIN_BY_PASSWORD || !slice_eq(c->user, SLICE_LIT("default")))
         return false;
-    if (u == NULL || u->rules.len == 0) /* gomsgctl's password is one way in, and Redis asks for none */
+    /* Redis asks for no password then, but who has the one that gomsgctl set is the user. */
+    if (u == NULL || u->rules.len == 0)
         return c->redis && (u == NULL || !topo_user_password_ok(u, c->secret));
     return topo_user_has_rule(u, SLICE_LIT("nopass")) && !topo_user_has_rule(u, SLICE_LIT("off"));
 }

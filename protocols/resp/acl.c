@@ -141,8 +141,8 @@ bool acl_default_lacks_password(struct resp_worker *w)
     return w->acl->known && acl_find(w, SLICE_LIT("default"))->nopass && (u == NULL || u->rules.len != 0);
 }
 
-/* Clients give up when they hear that their password is wrong, and try again when the node is loading. Their
- * attempts must not count as failures either, or they would be kept waiting when it is ready. */
+/* Clients give up when they hear that their password is wrong, and try again when the node is
+ * loading. Nor may this count as a failure, or they would be kept waiting when it is ready. */
 static bool is_too_early(const struct session *s, struct slice user)
 {
     return !s->w->acl->known && s->login.attempt == NULL &&
@@ -172,7 +172,8 @@ bool acl_login(struct exec *x, struct slice user, struct slice password)
     acl_log_add(s, ACL_NO_LOGIN, s->in_multi || x->in_exec ? ACL_IN_MULTI : ACL_TOPLEVEL, name, x->argv[0]);
     mem_free(name);
     if (s->login.advice != NULL)
-        reply_errorf(&x->r, "WRONGPASS invalid username-password pair or user is disabled: %s", s->login.advice);
+        reply_errorf(&x->r, "WRONGPASS invalid username-password pair or user is disabled: %s",
+                     s->login.advice);
     else
         reply_err(&x->r, ERR_AUTH);
     return false;
@@ -220,7 +221,8 @@ void acl_explain(char *text, size_t size, const char *user, const struct command
 
 static void tell_audit(const struct exec *x, enum acl_denied why, uint32_t at)
 {
-    struct access_question q = {.kind = RULE_COMMAND, .operations = MAY_RUN, .name = slice_str(x->cmd->fullname)};
+    struct access_question q = {
+        .kind = RULE_COMMAND, .operations = MAY_RUN, .name = slice_str(x->cmd->fullname)};
 
     if (why != ACL_NO_COMMAND) {
         q.kind = why == ACL_NO_KEY ? RULE_KEY : RULE_CHANNEL;
@@ -256,7 +258,8 @@ bool acl_refuse(struct exec *x)
 
     if (!x->s->authenticated && !(c->flags & CMD_NO_AUTH)) {
         if (is_open(x->w))
-            reply_error(&x->r, "NOAUTH Authentication required. The user default has no password, so it is for clients on the "
+            reply_error(&x->r, "NOAUTH Authentication required. The user default has no password, so it is "
+                               "for clients on the "
                                "server's machine; there, gomsgctl user add NAME makes a user to log in as.");
         else
             reply_error(&x->r, "NOAUTH Authentication required.");

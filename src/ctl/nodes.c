@@ -208,7 +208,7 @@ static void say_no_map(const redisReply *map)
     fprintf(stderr, "gomsgctl: the cluster has no leaders yet; see gomsgctl cluster health\n");
 }
 
-/* Asked before anything is sent: a node takes no long value from a stranger, and does not tell it why. */
+/* Asked before anything is sent: a node takes a stranger's long value for a protocol error. */
 static bool lets_in(void *unused, const struct ctl_options *o)
 {
     int code;

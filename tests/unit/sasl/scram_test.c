@@ -74,8 +74,8 @@ static void sign_by_sha1(const uint8_t key[SHA_DIGEST_LENGTH], struct slice text
     cr_assert(HMAC(EVP_sha1(), key, SHA_DIGEST_LENGTH, text.data, text.len, ret, NULL) != NULL);
 }
 
-/* Section 5. It is of SHA-1, which is not offered, so that its proof is refused. The test signs what the
- * exchange has gathered, and has to come to the proof and the server's signature that the RFC prints. */
+/* Section 5. It is of SHA-1, which is not offered, so that its proof is refused. The test signs
+ * what the exchange has gathered, and has to come to the RFC's proof and server signature. */
 Test(scram, the_messages_of_rfc_5802)
 {
     struct scram_verifier v = verifier("QSXCR+Q6sek8bf92", "pencil");
