@@ -183,10 +183,19 @@ static inline bool begins_with(struct slice name, struct slice first)
     return name.len >= first.len && (first.len == 0 || memcmp(name.data, first.data, first.len) == 0);
 }
 
-static inline bool name_matches(const struct entry *e, struct slice name)
+/* regexec wants a string with an end, even where it is told the length. */
+static bool regex_matches(const regex_t *regex, struct slice name)
 {
     regmatch_t whole = {0, (regoff_t)name.len}; /* whatever bytes the name has, a zero included */
+    char *text = mem_strdup_slice(name);
+    bool matches = regexec(regex, text, 0, &whole, REG_STARTEND) == 0;
 
+    mem_free(text);
+    return matches;
+}
+
+static inline bool name_matches(const struct entry *e, struct slice name)
+{
     if (!begins_with(name, e->fixed))
         return false;
     if (e->test == BEGINNING)
@@ -194,7 +203,7 @@ static inline bool name_matches(const struct entry *e, struct slice name)
     if (e->test == GLOB)
         return slice_glob(e->rule->name, name, false);
     if (e->test == REGEX)
-        return regexec(e->regex, name.len == 0 ? "" : (const char *)name.data, 0, &whole, REG_STARTEND) == 0;
+        return regex_matches(e->regex, name);
     return e->test == WHOLE && name.len == e->fixed.len;
 }
 
