@@ -249,6 +249,9 @@ void login_tick(struct login *l, uint64_t now_us)
 
 void login_look_again(struct login *l)
 {
+    /* Who came as Redis' "default" without a password needs no record of that user. */
+    if (speaks_redis(l) && l->standing == LOGIN_SKIPPED)
+        return;
     if (l->user.len == 0 || topo_user_barred(view_of(l), l->user, true) == NULL)
         return;
     if (topo_user_find(view_of(l), l->user) == NULL)

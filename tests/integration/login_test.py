@@ -305,6 +305,14 @@ def the_user_default_logs_in_with_a_password_from_gomsgctl():
         assert resp(node, "pw").call("PING") == b"PONG" and refusal(resp, node, "wrong")
 
 
+def who_named_the_user_default_stays_when_others_change():
+    with Node(*SMALL) as node:
+        node.start()
+        c = resp(node, "default", "any")
+        admin(node, "user", "add", "ada", "pw")
+        assert c.call("PING") == b"PONG"
+
+
 def an_import_without_a_login_says_so():
     with Cluster(2) as c:
         node = c.members[0]
@@ -408,6 +416,7 @@ run_tests(
         connections_end_with_their_user_on_every_node,
         a_node_that_starts_calls_no_password_wrong,
         the_user_default_logs_in_with_a_password_from_gomsgctl,
+        who_named_the_user_default_stays_when_others_change,
         an_import_without_a_login_says_so,
         a_stranger_who_reads_nothing_is_closed,
         a_user_has_so_many_connections,
