@@ -394,7 +394,7 @@ def guessing_is_slowed_and_others_are_served():
         admin(node, "user", "add", "bob", "pw")
         guesses = [resp(node) for _ in range(40)]
         for c in guesses:
-            c.send(c.encode("AUTH", "ada", "guess"))
+            c.send(c.encode("AUTH", "ada", "guess") * 200)  # they go on, however slow the machine
         eventually(lambda: "too many" in (refusal(resp, node, "ada", "pw") or ""))
         assert metrics(node, "ada", "pw") == 429
         assert resp(node, "bob", "pw").call("PING") == b"PONG"
