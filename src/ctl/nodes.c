@@ -193,6 +193,37 @@ static bool look(struct nodes *n)
     return found;
 }
 
+/* A node without a port of the kind that we came by is listed without a host. */
+static void say_no_map(const redisReply *map)
+{
+    for (size_t i = 0; i < map->elements; i++) {
+        const redisReply *node = map->element[i]->elements < 3 ? NULL : map->element[i]->element[2];
+
+        if (node != NULL && node->elements != 0 && node->element[0]->type == REDIS_REPLY_NIL) {
+            fprintf(stderr, "gomsgctl: a node has no Redis port of this kind; -d and -s go by resp.listen, "
+                            "-s with --tls by resp.tls_listen\n");
+            return;
+        }
+    }
+    fprintf(stderr, "gomsgctl: the cluster has no leaders yet; see gomsgctl cluster health\n");
+}
+
+/* Asked before anything is sent: a node takes a stranger's long value for a protocol error. */
+static bool lets_in(void *unused, const struct ctl_options *o)
+{
+    int code;
+    redisContext *c = client_connect(o, true, &code);
+    redisReply *r = c == NULL ? NULL : redisCommand(c, "PING");
+    bool refused = r != NULL && r->type == REDIS_REPLY_ERROR && strncmp(r->str, "NOAUTH ", 7) == 0;
+
+    (void)unused;
+    if (refused)
+        fprintf(stderr, "gomsgctl: the node at %s asks for a login: name a user with -u NAME\n", o->server);
+    freeReplyObject(r);
+    redisFree(c);
+    return !refused;
+}
+
 struct nodes *nodes_open(const struct ctl_options *o, nodes_answer_fn *fn, void *arg, int *ret_code)
 {
     redisContext *c = client_connect(o, false, ret_code);
@@ -215,7 +246,11 @@ struct nodes *nodes_open(const struct ctl_options *o, nodes_answer_fn *fn, void 
         redisFree(c);
     }
     if (n->cluster && !read_map(n, map)) {
-        fprintf(stderr, "gomsgctl: the cluster has no leaders yet; see gomsgctl cluster health\n");
+        say_no_map(map);
+        *ret_code = EXIT_REFUSED;
+        nodes_free(n);
+        n = NULL;
+    } else if ((n->cluster || o->server != NULL) && !nodes_each_leader(n, lets_in, NULL)) {
         *ret_code = EXIT_REFUSED;
         nodes_free(n);
         n = NULL;

@@ -12,9 +12,10 @@ import urllib.error
 import urllib.request
 
 from amqp_cluster import formed
+from cluster_form_test import Cluster
 from logins import HASHES, PASSWORD_MECHANISMS, Issuer, RefusedError, SaslAmqp, SaslKafka, admin
 from node import Node, StartError, eventually, run_tests
-from secure import Authority, reload, secure_node
+from secure import Authority, gomsgctl, reload, secure_node
 from wire import AmqpClosed, Resp, RespError, Stream, batch
 
 SMALL = ("--node.threads=2", "--cluster.total_partitions=2")
@@ -280,6 +281,68 @@ def connections_end_with_their_user_on_every_node():
             other.declare("q")
 
 
+def a_node_that_starts_calls_no_password_wrong():
+    with Cluster(2, FAR[-1]) as c:
+        node, other = c.members
+        admin(node, "user", "add", "ada", "pw")
+        for m in c.members:
+            m.kill()
+        node.args.append("--security.login_failure_rate=1")
+        node.begin()
+        for login in [("ada", "pw"), ("pw",)] * 10:
+            assert refusal(resp, node, *login).startswith("LOADING")
+        assert metrics(node, "ada", "pw") == 503
+        other.begin()
+        eventually(node.is_ready, timeout=15)
+        assert resp(node).pipeline([("AUTH", "ada", "pw"), ("PING",)]) == [b"OK", b"PONG"]
+
+
+def the_user_default_logs_in_with_a_password_from_gomsgctl():
+    with Node(*FAR) as node:
+        node.start()
+        admin(node, "user", "add", "default", "pw")
+        assert ways_in(node, "default", "pw") == ALL and ways_in(node, "default", "wrong") == set()
+        assert resp(node, "pw").call("PING") == b"PONG" and refusal(resp, node, "wrong")
+
+
+def who_named_the_user_default_stays_when_others_change():
+    with Node(*SMALL) as node:
+        node.start()
+        c = resp(node, "default", "any")
+        admin(node, "user", "add", "ada", "pw")
+        assert c.call("PING") == b"PONG"
+
+
+def an_import_without_a_login_says_so():
+    with Cluster(2) as c:
+        node = c.members[0]
+        dump, password = node.root + "/dump.rdb", node.root + "/password"
+        admin(node, "user", "add", "ada", "pw")
+        eventually(lambda: admin(node, "cluster", "health")["healthy"], timeout=30)
+        for m in c.members:
+            resp(m).pipeline([("SET", i, "x") for i in range(20)])
+        assert gomsgctl("-d", node.data, "export", "rdb", dump).returncode == 0
+        for m in c.members:
+            admin(m, "config", "set", "security.trust_loopback", "false")
+        for way in (("-d", node.data), ("-s", "127.0.0.1:%d" % node.ports["resp"])):
+            for verb in (("import", "rdb", "--replace", dump), ("export", "rdb", dump + "2")):
+                done = gomsgctl(*way, *verb)
+                assert done.returncode == 1 and done.stdout == "" and "-u NAME" in done.stderr, done
+        with open(password, "w") as f:
+            f.write("pw")
+        login = ("-d", node.data, "-u", "ada", "--password-file", password)
+        assert gomsgctl(*login, "import", "rdb", "--replace", dump).returncode == 0
+
+
+def a_stranger_who_reads_nothing_is_closed():
+    with Node(*FAR, "--security.login_timeout=1h") as node:
+        node.start()
+        deaf = kafka(node)
+        with contextlib.suppress(ConnectionError):
+            deaf.send(struct.pack(">ihhih", 10, 18, 0, 1, -1) * (4 << 20))  # ApiVersions
+            raise AssertionError("all was taken")
+
+
 def a_user_has_so_many_connections():
     with Node(*SMALL) as node:
         node.start()
@@ -331,7 +394,7 @@ def guessing_is_slowed_and_others_are_served():
         admin(node, "user", "add", "bob", "pw")
         guesses = [resp(node) for _ in range(40)]
         for c in guesses:
-            c.send(c.encode("AUTH", "ada", "guess"))
+            c.send(c.encode("AUTH", "ada", "guess") * 200)  # they go on, however slow the machine
         eventually(lambda: "too many" in (refusal(resp, node, "ada", "pw") or ""))
         assert metrics(node, "ada", "pw") == 429
         assert resp(node, "bob", "pw").call("PING") == b"PONG"
@@ -351,6 +414,11 @@ run_tests(
         tokens_log_in_and_expire,
         a_certificate_logs_in,
         connections_end_with_their_user_on_every_node,
+        a_node_that_starts_calls_no_password_wrong,
+        the_user_default_logs_in_with_a_password_from_gomsgctl,
+        who_named_the_user_default_stays_when_others_change,
+        an_import_without_a_login_says_so,
+        a_stranger_who_reads_nothing_is_closed,
         a_user_has_so_many_connections,
         a_stranger_has_little_time_and_room,
         guessing_is_slowed_and_others_are_served,
