@@ -9,11 +9,16 @@ import struct
 import tempfile
 import threading
 import time
+import traceback
 
 from cluster_form_test import Cluster
+from logins import SaslKafka, admin
 from node import eventually, run_tests
 from secure import Authority, add_listeners, gomsgctl, reload
 from wire import Amqp, Kafka, Resp, RespError, Stream, batch
+
+ADA = ("ada", "pw")
+NOT_LEADER = 6
 
 
 def secure_cluster(ca, *args):
@@ -32,14 +37,17 @@ def findings(member, check):
     return " ".join(r["finding"] for r in rows if r["check"] == check and r["level"] != "ok")
 
 
-def follow(first, tls, *command):
+def follow(first, tls, *command, login=None):
     """One command, at the node that MOVED names. Nodes hear of a new leader one after the other,
     so for a moment they may name each other, or a node that has gone."""
     port = first
     for hops in range(100):
         time.sleep(hops * 0.002)
         try:
-            return Resp(port, tls=tls).call(*command)
+            r = Resp(port, tls=tls)
+            if login:
+                r.call("AUTH", *login)
+            return r.call(*command)
         except ConnectionRefusedError:
             port = first
         except RespError as e:
@@ -163,55 +171,99 @@ def an_export_from_nodes_without_plain_ports_says_where_to_go():
 
 
 class Writer(threading.Thread):
-    """Counts up at level quorum as a client of a cluster does. Any error but MOVED is a failure,
-    and so are a connection that is lost with a request in it and a wrong count."""
+    """Writes by all three protocols at level quorum, to nodes that do not restart. Any error but a
+    redirect is a failure, and so are a connection that is lost with a request in it and a wrong count."""
 
     def __init__(self, cluster):
         super().__init__(daemon=True)
-        self.ports = [m.ports["resp"] for m in cluster.members]
+        self.members, self.tls = cluster.members, None  # with a context it also logs in
         self.restarting, self.done = None, threading.Event()
         self.counts, self.failures = [0] * 16, []
 
-    def count(self, key):
-        port = next(p for p in self.ports if p != self.restarting)
-        if follow(port, None, "INCR", f"k{key * 7919}") != self.counts[key] + 1:
-            self.failures.append(f"{key} is not {self.counts[key] + 1}")
+    def port(self, protocol, tls, turn):
+        up = [m for m in self.members if m is not self.restarting]
+        return up[turn % len(up)].ports[protocol + "_tls" if tls else protocol]
+
+    def produce(self, tls):
+        for turn in range(300):
+            k = SaslKafka(self.port("kafka", tls, turn), tls=tls)
+            error, offset = (k.login(*ADA, "SCRAM-SHA-256") if tls else k).produce("t", 0, batch([b"v"]))
+            if error != NOT_LEADER:
+                return error, offset
+            time.sleep(0.01)
+        raise AssertionError("nobody leads the topic")
+
+    def write(self, n):
+        tls, key = self.tls, n % len(self.counts)
+        counted = follow(self.port("resp", tls, n), tls, "INCR", f"k{key * 7919}", login=ADA if tls else None)
+        assert counted == self.counts[key] + 1
+        assert self.produce(tls) == (0, n)
+        a = Amqp(self.port("amqp", tls, n), *(ADA if tls else ()), tls=tls)
+        a.confirm_select()
+        a.publish("q", b"m")
+        assert a.confirmed()[0]
         self.counts[key] += 1
 
     def run(self):
         while not self.done.wait(0.005):
             try:
-                self.count(sum(self.counts) % len(self.counts))
-            except (AssertionError, OSError, EOFError) as e:
-                self.failures.append(repr(e))
+                self.write(sum(self.counts))
+            except Exception:
+                self.failures.append(traceback.format_exc())
+                return
+
+    def goes_on(self):
+        before = sum(self.counts)
+        eventually(lambda: self.failures or sum(self.counts) > before + 1)
+        assert self.failures == [], self.failures[0]
 
 
-def the_bus_changes_to_tls_one_node_at_a_time():
-    with Authority() as ca, secure_cluster(ca) as c:
-        c.form()
-        healthy(c.members[0])
-        assert "8 of 8 connections are without" in findings(c.members[0], "tls")
+def restart_each(c, writer, change):
+    for m in c.members:
+        node, other = str(m.status()["node_id"]), c.members[m is c.members[0]]
+        assert gomsgctl("-d", m.data, "cluster", "drain", node, "--wait").returncode == 0
+        writer.restarting = m
+        writer.goes_on()
+        m.stop()
+        change(m)
+        m.start()
+        writer.restarting = None
+        undrain = ("-d", other.data, "cluster", "undrain", node)
+        eventually(lambda words=undrain: gomsgctl(*words).returncode == 0)
+        healthy(other)
+        writer.goes_on()
+
+
+def a_cluster_gets_users_and_tls_without_a_failed_request():
+    with Authority() as ca, Cluster(3, "--kv.ack=quorum") as c:
+        first = c.members[0]
+        healthy(first)
+        assert Kafka(first.ports["kafka"]).create_topic("t", 1, 3) == 0
+        Amqp(first.ports["amqp"]).declare("q")
+        eventually(lambda: all(Kafka(m.ports["kafka"]).fetch("t", 0, 0)[0] in (0, NOT_LEADER) for m in c.members))
         writer = Writer(c)
         writer.start()
-        for mode in ("optional", "required"):
-            for m in c.members:
-                node, other = str(m.status()["node_id"]), c.members[m is c.members[0]]
-                assert gomsgctl("-d", m.data, "cluster", "drain", node, "--wait").returncode == 0
-                writer.restarting, before = m.ports["resp"], sum(writer.counts)
-                eventually(lambda n=before: writer.failures or sum(writer.counts) > n + 1)
-                m.stop()
-                m.args.append("--cluster.tls=" + mode)
-                m.start()
-                undrain = ("-d", other.data, "cluster", "undrain", node)
-                eventually(lambda words=undrain: gomsgctl(*words).returncode == 0)
-                healthy(other)
-                assert writer.failures == [], writer.failures
-            if mode == "optional":
-                for m in c.members:
-                    eventually(lambda m=m: "0 of 8 connections are without" in findings(m, "tls"))
+
+        def offer_tls(m):
+            add_listeners(m, ca)
+            m.args.append("--cluster.tls=optional")
+
+        restart_each(c, writer, offer_tls)
+        for m in c.members:
+            eventually(lambda m=m: "0 of 8 connections are without" in findings(m, "tls"))
+        admin(first, "user", "add", *ADA)
+        eventually(lambda: all(Resp(m.ports["resp"]).pipeline([("AUTH", *ADA)]) == [b"OK"] for m in c.members))
+        writer.tls = ca.context()
+        restart_each(c, writer, lambda m: m.args.append("--cluster.tls=required"))
+        for m in c.members:
+            admin(m, "config", "set", "security.trust_loopback", "false")
+        writer.goes_on()
         writer.done.set()
         writer.join()
-        assert writer.failures == [] and min(writer.counts) > 0, writer.counts
+        assert writer.failures == [], writer.failures[0]
+        a = Amqp(first.ports["amqp_tls"], *ADA, tls=writer.tls)
+        assert a.declare("q", passive=True)[1] == sum(writer.counts)
+        assert "NOAUTH" in str(Resp(first.ports["resp"]).pipeline([("PING",)])[0])
 
 
 def bus_answer(member, context):
@@ -274,7 +326,7 @@ if __name__ == "__main__":
             clients_stay_on_their_kind_of_port_and_survive_a_node,
             advertised_addresses_count_for_their_kind_of_port,
             an_export_from_nodes_without_plain_ports_says_where_to_go,
-            the_bus_changes_to_tls_one_node_at_a_time,
+            a_cluster_gets_users_and_tls_without_a_failed_request,
             only_nodes_get_onto_the_bus,
             a_cluster_for_development_has_tls_if_asked,
         ]

@@ -74,6 +74,14 @@ static void make_value(const struct kafka_field *f, int version, bool flexible, 
         put_random(b, r, (size_t)n);
 }
 
+/* No handler reads or writes one: lists with them are always empty. */
+static bool has_float(const struct kafka_field *fields)
+{
+    while (fields != NULL && fields->name != NULL && fields->type != KAFKA_F64)
+        fields++;
+    return fields != NULL && fields->name != NULL;
+}
+
 static void make_fields(const struct kafka_field *fields, int version, bool flexible, struct rand *r,
                         struct buf *b, bool tags)
 {
@@ -90,6 +98,8 @@ static void make_fields(const struct kafka_field *fields, int version, bool flex
         n = nullable && rand_below(r, 3) == 0
                 ? -1
                 : (int64_t)rand_below(r, f->type != KAFKA_STRUCT_ && rand_below(r, 10) == 0 ? 200 : 4);
+        if (has_float(f->fields))
+            n = 0;
         put_length(b, n, 4, flexible);
         for (; n > 0; n--)
             make_value(f, version, flexible, false, r, b, tags);
