@@ -749,12 +749,11 @@ static bool is_newer(struct log_store *s, const struct log *l, const struct log_
 }
 
 /* What another log left in the directory cannot be moved away, and would pass for the data of one made there. The table, and so the ledger, stay as they are:
- * the next one who asks tries again. Ends log_open. */
+ * the next one who asks tries again. */
 static int open_in_vain(struct log_store *s, const struct log_options *o, struct log **ret)
 {
     struct log *l = log_alloc(s, o->dir);
 
-    mutex_unlock(&s->table_mutex);
     l->log_id = o->log_id;
     l->kind = (uint8_t)o->kind;
     l->opens = 1;
@@ -794,8 +793,10 @@ int log_open(struct log_store *s, const struct log_options *o, struct log **ret)
                       (unsigned long long)l->log_id, (unsigned long long)o->log_id);
         /* Nobody has opened it since power was lost: what is there without an identity is from before. */
         remains = remains || (err == ERR_CORRUPT && ALOAD(&l->verdict) == VERDICT_CUT);
-        if (remains && err == ERR_CORRUPT && store_trash(s, o->dir) != 0) /* only this entry knows of that */
+        if (remains && err == ERR_CORRUPT && store_trash(s, o->dir) != 0) { /* only this entry knows of that */
+            mutex_unlock(&s->table_mutex);
             return open_in_vain(s, o, ret);
+        }
         bury(s, l);
         l = NULL;
     }
@@ -817,6 +818,7 @@ int log_open(struct log_store *s, const struct log_options *o, struct log **ret)
                 diag_warn("a log directory has a foreign identity; moved to trash/", "log=\"%s\" error=%s", o->dir, err_name(err));
             if (store_trash(s, o->dir) != 0) {
                 log_unref(l);
+                mutex_unlock(&s->table_mutex);
                 return open_in_vain(s, o, ret);
             }
         } else if (err == ERR_NOFILE) { /* for the moment: it is to be opened again */
