@@ -185,7 +185,8 @@ static bool go_on_with_topic(struct metadata *m)
     }
     kout_array_end(m->o);
     kout_i32(m->o, "TopicAuthorizedOperations",
-             m->operations ? kafka_authorized_operations(m->s, RULE_TOPIC, buf_slice(&m->name)) : KAFKA_NOT_ASKED);
+             m->operations ? kafka_authorized_operations(m->s, RULE_TOPIC, buf_slice(&m->name))
+                           : KAFKA_NOT_ASKED);
     m->in_topic = false;
     return true;
 }
@@ -333,7 +334,8 @@ int kafka_handle_metadata(struct kafka_session *s, struct kafka_request *rq)
         /* Who asks for all topics looks around, and is shown what was known last. */
         if (kafka_is_cut_off(s) && names_topics(rq))
             return ERR_CLOSED;
-        if (kafka_wait_answers(s) != 0 || (!s->retried && wants_creation(s, rq) && kafka_has_room(s) && create_missing(s, rq)))
+        if (kafka_wait_answers(s) != 0 ||
+            (!s->retried && wants_creation(s, rq) && kafka_has_room(s) && create_missing(s, rq)))
             return KAFKA_RETRY;
         if (waits_for_election(s, rq))
             return kafka_wait_election(s);

@@ -278,7 +278,8 @@ static void debug_reload_options(struct exec *x)
         }
     }
     if (!flush && !merge && functions_now(x->w)->libraries_count != 0)
-        reply_error(&x->r, "ERR Error trying to load the RDB dump: its libraries exist, and MERGE was not given");
+        reply_error(&x->r,
+                    "ERR Error trying to load the RDB dump: its libraries exist, and MERGE was not given");
     else
         debug_reload(x, save);
 }
@@ -372,7 +373,8 @@ static bool debug_one(struct exec *x)
             return true;
         __atomic_store_n(&x->w->front->debug_in_scripts, v != 0, __ATOMIC_RELAXED);
         reply_ok(&x->r);
-    } else if (exec_arg_is(x, 1, "pause-cron") && x->argc == 3) { /* the sweep is all that Redis' would do here */
+    } else if (exec_arg_is(x, 1, "pause-cron") &&
+               x->argc == 3) { /* the sweep is all that Redis' would do here */
         if (!exec_arg_int(x, 2, &v))
             return true;
         partitions_set_expiry(x->w->front->o.partitions, EXPIRY_NO_UPKEEP, v == 0);

@@ -149,7 +149,8 @@ static bool is_another(struct migration *m, redisContext *c)
 
     if (r == NULL || same)
         snprintf(m->why, sizeof(m->why), "%s",
-                 same ? "ERR Target instance is this database" : "IOERR error or timeout reading to target instance");
+                 same ? "ERR Target instance is this database"
+                      : "IOERR error or timeout reading to target instance");
     freeReplyObject(r);
     return m->why[0] == '\0';
 }

@@ -49,7 +49,7 @@ struct sync_job {
     size_t at;           /* of the next one to write */
     struct buf out, value;
     uint64_t written, crc;
-    uint64_t file_bytes; /* of all that is written, the file's; 0 until it is whole */
+    uint64_t file_bytes;       /* of all that is written, the file's; 0 until it is whole */
     struct follower *follower; /* counted; NULL: the file is all */
     struct strnode **changes;  /* owned, and each from `change` on: the keys of this round */
     uint32_t changes_count, change, rounds;
@@ -159,7 +159,8 @@ static int leave(struct sync_job *j, struct partition_guard *guards, uint32_t n)
     int err = n == 1 ? partition_leave(guards) : partition_leave_set(j->w->front->o.partitions, guards, n);
 
     for (uint32_t i = 0; i < n; i++)
-        j->ends[partition_index(guards[i].p)] = (struct sync_end){guards[i].main, partition_guard_end(&guards[i])};
+        j->ends[partition_index(guards[i].p)] =
+            (struct sync_end){guards[i].main, partition_guard_end(&guards[i])};
     return err;
 }
 
@@ -406,7 +407,8 @@ static void done(struct bg_job *job)
         s->sync = NULL;
         if (!conn_closing(s->c))
             answer(j);
-        if (j->follower != NULL && j->err == 0) { /* it stays blocked: no reply may come between the commands */
+        if (j->follower != NULL &&
+            j->err == 0) { /* it stays blocked: no reply may come between the commands */
             feed_flow(s);
         } else {
             feed_detach(s);
@@ -429,7 +431,8 @@ void cmd_sync(struct exec *x)
     struct sync_job *j;
     int fd;
 
-    if (!(x->s->rdb & RDB_ONLY) && (x->s->ctl || x->s->track != NULL || monitor_is(x->s) || session_is_subscribed(x->s))) {
+    if (!(x->s->rdb & RDB_ONLY) &&
+        (x->s->ctl || x->s->track != NULL || monitor_is(x->s) || session_is_subscribed(x->s))) {
         reply_error(&x->r, "ERR a follower needs a connection of its own on the port of RESP");
         return;
     }

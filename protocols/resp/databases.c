@@ -142,7 +142,8 @@ static void adopt(struct swap *s)
     }
     for (uint32_t i = 0; i < KV_DATABASES; i++)
         s->heirs[database_of(s->f, i)] = s->to[i];
-    feed_swapped(s->f, s->to); /* first: a file that is written by the new order must not become a follower's */
+    feed_swapped(s->f,
+                 s->to); /* first: a file that is written by the new order must not become a follower's */
     set_order(s->f, s->to);
     walk(s, EXCHANGE);
 }

@@ -219,9 +219,10 @@ void cmd_latency_doctor(struct exec *x)
         for (uint32_t k = 0; k < s->count; k++)
             sum += sample_at(s, k)->ms;
         if (s->count != 0)
-            buf_printf(&b, "%s: %u seconds with slow ones, %llu ms on average, %u ms at worst. %s\n", names[i],
-                       s->count, (unsigned long long)(sum / s->count), s->max_ms,
-                       i == EXPIRE_CYCLE ? "Many keys expire at once." : "SLOWLOG GET shows which they were.");
+            buf_printf(&b, "%s: %u seconds with slow ones, %llu ms on average, %u ms at worst. %s\n",
+                       names[i], s->count, (unsigned long long)(sum / s->count), s->max_ms,
+                       i == EXPIRE_CYCLE ? "Many keys expire at once."
+                                         : "SLOWLOG GET shows which they were.");
     }
     mutex_unlock(&l->mu);
     if (threshold_ms == 0)

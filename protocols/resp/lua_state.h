@@ -38,8 +38,8 @@ struct lua_home {
     uint32_t held;     /* partitions it holds */
     uint8_t proto;     /* redis.setresp */
     bool readonly, over_memory;
-    bool limited; /* memory beyond LUA_MEMORY_MAX is refused */
-    bool spent;   /* not to be used again */
+    bool limited;              /* memory beyond LUA_MEMORY_MAX is refused */
+    bool spent;                /* not to be used again */
     struct long_run *long_run; /* owned: of a script that runs long (busy.c); NULL mostly */
     size_t memory;
     size_t kept;    /* of it, what the last collection left */

@@ -30,7 +30,8 @@ uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n)
     if (verdict != AWAY_RUN)
         return verdict == AWAY_BUSY ? n : 0;
     if (mode & PAUSE_HELD)
-        return transaction_in_pieces(s) || migrate_holds(s); /* then the command comes again, and held them itself */
+        return transaction_in_pieces(s) ||
+               migrate_holds(s); /* then the command comes again, and held them itself */
     if (s->ctl || mode == PAUSE_NONE ||
         clock_mono_us() >= __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED))
         return n;

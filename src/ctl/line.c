@@ -7,7 +7,22 @@
 #include "base/mem.h"
 #include "base/near.h"
 
-enum what { SERVER, DATA_DIR, USER, PASSWORD_FILE, TLS, CACERT, CERT, KEY, TIMEOUT, JSON, NO_HEADER, WIDE, HELP, SHOW_VERSION };
+enum what {
+    SERVER,
+    DATA_DIR,
+    USER,
+    PASSWORD_FILE,
+    TLS,
+    CACERT,
+    CERT,
+    KEY,
+    TIMEOUT,
+    JSON,
+    NO_HEADER,
+    WIDE,
+    HELP,
+    SHOW_VERSION
+};
 
 /* The manual page gomsgctl(1) has the same; a test compares. */
 static const struct known {
@@ -133,7 +148,8 @@ static int find(const char *word, bool in_front, const char **ret_value)
             *ret_value = word[2] == '\0' ? NULL : word + 2;
             return i;
         }
-        if (strncmp(word + 2, k->name, len - 2) != 0 || (k->name[len - 2] != '\0' && (!in_front || i == TLS))) /* --t is --timeout */
+        if (strncmp(word + 2, k->name, len - 2) != 0 ||
+            (k->name[len - 2] != '\0' && (!in_front || i == TLS))) /* --t is --timeout */
             continue;
         if (found >= 0)
             return -1; /* short for two */

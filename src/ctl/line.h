@@ -14,10 +14,10 @@ struct ctl_options {
     const char *server;   /* HOST[:PORT]; NULL: a control socket */
     const char *data_dir; /* whose; NULL: looked for */
     const char *user;
-    const char *password_file; /* "-": standard input */
-    int timeout_ms;            /* 0: not given */
+    const char *password_file;       /* "-": standard input */
+    int timeout_ms;                  /* 0: not given */
     const char *cacert, *cert, *key; /* files */
-    bool tls;                  /* to `server` */
+    bool tls;                        /* to `server` */
     bool json, help, version;
     struct render_style style; /* of tables */
 };

@@ -123,8 +123,8 @@ void conn_refuse_plain(struct conn *c, const uint8_t *data, size_t len)
     char peer[128];
 
     conn_peer_text(c, peer, sizeof(peer));
-    DIAG_EVERY(DIAG_WARN, "a client without TLS on a TLS port", "protocol=%s speaks=\"%s\" client=%s", c->ops->name,
-               speeches[theirs].name, peer);
+    DIAG_EVERY(DIAG_WARN, "a client without TLS on a TLS port", "protocol=%s speaks=\"%s\" client=%s",
+               c->ops->name, speeches[theirs].name, peer);
     if (theirs == SPEECH_UNKNOWN && served_by(c) != SPEECH_RESP)
         conn_close_soon(c, ERR_MALFORMED);
     else

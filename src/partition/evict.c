@@ -77,7 +77,8 @@ void partition_evict_along(struct partition_guard *g)
     uint64_t bar = ALOADX(&ps->evict_bar), wrote = g->fx.batch->bytes.len;
     uint32_t looks = MIN_OF(2 * (uint32_t)g->fx.batch->count, (uint32_t)LOOKS_ALONG);
 
-    if (g->background || owed <= 0 || bar == UINT64_MAX || candidates(g->p, policy) < FEW_KEYS || partition_keys_rest(g->p))
+    if (g->background || owed <= 0 || bar == UINT64_MAX || candidates(g->p, policy) < FEW_KEYS ||
+        partition_keys_rest(g->p))
         return;
     note_freed(ps, kv_evict(&g->kv, policy, bar, looks, MIN_OF((uint64_t)owed, 2 * wrote)));
 }
@@ -136,7 +137,8 @@ static uint64_t evict_hold(struct partition *p, enum kv_policy policy, uint64_t 
     partition_enter_background(p, 0, &g);
     begun = clock_mono_us();
     /* Deletions may use the reserve of a full disk. */
-    if (candidates(p, policy) != 0 && !partition_keys_rest(p) && log_append_prepare(p->main, EFFECT_ROOM) == 0) {
+    if (candidates(p, policy) != 0 && !partition_keys_rest(p) &&
+        log_append_prepare(p->main, EFFECT_ROOM) == 0) {
         do {
             more = kv_evict(&g.kv, policy, bar, 8, bytes - freed);
             freed += more;

@@ -117,4 +117,6 @@ def the_daemon_lives_with_the_units_filter():
 
 if sys.argv[1:2] == ["--confined"]:
     run_confined(sys.argv[2:])
-run_tests([the_installed_unit_names_what_is_there, systemd_rates_the_exposure_below_2, the_daemon_lives_with_the_units_filter])
+run_tests(
+    [the_installed_unit_names_what_is_there, systemd_rates_the_exposure_below_2, the_daemon_lives_with_the_units_filter]
+)
