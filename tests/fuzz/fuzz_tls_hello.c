@@ -52,6 +52,8 @@ static void end(void)
         listener_close(listeners[i]);
     workers_free(workers);
     tls_free(tls);
+    for (size_t i = 0; i < ARRAY_LEN(files); i++)
+        mem_free(files[i]);
     file_remove_tree(dir);
 }
 
