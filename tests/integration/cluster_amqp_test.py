@@ -105,8 +105,8 @@ def a_message_longer_than_a_connections_usual_output_gets_through():
             d.consume(q)
             assert d.delivery()[2] == huge
             d.close()
+            eventually(lambda: amqp(a).declare(q, passive=True)[1] == 1)  # given back with its connection
         # Settled as it is taken, it is in the answer alone: a planned change of leader meanwhile loses nothing.
-        eventually(lambda: amqp(a).declare(q, passive=True)[1] == 1)
         got = []
         getting = threading.Thread(target=lambda: got.append(amqp(a).get(q, no_ack=True)))
         getting.start()
