@@ -44,7 +44,12 @@ struct listener {
     _Atomic uint32_t refs; /* one for who opened it, one a connection */
 };
 
-static void listener_unref(struct listener *l)
+void listener_ref(struct listener *l)
+{
+    atomic_fetch_add_explicit(&l->refs, 1, memory_order_relaxed);
+}
+
+void listener_unref(struct listener *l)
 {
     if (atomic_fetch_sub_explicit(&l->refs, 1, memory_order_acq_rel) != 1)
         return;
@@ -103,7 +108,7 @@ static void hand_out(struct listener *l, int fd, const struct sockaddr_storage *
 
     atomic_fetch_add_explicit(&l->connections, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&l->ws->sockets, 1, memory_order_relaxed);
-    atomic_fetch_add_explicit(&l->refs, 1, memory_order_relaxed);
+    listener_ref(l);
     atomic_fetch_add_explicit(&to->conn_count[l->options.ops->protocol], 1, memory_order_relaxed);
     if (to == l->worker) {
         conn_accept(to, fd, l, &l->options, peer);

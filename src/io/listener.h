@@ -29,6 +29,9 @@ int listener_open(struct workers *ws, const struct listener_options *options, st
 int listener_reserve(struct workers *ws, const struct listener_options *options, struct listener **ret);
 void listener_begin(struct listener *l);
 void listener_close(struct listener *l); /* stops accepting; existing connections stay, but no TLS handshake goes on */
+/* Who holds a reference may ask for its address and counts also when it is closed. Any thread. */
+void listener_ref(struct listener *l);
+void listener_unref(struct listener *l);
 uint16_t listener_port(const struct listener *l);
 /* The bound address as text, "127.0.0.1:6379". */
 const char *listener_address(const struct listener *l);

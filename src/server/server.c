@@ -154,6 +154,7 @@ static int open_listener(struct server *s, const char *protocol, bool tls, const
         server_listen_failed(protocol, tls, address, err);
         return err;
     }
+    listener_ref(l); /* commands look at it for as long as workers run */
     s->listeners[s->listener_count] = (struct server_listener){l, protocol, tls};
     __atomic_store_n(&s->listener_count, s->listener_count + 1, __ATOMIC_RELEASE);
     diag_info("listening", "protocol=%s%s address=%s", protocol, tls ? "_tls" : "", listener_address(l));
@@ -301,7 +302,6 @@ static int close_listeners(struct server *s)
 {
     for (unsigned i = 0; i < s->listener_count; i++)
         listener_close(s->listeners[i].listener);
-    s->listener_count = 0;
     return 0;
 }
 
@@ -872,6 +872,8 @@ static void stop(struct server *s)
     partitions_free(s->partitions);
     if (s->logs != NULL)
         log_store_close(s->logs);
+    for (unsigned i = 0; i < s->listener_count; i++)
+        listener_unref(s->listeners[i].listener);
     workers_free(s->workers);
     tls_free(s->tls);
     if (s->lock_fd >= 0)
