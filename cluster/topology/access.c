@@ -353,6 +353,24 @@ struct access_verdict access_decide(const struct access_rights *r, const struct 
     return usual(r, v, q);
 }
 
+void access_digest_of_keys(const struct access_rights *r, uint32_t selector, struct access_digest *ret)
+{
+    const struct entries *denied = &r->denied[RULE_KEY], *allowed = &r->allowed[RULE_KEY];
+
+    ret->count = 0;
+    if (denied->count >= ARRAY_LEN(ret->rows))
+        return;
+    for (uint32_t i = 0; i < denied->count; i++)
+        ret->rows[ret->count++] =
+            (struct access_beginning){denied->items[i].fixed, denied->items[i].operations, true};
+    for (uint32_t i = 0; i < allowed->count && ret->count < ARRAY_LEN(ret->rows); i++) {
+        const struct entry *e = &allowed->items[i];
+
+        if (e->test == BEGINNING && e->hosts.bits == 0 && (e->selector == 0 || e->selector == selector))
+            ret->rows[ret->count++] = (struct access_beginning){e->fixed, e->operations, false};
+    }
+}
+
 /* Tries a name for each rule that allows, and one that only a rule for all names matches. */
 bool access_allows_some(const struct access_rights *r, const struct topology *v,
                         const struct access_question *q)

@@ -53,6 +53,34 @@ bool access_allows_some(const struct access_rights *r, const struct topology *v,
 bool access_is_granted(const struct access_rights *r, const struct topology *v,
                        const struct access_question *q);
 
+/* What the rules for keys say by the beginning of a name alone: the usual question, answered in a few
+ * comparisons. Denials stand first, and all are there; of what allows, some may be missing. */
+struct access_digest {
+    uint32_t count;
+    struct access_beginning {
+        struct slice text; /* borrowed from the rights */
+        uint32_t operations;
+        bool deny;
+    } rows[16];
+};
+void access_digest_of_keys(const struct access_rights *r, uint32_t selector, struct access_digest *ret);
+
+/* True: access_decide would allow it, from any host. False: it has to be asked. */
+static inline bool access_digest_allows(const struct access_digest *d, uint32_t operations, struct slice name)
+{
+    for (const struct access_beginning *b = d->rows; b < d->rows + d->count; b++) {
+        size_t same = 0;
+
+        if (b->text.len > name.len || (b->deny ? !(b->operations & operations) : operations & ~b->operations))
+            continue;
+        while (same < b->text.len && b->text.data[same] == name.data[same])
+            same++;
+        if (same == b->text.len)
+            return !b->deny;
+    }
+    return false;
+}
+
 /* The rights of the users that a worker has seen lately. Zeros are an empty one. */
 struct access_cache {
     struct pmap users;

@@ -239,7 +239,7 @@ static enum acl_denied look(struct exec *x, enum acl_context context)
     enum acl_denied why;
     uint32_t at;
 
-    if (r == NULL)
+    if (r == NULL || acl_rules_allow_at_once(r, x->cmd, x->argv, x->argc))
         return ACL_ALLOWED;
     why = acl_rules_check(r, x->s->host, x->cmd, x->argv, x->argc, &at);
     if (GM_LIKELY(why == ACL_ALLOWED))

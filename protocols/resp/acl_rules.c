@@ -526,6 +526,7 @@ void acl_rules_bind(struct acl_rules *r, const struct topology *v, struct slice 
     access_rights_free(r->rights);
     r->rights = access_rights_new(v, user);
     acl_rules_each(r, user, give, r->rights);
+    access_digest_of_keys(r->rights, 1, &r->digest);
     r->some_keys_denied = access_rights_deny_some(r->rights, RULE_KEY);
     r->some_channels_denied = access_rights_deny_some(r->rights, RULE_CHANNEL);
 }
@@ -619,6 +620,18 @@ static enum acl_denied check_selector(const struct asking *a, const struct comma
         }
     }
     return ACL_ALLOWED;
+}
+
+bool acl_rules_allow_at_once(const struct acl_rules *r, const struct command *c, const struct slice *argv,
+                             uint32_t argc)
+{
+    /* Whatever options say, a command does no more with a key than read and write it. */
+    uint32_t operations = !command_key_flags_vary(c)          ? operations_by_command[c->id][0]
+                          : c->id == COMMAND_SET && argc == 3 ? MAY_WRITE
+                                                              : MAY_READ | MAY_WRITE | MAY_DESCRIBE;
+
+    return c->one_key && argc >= 2 && access_digest_allows(&r->digest, operations, argv[1]) &&
+           may_run(r->selectors, c->id);
 }
 
 enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c,

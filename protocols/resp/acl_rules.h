@@ -29,6 +29,7 @@ struct acl_rules {
     uint32_t count;
     struct access_rights *rights; /* owned, as of acl_rules_bind: what decides about keys and channels */
     bool some_keys_denied, some_channels_denied; /* by the table, whatever the selectors say */
+    struct access_digest digest;                 /* of `rights`, for the first selector */
 };
 enum { ACL_TEXT_MAX = 256 << 10 };
 
@@ -67,7 +68,10 @@ enum acl_denied { ACL_ALLOWED, ACL_NO_COMMAND, ACL_NO_KEY, ACL_NO_LOGIN, ACL_NO_
 /* Whether the command may run; *ret_at is the argument that is denied. */
 enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c,
                                 const struct slice *argv, uint32_t argc, uint32_t *ret_at);
-/* The same for one that reads keys that no argument names. */
+/* For a command with one key, at little cost. True: it may run. False: acl_rules_check has to tell. */
+bool acl_rules_allow_at_once(const struct acl_rules *r, const struct command *c, const struct slice *argv,
+                             uint32_t argc);
+/* As acl_rules_check, for one that reads keys that no argument names. */
 bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const struct command *c,
                         const struct slice *argv, uint32_t argc);
 bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name,

@@ -857,11 +857,12 @@ suppress:
     return x.outcome;
 }
 
-/* Not large, and nothing refused; where a user's rules may refuse some keys, each is asked about by itself. */
+/* Not large, and nothing refused; where a user's rules may refuse it, it is asked about by itself. */
 static inline bool is_plain(struct session *s, const struct request *q, const struct command *cmd)
 {
     return q->argc >= 2 && q->size < LARGE_COMMAND && command_arity_ok(cmd, q->argc) && !s->in_multi && !s->reply_off &&
-           !s->reply_skip && !s->restricted;
+           !s->reply_skip &&
+           (GM_LIKELY(!s->restricted) || (s->acl != NULL && s->authenticated && acl_rules_allow_at_once(s->acl, cmd, q->argv, q->argc)));
 }
 
 /* A command that may join others of its partition: one key, nothing that waits or spans. */

@@ -369,6 +369,8 @@ def a_changed_rule_holds_for_open_connections():
         admin("acl add --deny * read key:secret from 127.0.0.0/8")
         admin("acl add --deny * read channel:news")
         assert "NOPERM" in refusal(r.call, "GET", "secret")
+        together = r.pipeline([("GET", key) for key in ("{secret}", "secret", "{secret}s")])
+        assert ["NOPERM" in str(reply) for reply in together] == [False, True, False]
         assert "denied" in refusal(r.call, "SORT", "list", "GET", "*")
         assert "NOPERM" in refusal(r.call, "SUBSCRIBE", "news") and len(r.call("ACL", "LOG")) == 1
         assert subscriber.at_end()

@@ -32,13 +32,18 @@ static void change(struct acl_rules *r, const char *rule)
 /* "get a" and the like; the answer of ACL DRYRUN in one letter: allowed, or no command, key or channel. */
 static char ask(struct acl_rules *r, const char *line)
 {
+    const struct command *c;
+    enum acl_denied answer;
     struct slice argv[8];
     uint32_t argc = 0, at;
 
     for (const char *p = line; *p != '\0'; p += argv[argc - 1].len + (p[argv[argc - 1].len] == ' '))
         argv[argc++] = slice_of(p, strcspn(p, " "));
     acl_rules_bind(r, NULL, SLICE_LIT("ada"));
-    return "ACKLP"[acl_rules_check(r, NULL, command_resolve(argv, argc), argv, argc, &at)];
+    c = command_resolve(argv, argc);
+    answer = acl_rules_check(r, NULL, c, argv, argc, &at);
+    cr_assert(answer == ACL_ALLOWED || !acl_rules_allow_at_once(r, c, argv, argc), "%s", line);
+    return "ACKLP"[answer];
 }
 
 Test(acl, rules_are_told_as_they_were_said_and_read_back)
