@@ -78,18 +78,16 @@ bool request_peek_key(const uint8_t *data, size_t len, struct slice *ret_key)
 {
     const uint8_t *p = data, *end = data + len;
     struct slice word;
-    int32_t size = 0, argc;
+    int32_t size = 0;
 
-    if (len == 0 || *p != '*' || (argc = header_fast(&p, end, '*')) < 2)
+    if (len == 0 || *p != '*' || header_fast(&p, end, '*') < 2)
         return false;
-    for (int i = 0, words = 2; i < words; i++) {
+    for (int i = 0; i < 2; i++) {
         size = header_fast(&p, end, '$');
         if (size < 0 || end - p < size + 2)
             return false;
         word = slice_of(p, (size_t)size);
         p += size + 2;
-        if (size == 40 && i == 1 && argc >= 4 && data[5] == '7') /* EVALSHA sha numkeys key, most likely */
-            words = 4;
     }
     *ret_key = word;
     return true;
