@@ -62,6 +62,18 @@ def same_scan(a: Value, b: Value) -> bool:
     return same_set(a[1][1], b[1][1])
 
 
+def same_scored_scan(a: Value, b: Value) -> bool:
+    """As same_scan, with scores as numbers."""
+
+    def numeric(v: Value) -> Value:
+        if v[0] != "*":
+            return v
+        words = [("$", repr(float(w[1])).encode()) if i % 2 else w for i, w in enumerate(v[1][1][1])]
+        return ("*", [v[1][0], ("*", words)])
+
+    return same_scan(numeric(a), numeric(b))
+
+
 def close(a: Value, b: Value) -> bool:
     """Times are those of two clocks, read one after the other."""
     return a == b or (a[0] == b[0] == ":" and int(a[1]) >= 0 <= int(b[1]) and abs(int(a[1]) - int(b[1])) < 5000)
@@ -86,7 +98,8 @@ def same_stream(a: Value, b: Value) -> bool:
 ALLOWED: list[tuple[str, Alike, str]] = [
     ("smembers sinter sunion sdiff keys hkeys hvals", same_set, "Redis leaves the order open"),
     ("hgetall config|get", same_pairs, "Redis leaves the order open"),
-    ("scan sscan hscan zscan", same_scan, "cursors mean something to their server alone, and the order is open"),
+    ("scan sscan hscan", same_scan, "cursors mean something to their server alone, and the order is open"),
+    ("zscan", same_scored_scan, "the same; and Redis writes the scores of a large set with 17 digits here alone"),
     ("spop srandmember hrandfield zrandmember randomkey time", same_shape, "taken at random"),
     ("dbsize", close, "Redis counts keys that have expired until it sweeps them away"),
     ("ttl pttl expiretime pexpiretime", close, "the clock goes on"),

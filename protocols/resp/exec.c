@@ -1046,6 +1046,7 @@ static uint32_t end_of_msets(struct session *s, const struct request *q, uint32_
  * as it has keys. False: nothing was done, each is to run and be refused or parked by itself. */
 static bool run_msets(struct session *s, const struct request *q, uint32_t n)
 {
+    struct partitions *ps = s->w->front->o.partitions;
     struct command_keys keys = {.first = 1, .step = 2};
     uint32_t held = 0;
     uint64_t ticks;
@@ -1057,9 +1058,10 @@ static bool run_msets(struct session *s, const struct request *q, uint32_t n)
     x.cmd = &command_table[COMMAND_MSET];
     mark = x.r.out->len;
     for (uint32_t k = 0; k < n; k++)
-        for (uint32_t i = 1; i < q[k].argc && held < partitions_count(s->w->front->o.partitions); i += 2)
+        for (uint32_t i = 1; i < q[k].argc && held < partitions_count(ps); i += 2)
             held = exec_index_add(&x, held, exec_index_of_key(&x, q[k].argv[i]));
-    if (exec_refuse(&x) || partition_enter_set(s->w->front->o.partitions, s->w->indexes, held, s->db, NULL, s->w->guards) != 0) {
+    if (exec_refuse(&x) || (held == 1 ? partition_enter(partitions_get(ps, s->w->indexes[0]), s->db, NULL, s->w->guards)
+                                      : partition_enter_set(ps, s->w->indexes, held, s->db, NULL, s->w->guards)) != 0) {
         x.r.out->len = mark;
         return false;
     }

@@ -140,6 +140,21 @@ Test(exec, msets_of_a_pipeline_are_one_batch_a_partition)
     rig_stop(&r);
 }
 
+Test(exec, msets_of_a_pipeline_may_all_be_for_one_partition)
+{
+    struct rig r;
+
+    rig_init(&r);
+    r.po.count = 1;
+    rig_start(&r);
+    rig_say(&r, msets);
+    cr_assert_str_eq(rig_hear(&r, 10000),
+                     "+OK\r\n-ERR wrong number of arguments for 'mset' command\r\n+OK\r\n");
+    rig_say(&r, "MGET a b c\r\n");
+    cr_assert_str_eq(rig_hear(&r, 10000), "*3\r\n$1\r\n2\r\n$1\r\n1\r\n$1\r\n2\r\n");
+    rig_stop(&r);
+}
+
 Test(exec, msets_that_the_disk_refuses_are_all_told_so)
 {
     const char *said;
