@@ -172,7 +172,7 @@ static void time_to_live(struct exec *x, int64_t unit, bool absolute)
     look_at(x, x->argv[1], &at);
     if (at >= 0 && !absolute)
         at = MAX_OF(at - exec_kv(x, x->argv[1])->now_ms, (int64_t)0);
-    reply_int(&x->r, at < 0 || unit == 1 ? at : (at + 500) / 1000);
+    reply_int(&x->r, at < 0 || unit == 1 ? at : at / 1000 + (at % 1000 >= 500));
 }
 
 void cmd_ttl(struct exec *x)

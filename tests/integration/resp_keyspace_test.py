@@ -48,6 +48,13 @@ def a_reader_removes_the_expired_keys_that_it_meets():
         assert started(node).call("DBSIZE") == 0
 
 
+def the_latest_time_is_told_in_seconds():
+    with Node() as node:
+        c = Resp(node.start().ports["resp"])
+        c.call("SET", "k", "v", "PXAT", (1 << 63) - 1)
+        assert c.call("EXPIRETIME", "k") == 9223372036854776
+
+
 def a_stream_is_restored_over_a_key_that_has_expired():
     with debuggable() as node:
         c = started(node)
@@ -189,6 +196,7 @@ if __name__ == "__main__":
     run_tests(
         [
             a_reader_removes_the_expired_keys_that_it_meets,
+            the_latest_time_is_told_in_seconds,
             a_stream_is_restored_over_a_key_that_has_expired,
             clients_wait_on_behind_swapdb,
             a_client_that_was_served_is_not_counted_as_blocked,
