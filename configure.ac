@@ -99,6 +99,9 @@ GM_NEED([CRYPTO],[libcrypto >= 3],[libssl-dev],[password hashes and node identit
 GM_NEED([SSL],[libssl >= 3 libcrypto],[libssl-dev],[TLS])
 dnl Every connection may have TLS, so nearly every program needs it.
 LIBS="$SSL_LIBS $LIBS"
+GM_NEED([PCRE2],[libpcre2-8],[libpcre2-dev],[the patterns of policies])
+dnl The topology reads its policies with these two, and nearly every program has a topology.
+LIBS="$PCRE2_LIBS $JANSSON_LIBS $LIBS"
 GM_NEED([MICROHTTPD],[libmicrohttpd >= 0.9.70],[libmicrohttpd-dev],[/metrics and the health checks])
 GM_NEED_HEADER([EV_LIBS],[ev.h],[ev_run],[ev],[libev-dev],[the event loop])
 GM_NEED_HEADER([SNAPPY_LIBS],[snappy-c.h],[snappy_compress],[snappy],[libsnappy-dev],[snappy record batches])

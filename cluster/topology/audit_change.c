@@ -61,6 +61,18 @@ static void put_topic_configs(struct buf *out, struct reader *r)
     }
 }
 
+/* The value of a shovel or an upstream may hold a password. */
+static void put_parameter(struct buf *out, struct reader *r)
+{
+    struct topo_parameter p;
+
+    parameter_fields_read(r, &p);
+    buf_put_slice(out, p.component);
+    put_named(out, ":", p.name);
+    if (p.scope.len != 0)
+        put_named(out, " in ", p.scope);
+}
+
 static void put_resource(struct buf *out, const struct topology *v, unsigned command, struct reader *r)
 {
     const char *name = topo_command_name(command);
@@ -75,6 +87,8 @@ static void put_resource(struct buf *out, const struct topology *v, unsigned com
         put_user_rules(out, r);
     else if (command == TOPO_CMD_TOPIC_CONFIGS)
         put_topic_configs(out, r);
+    else if (strncmp(name, "PARAMETER_", 10) == 0)
+        put_parameter(out, r);
     else if (strncmp(name, "EXCHANGE_", 9) == 0)
         put_scoped(out, "exchange:", r);
     else if (strncmp(name, "TOPIC_", 6) == 0)

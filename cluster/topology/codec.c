@@ -3,7 +3,7 @@
  *   be32 level, be64 index, 16 cluster id, be32 partitions, be64 next id, be64 next producer id, then objects: a letter and its fields, ended by 'E'.
  *
  * From level 2 on (rule 10: written only when the topology is there): 'n' instead of 'N', 'S' the cluster's settings, 'R' a partition's record. From level 3 on 'u': a
- * user with rules; 'v': the verifiers of the user in front; 'A': a rule of the table (rule.h). */
+ * user with rules; 'v': the verifiers of the user in front; 'A': a rule of the table (rule.h); 'p': a parameter. */
 #include "base/err.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/partition.h"
@@ -81,6 +81,10 @@ EACH(permissions, topo_permission, {
 EACH(rules, topo_rule, {
     buf_put_u8(b, 'A');
     rule_put(b, o);
+})
+EACH(parameters, topo_parameter, {
+    buf_put_u8(b, 'p');
+    parameter_fields_put(b, o);
 })
 EACH(exchanges, topo_exchange, {
     buf_put_u8(b, 'X');
@@ -166,6 +170,7 @@ void topo_state_encode(const struct topology *v, struct buf *out)
     pmap_each_prefix(&v->users, SLICE_NONE, encode_users, out);
     pmap_each_prefix(&v->permissions, SLICE_NONE, encode_permissions, out);
     pmap_each_prefix(&v->rules, SLICE_NONE, encode_rules, out);
+    pmap_each_prefix(&v->parameters, SLICE_NONE, encode_parameters, out);
     pmap_each_prefix(&v->exchanges, SLICE_NONE, encode_exchanges, out);
     pmap_each_prefix(&v->queues, SLICE_NONE, encode_queues, out);
     pmap_each_prefix(&v->bindings, SLICE_NONE, encode_bindings, out);
@@ -358,6 +363,16 @@ static int decode_rule(struct topo_state *s, struct reader *r)
     return 0;
 }
 
+static int decode_parameter(struct topo_state *s, struct reader *r)
+{
+    struct topo_parameter o;
+
+    parameter_fields_read(r, &o);
+    if (!r->bad)
+        topo_insert_parameter(s, &o);
+    return 0;
+}
+
 static int decode_exchange(struct topo_state *s, struct reader *r)
 {
     struct topo_exchange o = {.id = reader_be64(r)};
@@ -445,6 +460,7 @@ static int decode_config(struct topo_state *s, struct reader *r)
 /* By the letter in front of the fields. */
 static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
     ['A'] = decode_rule,
+    ['p'] = decode_parameter,
     ['t'] = decode_node_with_tls,
     ['N'] = decode_node_of_level_1, ['n'] = decode_node,       ['R'] = decode_partition, ['S'] = decode_settings,
     ['V'] = decode_vhost,           ['U'] = decode_user,       ['P'] = decode_permission, ['X'] = decode_exchange,

@@ -93,7 +93,8 @@ void topo_cmd_permission_delete(struct buf *out, struct slice user, struct slice
 void topo_cmd_exchange_declare(struct buf *out, const struct topo_exchange *x);
 /* ERR_NOT_FOUND; with if_unused ERR_IN_USE when it has bindings. */
 void topo_cmd_exchange_delete(struct buf *out, struct slice vhost, struct slice name, bool if_unused);
-/* As for exchanges. A queue that is exclusive to another (node, node epoch) is the front end's to refuse (it knows the connections): ERR_LOCKED only for another node. */
+/* As for exchanges. A queue that is exclusive to another (node, node epoch) is the front end's to refuse (it knows the connections): ERR_LOCKED only for another node.
+ * ERR_LIMIT: the vhost has its max-queues. */
 void topo_cmd_queue_declare(struct buf *out, const struct topo_queue *q);
 /* By id, so that a queue declared anew meanwhile is left alone; ERR_NOT_FOUND. Auto-delete exchanges that lose their last binding go too. */
 void topo_cmd_queue_delete(struct buf *out, uint64_t queue_id);

@@ -266,6 +266,8 @@ static int load_snapshot(struct topology_store *t, uint64_t index, uint64_t term
     topo_each_queue(&old.v, SLICE_NONE, find_queue, arg);
     topo_each_topic(&old.v, find_topic, arg);
     topo_add_change(&fresh, TOPO_USER_CHANGED, SLICE_NONE);
+    if (old.v.parameters.count + fresh.v.parameters.count != 0)
+        topo_add_change(&fresh, TOPO_POLICY_CHANGED, SLICE_NONE);
     t->state = fresh;
     t->state.v.index = t->state.v.rights_index = index;
     t->applied = index;

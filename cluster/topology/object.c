@@ -51,6 +51,7 @@ COPY(topo_user, AT(topo_user, name), AT(topo_user, tags), AT(topo_user, rules), 
 COPY(topo_permission, AT(topo_permission, user), AT(topo_permission, vhost), AT(topo_permission, configure), AT(topo_permission, write),
      AT(topo_permission, read))
 COPY(topo_rule, AT(topo_rule, user), AT(topo_rule, name), AT(topo_rule, vhost), AT(topo_rule, exchange), AT(topo_rule, host))
+COPY(topo_parameter, AT(topo_parameter, component), AT(topo_parameter, scope), AT(topo_parameter, name), AT(topo_parameter, value))
 COPY(topo_exchange, AT(topo_exchange, vhost), AT(topo_exchange, name), AT(topo_exchange, args))
 COPY(topo_queue, AT(topo_queue, vhost), AT(topo_queue, name), AT(topo_queue, args))
 COPY(topo_binding, AT(topo_binding, routing_key), AT(topo_binding, args))

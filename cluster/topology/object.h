@@ -2,6 +2,7 @@
 #ifndef GM_CLUSTER_TOPOLOGY_OBJECT_H
 #define GM_CLUSTER_TOPOLOGY_OBJECT_H
 
+#include "cluster/topology/parameter.h"
 #include "cluster/topology/rule.h"
 #include "cluster/topology/state.h"
 
@@ -9,6 +10,7 @@ struct topo_vhost *topo_vhost_copy(const struct topo_vhost *o);
 struct topo_user *topo_user_copy(const struct topo_user *o);
 struct topo_permission *topo_permission_copy(const struct topo_permission *o);
 struct topo_rule *topo_rule_copy(const struct topo_rule *o);
+struct topo_parameter *topo_parameter_copy(const struct topo_parameter *o);
 struct topo_exchange *topo_exchange_copy(const struct topo_exchange *o);
 struct topo_queue *topo_queue_copy(const struct topo_queue *o);
 struct topo_binding *topo_binding_copy(const struct topo_binding *o);
@@ -21,6 +23,7 @@ void topo_insert_vhost(struct topo_state *s, const struct topo_vhost *o);
 void topo_insert_user(struct topo_state *s, const struct topo_user *o);
 void topo_insert_permission(struct topo_state *s, const struct topo_permission *o);
 void topo_insert_rule(struct topo_state *s, const struct topo_rule *o);
+void topo_insert_parameter(struct topo_state *s, const struct topo_parameter *o);
 void topo_insert_exchange(struct topo_state *s, const struct topo_exchange *o);
 void topo_insert_queue(struct topo_state *s, const struct topo_queue *o);
 void topo_insert_binding(struct topo_state *s, const struct topo_binding *o);

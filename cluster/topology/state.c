@@ -25,6 +25,9 @@ void topo_retired_free(struct topo_retired *r)
     for (size_t i = 0; i < r->count; i++)
         mem_free(r->objects[i]);
     mem_free(r->objects);
+    for (size_t i = 0; i < r->parameters.len / sizeof(void *); i++)
+        topo_parameter_free(((struct topo_parameter **)r->parameters.data)[i]);
+    buf_fini(&r->parameters);
     *r = (struct topo_retired){0};
 }
 
@@ -108,9 +111,12 @@ void topo_insert_exchange(struct topo_state *s, const struct topo_exchange *from
 void topo_insert_queue(struct topo_state *s, const struct topo_queue *from)
 {
     struct topo_queue *o = topo_queue_copy(from);
+    struct topo_vhost *vhost = pmap_get(&s->v.vhosts, o->vhost);
     struct buf b = {0};
     uint8_t id[8];
 
+    if (vhost != NULL)
+        vhost->queue_count++;
     topo_key_scoped(&b, o->vhost, o->name);
     map_put(s, &s->v.queues, buf_slice(&b), o);
     map_put(s, &s->v.queues_by_id, topo_key_id(id, o->id), o);
@@ -236,6 +242,14 @@ static bool free_object(struct slice key, void *value, void *arg)
     return true;
 }
 
+static bool free_parameter(struct slice key, void *value, void *arg)
+{
+    (void)key;
+    (void)arg;
+    topo_parameter_free(value);
+    return true;
+}
+
 void topo_state_free(struct topo_state *s)
 {
     struct topology *v = &s->v;
@@ -249,6 +263,8 @@ void topo_state_free(struct topo_state *s)
     }
     for (size_t i = 0; i < ARRAY_LEN(indexes); i++)
         pmap_free(indexes[i]);
+    pmap_each_prefix(&v->parameters, SLICE_NONE, free_parameter, NULL);
+    pmap_free(&v->parameters);
     topo_partition_table_free(v->partitions);
     topo_retired_free(&s->retired);
     topo_state_clear_changes(s);

@@ -9,6 +9,7 @@ struct topo_retired {
     struct pmap_retired nodes;
     void **objects;
     size_t count, cap;
+    struct buf parameters; /* pointers; these own more than their one allocation */
 };
 void topo_retired_free(struct topo_retired *r);
 

@@ -27,6 +27,10 @@ void topo_remove_transient_exchanges(struct topo_state *s);
 /* The rules that go with a user or, user.data NULL, with a virtual host. */
 void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost);
 
+/* state_parameter.c */
+void topo_parameter_free(struct topo_parameter *p);
+void topo_remove_parameters_of(struct topo_state *s, struct slice user, struct slice vhost); /* as of rules */
+
 /* state_verifier.c */
 /* Inserts the user with those of the verifiers whose passwords it has, and tells of the change. `keep_given`:
  * and with those that Kafka gave. */

@@ -99,9 +99,12 @@ static void remove_exchange(struct topo_state *s, const struct topo_exchange *x)
 static void remove_queue(struct topo_state *s, const struct topo_queue *q)
 {
     struct topology_change *c = topo_add_change(s, TOPO_QUEUE_DELETED, q->name);
+    struct topo_vhost *vhost = pmap_get(&s->v.vhosts, q->vhost);
     struct buf b = {0};
     uint8_t id[8];
 
+    if (vhost != NULL)
+        vhost->queue_count--;
     c->id = q->id;
     c->partition = q->partition;
     topo_key_scoped(&b, q->vhost, q->name);
@@ -219,6 +222,7 @@ int topo_apply_vhost_delete(struct topo_state *s, struct reader *r, struct topo_
         remove_permission(s, g.items[i]);
     mem_free(g.items);
     topo_remove_rules_of(s, SLICE_NONE, name);
+    topo_remove_parameters_of(s, SLICE_NONE, name);
     topo_add_change(s, TOPO_VHOST_DELETED, name)->id = o->id;
     topo_map_remove(s, &s->v.vhosts, o->name);
     topo_retire_object(s, (void *)o);
@@ -303,6 +307,7 @@ int topo_apply_user_delete(struct topo_state *s, struct reader *r, struct topo_r
         remove_permission(s, g.items[i]);
     mem_free(g.items);
     topo_remove_rules_of(s, name, SLICE_NONE);
+    topo_remove_parameters_of(s, name, SLICE_NONE);
     topo_add_change(s, TOPO_USER_CHANGED, name);
     topo_map_remove(s, &s->v.users, o->name);
     topo_retire_object(s, (void *)o);
@@ -443,6 +448,8 @@ int topo_apply_queue_declare(struct topo_state *s, struct reader *r, struct topo
                    ? 0
                    : ERR_MISMATCH;
     }
+    if (vhost->queue_count >= (uint64_t)topo_limit(&s->v, PARAMETER_VHOST_LIMITS, o.vhost, "max-queues"))
+        return ERR_LIMIT;
     ret->id = o.id = s->v.next_id++;
     o.vhost_id = vhost->id;
     o.partition = partition_of_queue(&s->v, &o);

@@ -21,6 +21,7 @@
 struct topo_vhost {
     uint64_t id;
     struct slice name;
+    uint64_t queue_count; /* changes in place: only the state machine reads it */
 };
 
 struct topo_user {
@@ -202,6 +203,7 @@ struct topology {
     struct pmap nodes, vhosts, users, permissions, exchanges, exchanges_by_id, queues, queues_by_id, bindings, bindings_by_destination, topics,
         topics_by_id, configs;
     struct pmap rules, rules_by_user; /* rule.h */
+    struct pmap parameters;           /* parameter.h */
     uint64_t rights_index; /* is another whenever users, permissions or rules are; not stored */
 };
 
@@ -243,6 +245,7 @@ void topo_each_user(const struct topology *v, bool (*fn)(const struct topo_user 
 void topo_each_permission(const struct topology *v, bool (*fn)(const struct topo_permission *, void *arg), void *arg);
 void topo_each_exchange(const struct topology *v, struct slice vhost, bool (*fn)(const struct topo_exchange *, void *arg), void *arg);
 void topo_each_queue(const struct topology *v, struct slice vhost, bool (*fn)(const struct topo_queue *, void *arg), void *arg);
+const struct topo_queue *topo_queue_from(const struct topology *v, uint64_t id); /* the lowest id from this one on; NULL: none */
 /* The next topic by name; none after an empty name: the first. NULL: that was the last. */
 const struct topo_topic *topo_topic_after(const struct topology *v, struct slice name);
 void topo_each_topic(const struct topology *v, bool (*fn)(const struct topo_topic *, void *arg), void *arg);
@@ -258,7 +261,7 @@ void topo_match_all(const struct topology *v, uint64_t exchange_id, bool (*fn)(c
 void topo_bindings_to(const struct topology *v, enum topo_binding_kind kind, uint64_t destination_id, bool (*fn)(const struct topo_binding *, void *arg), void *arg);
 
 /* ---- changes: told to the server as they are applied, on the control worker, before the proposal is answered and after the new view is published ------------ */
-enum topology_change_kind { TOPO_QUEUE_DELETED, TOPO_TOPIC_CREATED, TOPO_TOPIC_DELETED, TOPO_TOPIC_CHANGED, TOPO_VHOST_DELETED, TOPO_USER_CHANGED, TOPO_CONFIG_CHANGED, TOPO_NODE_CHANGED, TOPO_PARTITION_CHANGED, TOPO_PARTITION_DAMAGED };
+enum topology_change_kind { TOPO_QUEUE_DELETED, TOPO_TOPIC_CREATED, TOPO_TOPIC_DELETED, TOPO_TOPIC_CHANGED, TOPO_VHOST_DELETED, TOPO_USER_CHANGED, TOPO_CONFIG_CHANGED, TOPO_NODE_CHANGED, TOPO_PARTITION_CHANGED, TOPO_PARTITION_DAMAGED, TOPO_POLICY_CHANGED };
 struct topology_change {
     enum topology_change_kind kind;
     uint64_t id;            /* queue, topic or node; PARTITION_DAMAGED: whose copy */

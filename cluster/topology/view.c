@@ -61,6 +61,16 @@ const struct topo_queue *topo_queue_by_id(const struct topology *v, uint64_t id)
     return find_u64(&v->queues_by_id, id);
 }
 
+const struct topo_queue *topo_queue_from(const struct topology *v, uint64_t id)
+{
+    uint8_t from[8];
+    struct slice key;
+    void *q;
+
+    be64_put(from, id);
+    return pmap_seek(&v->queues_by_id, slice_of(from, sizeof(from)), &key, &q) ? q : NULL;
+}
+
 const struct topo_topic *topo_topic_find(const struct topology *v, struct slice name)
 {
     return pmap_get(&v->topics, name);

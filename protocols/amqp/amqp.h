@@ -64,5 +64,9 @@ void amqp_front_stats(struct amqp_front *f, struct amqp_front_stats *ret);
 /* What a queue's arguments mean to the engine; for whoever opens a queue that no client touched yet. Pure. */
 struct queue_spec;
 void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret);
+/* queue_open with its policies; ERR_NOT_FOUND: it is not in the view. The view must have been taken under the partition's lock, or a change of policies could pass the queue by. */
+struct queue;
+struct queue_table;
+int amqp_queue_open_in(const struct topology *v, struct queue_table *t, uint64_t id, int64_t now_ms, struct queue **ret);
 
 #endif

@@ -1,6 +1,7 @@
 /* How a session waits: for a partition's lock, a queue that is being opened, the worker's next turn, an
  * answer. Its input is paused meanwhile; amqp_session_continue follows. */
 #include "base/mem.h"
+#include "protocols/amqp/policy.h"
 #include "protocols/amqp/session.h"
 
 void amqp_session_park(struct amqp_session *s)
@@ -154,23 +155,32 @@ static int await_queue(struct amqp_session *s, struct partition_guard *g)
     return ERR_PARKED;
 }
 
+int amqp_queue_open_in(const struct topology *v, struct queue_table *t, uint64_t id, int64_t now_ms, struct queue **ret)
+{
+    const struct topo_queue *declared = topo_queue_by_id(v, id);
+    struct topo_queue effective;
+    struct queue_spec spec;
+    struct buf space = {0};
+    int err;
+
+    if (declared == NULL)
+        return ERR_NOT_FOUND;
+    effective = amqp_queue_effective(v, declared, &space);
+    amqp_queue_spec(&effective, &spec);
+    err = queue_open(t, &spec, now_ms, ret);
+    buf_fini(&space);
+    return err;
+}
+
 struct queue *amqp_queue_open(const struct amqp_front *f, struct worker *w, struct queue_table *t,
                               uint64_t queue_id, int *ret_err)
 {
     struct queue *q = queue_find(t, queue_id);
-    const struct topo_queue *tq;
-    struct queue_spec spec;
 
     *ret_err = 0;
     if (GM_LIKELY(q != NULL))
         return q;
-    tq = topo_queue_by_id(topology_view(f->o.topology), queue_id);
-    if (tq == NULL) {
-        *ret_err = ERR_NOT_FOUND;
-        return NULL;
-    }
-    amqp_queue_spec(tq, &spec);
-    *ret_err = queue_open(t, &spec, worker_wall_ms(w), &q);
+    *ret_err = amqp_queue_open_in(topology_view(f->o.topology), t, queue_id, worker_wall_ms(w), &q);
     return *ret_err == 0 ? q : NULL;
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "cluster/topology/policy.h"
 
 #define EXCHANGES_MAX 256 /* one message may pass; bindings may form loops */
 
@@ -63,6 +64,8 @@ static void alternate(struct routing *r, const struct topo_exchange *x)
     const struct topo_exchange *other;
 
     if (!amqp_table_find(x->args, "alternate-exchange", &v) || v.type != 'S')
+        v.bytes = topo_policy_alternate(r->view, x);
+    if (v.bytes.data == NULL)
         return;
     other = topo_exchange_find(r->view, r->vhost, v.bytes);
     if (other != NULL)

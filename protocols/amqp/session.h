@@ -16,7 +16,7 @@
  * This header has the data and what every file may call. The files form layers; each calls only those that
  * stand before it here (tests/docs/layers_test.py):
  *
- *     bytes      table spec codec stats forward ids route unacked
+ *     bytes      table policy spec codec stats forward ids route unacked
  *     session    enter name fail access channels exclusive content tx hint
  *     delivery   round consumer source remote_queue attach remote claims aside batch deliver
  *     methods    reply ending queues queue_args publish ack queue exchange consume get commit channel connection

@@ -76,6 +76,7 @@ struct queue {
     bool has_ttl; /* some ready message may expire */
     bool ending;  /* `ended` was called, at ended_s */
     bool had_consumer;
+    bool adjusting;     /* to new limits, by ticks: respec.c */
     bool bytes_inexact; /* ready_bytes cannot be trusted */
     bool wrote;         /* appended since the last queue_table_flush */
     bool wait_cold;     /* waiter waits for a cold read, not for a reservation */
@@ -108,6 +109,7 @@ struct queue {
 
     uint64_t ready, unacked;
     uint64_t ready_bytes;
+    int64_t recount_at, recount_end; /* ready_bytes lacks the messages in between; an end of 0: none */
     uint32_t average_size; /* of a record, roughly */
     uint32_t ended_s;
 
@@ -256,6 +258,9 @@ void queue_producer_note(struct queue *q, int64_t id, int16_t epoch, int32_t seq
 
 /* publish.c */
 void queue_bound_length(struct queue *q); /* drops what is over x-max-length */
+
+/* respec.c */
+void queue_adjust(struct queue *q);
 
 /* consumer.c */
 void queue_grant(struct queue *q);

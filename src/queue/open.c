@@ -36,6 +36,13 @@ static struct queue_opening *find(const struct queue_table *t, uint64_t id)
     return NULL;
 }
 
+bool queue_is_opening(const struct queue_table *t, uint64_t id)
+{
+    const struct queue_opening *o = find(t, id);
+
+    return o != NULL && o->failed_ms == 0;
+}
+
 static void discard(struct queue *q)
 {
     if (q->log != NULL)

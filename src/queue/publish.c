@@ -85,8 +85,11 @@ void queue_whole_end(struct queue *q)
 
 void queue_bound_length(struct queue *q)
 {
-    while (!q->unclaimed && is_over(q) && q->ready > 0)
+    while (!q->unclaimed && is_over(q) && q->ready > 0) {
         queue_drop_head(q);
+        if (q->adjusting) /* the backlog may be millions over a new limit */
+            break;
+    }
 }
 
 static void note_expiry(struct queue *q, const struct queue_message *m, int64_t offset)

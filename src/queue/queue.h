@@ -194,6 +194,9 @@ struct queue *queue_find(const struct queue_table *t,
  * ERR_AGAIN: its log is long, so it is being opened on a background thread; ask again when `opened` was called.
  * ERR_CORRUPT, ERR_IO, ERR_LEVEL (the reason in diag): no queue. */
 int queue_open(struct queue_table *t, const struct queue_spec *spec, int64_t now_ms, struct queue **ret);
+bool queue_is_opening(const struct queue_table *t, uint64_t id); /* on a background thread */
+/* A policy has changed: other TTLs and limits, which also hold for the messages that are there. */
+void queue_respec(struct queue *q, const struct queue_spec *spec, int64_t now_ms);
 /* Ends the queue: consumers are detached and told (c->cancelled), the log goes. Also for one that was never
  * opened, whose directory then goes. Handles that channels still hold mean nothing from now on. True: it was
  * open. */

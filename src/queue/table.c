@@ -318,6 +318,8 @@ static int64_t due_at(const struct queue *q)
         due = q->next_expiry;
     if (q->spec.expires_ms >= 0 && q->consumer_count == 0 && !q->ending)
         due = MIN_OF(due, q->unused_since + q->spec.expires_ms);
+    if (q->adjusting)
+        due = t->now_ms;
     if (q->ending)
         due = MIN_OF(due, t->now_ms + RETRY_MS);
     if (q->checkpoint != NULL || queue_checkpoint_due(q))
@@ -331,6 +333,8 @@ static void tick_queue(struct queue *q, int64_t now_ms)
 {
     if (!q->unclaimed)
         queue_expire_head(q, now_ms);
+    if (q->adjusting)
+        queue_adjust(q);
     if (q->ending && (uint32_t)(now_ms / 1000) - q->ended_s >= QUEUE_END_AGAIN_S) {
         q->ending = false; /* the topology had no controller, say */
         queue_end_if_unused(q);

@@ -254,12 +254,12 @@ static bool copy_queue(const struct topo_queue *q, void *arg)
 }
 
 /* Entered; this thread may wait while it is opened, but opens none that was deleted meanwhile. */
-static int open_for_looking(struct server *s, struct partition_guard *g, const struct queue_spec *spec, struct queue **ret)
+static int open_for_looking(struct server *s, struct partition_guard *g, uint64_t id, struct queue **ret)
 {
     struct partition *p = g->p;
 
-    while (topo_queue_by_id(topology_view(s->topology), spec->id) != NULL) {
-        int err = queue_open(partition_queues(p), spec, clock_wall_ms(), ret);
+    for (;;) {
+        int err = amqp_queue_open_in(topology_view(s->topology), partition_queues(p), id, clock_wall_ms(), ret);
 
         if (err != ERR_AGAIN || partition_role(p) != PARTITION_LEADER)
             return err;
@@ -267,7 +267,6 @@ static int open_for_looking(struct server *s, struct partition_guard *g, const s
         usleep(2000);
         partition_enter_background(p, 0, g);
     }
-    return ERR_NOT_FOUND;
 }
 
 static json_t *queue_row(struct server *s, uint64_t id)
@@ -275,7 +274,6 @@ static json_t *queue_row(struct server *s, uint64_t id)
     const struct topo_queue *q = topo_queue_by_id(topology_pin(s->topology), id);
     struct queue_info info = {0};
     struct partition_guard g;
-    struct queue_spec spec;
     struct queue *engine;
     char flags[4] = "", led[48] = "";
     json_t *row = NULL;
@@ -283,11 +281,10 @@ static json_t *queue_row(struct server *s, uint64_t id)
 
     if (q == NULL)
         goto gone;
-    amqp_queue_spec(q, &spec);
     partition_enter_background(partitions_get(s->partitions, q->partition), 0, &g);
     engine = queue_find(partition_queues(g.p), id);
     if (engine == NULL && partition_role(g.p) == PARTITION_LEADER)
-        err = open_for_looking(s, &g, &spec, &engine);
+        err = open_for_looking(s, &g, id, &engine);
     else if (engine == NULL) /* a follower's copy is not opened: what is in it is the leader's business */
         snprintf(led, sizeof(led), "led by node %u", topo_partition_at(topology_view(s->topology), q->partition)->leader);
     if (engine != NULL)

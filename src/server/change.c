@@ -43,6 +43,9 @@ void server_topology_changed(void *arg, const struct topology_change *c)
             resp_front_users_changed(s->resp, false);
         }
         break;
+    case TOPO_POLICY_CHANGED:
+        server_policies_changed(s->policies);
+        break;
     case TOPO_CONFIG_CHANGED:
         resp_front_settings_changed(s->resp);
         break;

@@ -48,6 +48,7 @@ struct server {
     struct kafka_front *kafka;
     struct amqp_front *amqp;
     struct admin *admin;
+    struct server_policies *policies;
     struct server_audit *audit; /* NULL: off */
     struct server_listener listeners[SERVER_LISTENERS_MAX];
     unsigned listener_count; /* atomic: grows while the node serves */
@@ -98,6 +99,14 @@ void server_cluster_phase(void *arg, enum topology_phase phase, const char *text
 void server_cluster_published(void *arg);
 void server_cluster_applied(void *arg, const struct topology *state, int64_t wall_ms);
 void server_cluster_leading(void *arg, bool leading, uint64_t term);
+
+/* ---- policies.c ---------------------------------------------------------------------------------------------------------- */
+struct server_policies *server_policies_new(struct server *s);
+void server_policies_changed(struct server_policies *p); /* on the thread that tells changes */
+void server_policies_stop(struct server_policies *p);    /* while partitions and topology are there */
+void server_policies_free(struct server_policies *p);    /* when no change is told any more */
+/* queues.c: opens a queue that has to expire, if this node leads it. Pinned and entered. */
+void server_open_expiring(struct server *s, struct partition *p, uint64_t id);
 
 /* ---- security.c ---------------------------------------------------------------------------------------------------------- */
 int server_open_logins(struct server *s);     /* says what is wrong, as the next */

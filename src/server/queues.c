@@ -5,57 +5,72 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/amqp/amqp.h"
+#include "protocols/amqp/policy.h"
 #include "queue/queue.h"
 #include "server/internal.h"
 
 struct expiring {
     struct {
-        struct queue_spec spec;
+        uint64_t id;
         uint32_t partition;
     } * queues; /* owned */
     size_t count, cap;
     int64_t partition; /* of this one alone; -1: all */
+    const struct topology *view;
 };
 
 static bool note(const struct topo_queue *q, void *arg)
 {
     struct expiring *e = arg;
+    struct topo_queue effective;
     struct queue_spec spec;
+    struct buf space = {0};
 
-    if (q->exclusive || q->args.len == 0 || (e->partition < 0 ? !q->durable : q->partition != e->partition))
+    if (q->exclusive || (e->partition < 0 ? !q->durable : q->partition != e->partition))
         return true;
-    amqp_queue_spec(q, &spec);
+    effective = amqp_queue_effective(e->view, q, &space);
+    amqp_queue_spec(&effective, &spec);
+    buf_fini(&space);
     if (spec.expires_ms < 0)
         return true;
     if (e->count == e->cap) {
         e->cap = e->cap == 0 ? 16 : e->cap * 2;
         e->queues = mem_realloc(e->queues, e->cap * sizeof(*e->queues));
     }
-    e->queues[e->count].spec = spec;
+    e->queues[e->count].id = q->id;
     e->queues[e->count++].partition = q->partition;
     return true;
 }
 
+void server_open_expiring(struct server *s, struct partition *p, uint64_t id)
+{
+    struct queue *q;
+    int err;
+
+    if (partition_state(p) != PARTITION_OPEN || partition_role(p) != PARTITION_LEADER)
+        return; /* it said why; or others' use of the queue is not known here */
+    err = amqp_queue_open_in(topology_view(s->topology), partition_queues(p), id, clock_wall_ms(), &q);
+    if (err < 0 && err != ERR_AGAIN && err != ERR_NOT_FOUND) /* those are being opened, or deleted */
+        diag_error("a queue cannot be opened", "queue=%llu error=\"%s\"", (unsigned long long)id, err_text(err));
+}
+
 static void open_expiring(struct server *s, int64_t partition)
 {
-    struct expiring e = {.partition = partition};
+    struct expiring e = {.partition = partition, .view = topology_pin(s->topology)};
 
-    topo_each_queue(topology_pin(s->topology), SLICE_NONE, note, &e);
+    topo_each_queue(e.view, SLICE_NONE, note, &e);
     topology_unpin(s->topology);
     for (size_t i = 0; i < e.count; i++) {
         struct partition *p = partitions_get(s->partitions, e.queues[i].partition);
         struct partition_guard g;
-        struct queue *q;
-        int err;
 
-        if (partition_state(p) != PARTITION_OPEN || partition_role(p) != PARTITION_LEADER)
-            continue; /* it said why; or others' use of the queue is not known here */
+        if (partition_state(p) != PARTITION_OPEN)
+            continue;
+        (void)topology_pin(s->topology);
         partition_enter_background(p, 0, &g);
-        err = partition_role(p) == PARTITION_LEADER ? queue_open(partition_queues(p), &e.queues[i].spec, clock_wall_ms(), &q) : 0;
+        server_open_expiring(s, p, e.queues[i].id);
         (void)partition_leave(&g);
-        if (err < 0 && err != ERR_AGAIN) /* that one is being opened */
-            diag_error("a queue cannot be opened", "queue=%llu error=\"%s\"",
-                       (unsigned long long)e.queues[i].spec.id, err_text(err));
+        topology_unpin(s->topology);
     }
     mem_free(e.queues);
 }

@@ -850,6 +850,7 @@ static void stop(struct server *s)
     http_stop(s->http);
     metrics_gauges_clear();
     admin_stop(s->admin);
+    server_policies_stop(s->policies);
     if (s->workers != NULL)
         on_first_worker(s, close_listeners);
     server_audit_leave(s);
@@ -859,6 +860,7 @@ static void stop(struct server *s)
         workers_stop(s->workers);
     admin_free(s->admin);
     topology_close(s->topology);
+    server_policies_free(s->policies);
     server_audit_stop(s);
     replication_free(s->replication); /* what it proposed was answered, or never will be */
     member_free(s->member);
@@ -907,6 +909,7 @@ int server_run(struct config *config, const char *file, int argc, char **argv)
     }
     diag_info("starting", "version=%s pid=%ld data_dir=%s", PACKAGE_VERSION, (long)getpid(), config->node_data_dir);
     limits_check(config, warn_of_limit, NULL);
+    s.policies = server_policies_new(&s);
     err = start(&s);
     if (err == 0)
         err = serve(&s, signals, file, argc, argv);

@@ -9,6 +9,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "cluster/raft/raft_log.h"
+#include "cluster/topology/parameter.h"
 #include "cluster/topology/rule.h"
 #include "cluster/topology/state.h"
 #include "log/effect.h"
@@ -54,6 +55,8 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_RULES_CHANGE:
         topo_cmd_rules_change(b, true, &(struct topo_rule){.user = s, .name = s, .vhost = slash, .exchange = s, .host = RULE_ANY, .kind = RULE_ROUTING_KEY, .form = RULE_PREFIX, .operations = MAY_READ, .deny = true});
         break;
+    case TOPO_CMD_PARAMETER_PUT: topo_cmd_parameter_put(b, &(struct topo_parameter){.component = s, .scope = slash, .name = s, .value = SLICE_LIT("1")}); break;
+    case TOPO_CMD_PARAMETER_DELETE: topo_cmd_parameter_delete(b, s, slash, s); break;
     case TOPO_CMD_EXCHANGE_DECLARE:
         topo_cmd_exchange_declare(b, &(struct topo_exchange){.vhost = slash, .name = s, .type = TOPO_TOPIC, .durable = true, .internal = true, .args = s});
         break;
@@ -172,6 +175,8 @@ static const struct {
     {TOPO_CMD_PERMISSION_PUT, 0xfaec3a93},
     {TOPO_CMD_PERMISSION_DELETE, 0x46de4b41},
     {TOPO_CMD_RULES_CHANGE, 0x89bbd2be},
+    {TOPO_CMD_PARAMETER_PUT, 0x74206963},
+    {TOPO_CMD_PARAMETER_DELETE, 0xf2bfa6fe},
     {TOPO_CMD_EXCHANGE_DECLARE, 0xb908e941},
     {TOPO_CMD_EXCHANGE_DELETE, 0x49383eaa},
     {TOPO_CMD_QUEUE_DECLARE, 0x42886600},

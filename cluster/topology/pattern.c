@@ -1,0 +1,63 @@
+#include "cluster/topology/pattern.h"
+
+#define PCRE2_CODE_UNIT_WIDTH 8
+#include <pcre2.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+
+enum { STEPS_MAX = 100000, HEAP_KIB_MAX = 1024 };
+
+struct pattern {
+    pcre2_code *code;            /* owned */
+    pcre2_match_context *limits; /* owned */
+};
+
+static PCRE2_SPTR bytes_of(struct slice s)
+{
+    return s.len == 0 ? (PCRE2_SPTR) "" : s.data;
+}
+
+struct pattern *pattern_new(struct slice text, struct buf *why)
+{
+    PCRE2_UCHAR reason[200];
+    PCRE2_SIZE at;
+    int err;
+    pcre2_code *code = pcre2_compile(bytes_of(text), text.len, PCRE2_DOLLAR_ENDONLY, &err, &at, NULL);
+    struct pattern *p;
+
+    if (code == NULL) {
+        if (why != NULL && pcre2_get_error_message(err, reason, sizeof(reason)) >= 0)
+            buf_printf(why, "{\"%s\",%zu}", (const char *)reason, (size_t)at);
+        return NULL;
+    }
+    p = mem_alloc(sizeof(*p));
+    p->code = code;
+    p->limits = pcre2_match_context_create(NULL);
+    CHECK(p->limits != NULL);
+    (void)pcre2_set_match_limit(p->limits, STEPS_MAX);
+    (void)pcre2_set_heap_limit(p->limits, HEAP_KIB_MAX);
+    return p;
+}
+
+void pattern_free(struct pattern *p)
+{
+    if (p == NULL)
+        return;
+    pcre2_match_context_free(p->limits);
+    pcre2_code_free(p->code);
+    mem_free(p);
+}
+
+enum pattern_result pattern_match(const struct pattern *p, struct slice name)
+{
+    pcre2_match_data *data = pcre2_match_data_create(1, NULL);
+    int found;
+
+    CHECK(data != NULL);
+    found = pcre2_match(p->code, bytes_of(name), name.len, 0, 0, data, p->limits);
+    pcre2_match_data_free(data);
+    if (found == PCRE2_ERROR_NOMATCH)
+        return PATTERN_MISSES;
+    return found >= 0 ? PATTERN_MATCHES : PATTERN_GAVE_UP;
+}

@@ -1,0 +1,74 @@
+#include "protocols/amqp/policy.h"
+
+#include "protocols/amqp/table.h"
+
+#define DURATION_MAX_MS 315360000000 /* ten years, as of declared arguments */
+
+static enum policy_target target_of(const struct topo_queue *q)
+{
+    struct amqp_value type;
+
+    if (!amqp_table_find(q->args, "x-queue-type", &type) || type.type != 'S')
+        return POLICY_CLASSIC;
+    if (slice_eq(type.bytes, SLICE_LIT("quorum")))
+        return POLICY_QUORUM;
+    return slice_eq(type.bytes, SLICE_LIT("stream")) ? POLICY_STREAM : POLICY_CLASSIC;
+}
+
+struct policies amqp_queue_policies(const struct topology *v, const struct topo_queue *q)
+{
+    return topo_policies_of(v, target_of(q), q->vhost, q->name, q->id);
+}
+
+struct policies amqp_exchange_policies(const struct topology *v, const struct topo_exchange *x)
+{
+    return topo_policies_of(v, POLICY_EXCHANGE, x->vhost, x->name, x->id);
+}
+
+struct merging {
+    struct slice declared;
+    struct buf *out;
+};
+
+static bool declared_value(void *arg, const char *argument, struct policy_value *ret)
+{
+    const struct merging *m = arg;
+    struct amqp_value v;
+
+    if (!amqp_table_find(m->declared, argument, &v))
+        return false;
+    *ret = (struct policy_value){.is_number = amqp_value_is_integer(&v), .number = v.i, .text = v.bytes};
+    return true;
+}
+
+static void set_value(void *arg, const char *argument, const struct policy_value *value)
+{
+    const struct merging *m = arg;
+    bool is_size = strstr(argument, "-bytes") != NULL; /* all others may be added to the time */
+
+    if (value->is_number)
+        amqp_table_put_i64(m->out, argument,
+                           is_size ? value->number : MIN_OF(value->number, DURATION_MAX_MS));
+    else
+        amqp_table_put_str(m->out, argument, value->text);
+}
+
+/* Of equal names in a table the first counts, so the policies' go in front. */
+struct slice amqp_effective_arguments(const struct policies *p, struct slice declared, struct buf *space)
+{
+    if (p->policy == NULL && p->operator_policy == NULL)
+        return declared;
+    policies_merge(p, &(struct policy_merger){declared_value, set_value, &(struct merging){declared, space}});
+    buf_put_slice(space, declared);
+    return buf_slice(space);
+}
+
+struct topo_queue amqp_queue_effective(const struct topology *v, const struct topo_queue *q,
+                                       struct buf *space)
+{
+    struct policies p = amqp_queue_policies(v, q);
+    struct topo_queue effective = *q;
+
+    effective.args = amqp_effective_arguments(&p, q->args, space);
+    return effective;
+}
