@@ -93,6 +93,12 @@ amqp:
   message_max_bytes: 128MiB
   # A connection must be open within this time. Reloadable
   handshake_timeout: 10s
+  # A channel that holds a delivery for longer is closed, unless its queue has a timeout of its own; 0: none. Reloadable
+  consumer_timeout: 30m
+  # No queue is declared through this node when the cluster has so many; 0: no limit. Reloadable
+  max_queues: 0
+  # No exchange is declared through this node when the cluster has so many; 0: no limit. Reloadable
+  max_exchanges: 0
   # Pause before reading again while publishes or acknowledgements stream in one at a time; 0: off
   coalesce: 100us
 

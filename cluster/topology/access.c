@@ -16,7 +16,7 @@ struct entry {
     /* Every name that matches begins with `fixed`, and the test says what must hold beyond that. */
     struct slice fixed;
     enum { WHOLE, BEGINNING, GLOB, REGEX, NEVER } test;
-    regex_t *regex; /* owned */
+    struct rule_regex *regex; /* owned */
     struct rule_hosts hosts;
 };
 
@@ -64,12 +64,8 @@ static void prepare_name(struct entry *e, struct slice user)
     e->fixed = r->name;
     if (r->form == RULE_REGEX) {
         e->fixed.len = 0;
-        e->regex = mem_alloc(sizeof(*e->regex));
-        e->test = rule_regex_compile(e->regex, r->name, user, r->vhost) == 0 ? REGEX : NEVER;
-        if (e->test == NEVER) {
-            mem_free(e->regex);
-            e->regex = NULL;
-        }
+        e->regex = rule_regex_new(r->name, user, r->vhost, NULL);
+        e->test = e->regex != NULL ? REGEX : NEVER;
     } else if (r->form == RULE_GLOB) {
         e->fixed = fixed_part(r->name);
         e->test = e->fixed.len == r->name.len                                            ? WHOLE
@@ -151,9 +147,7 @@ struct access_rights *access_rights_new(const struct topology *v, struct slice u
 static void entries_fini(struct entries *list)
 {
     for (uint32_t i = 0; i < list->count; i++) {
-        if (list->items[i].regex != NULL)
-            regfree(list->items[i].regex);
-        mem_free(list->items[i].regex);
+        rule_regex_free(list->items[i].regex);
         mem_free(list->items[i].rule);
     }
     mem_free(list->items);
@@ -183,15 +177,12 @@ static inline bool begins_with(struct slice name, struct slice first)
     return name.len >= first.len && (first.len == 0 || memcmp(name.data, first.data, first.len) == 0);
 }
 
-/* regexec wants a string with an end, even where it is told the length. */
-static bool regex_matches(const regex_t *regex, struct slice name)
+/* A name on which the pattern gives up is denied, and not allowed. */
+static bool regex_matches(const struct entry *e, struct slice name)
 {
-    regmatch_t whole = {0, (regoff_t)name.len}; /* whatever bytes the name has, a zero included */
-    char *text = mem_strdup_slice(name);
-    bool matches = regexec(regex, text, 0, &whole, REG_STARTEND) == 0;
+    enum pattern_result found = rule_regex_match(e->regex, name);
 
-    mem_free(text);
-    return matches;
+    return found == PATTERN_MATCHES || (found == PATTERN_GAVE_UP && e->rule->deny);
 }
 
 static inline bool name_matches(const struct entry *e, struct slice name)
@@ -203,7 +194,7 @@ static inline bool name_matches(const struct entry *e, struct slice name)
     if (e->test == GLOB)
         return slice_glob(e->rule->name, name, false);
     if (e->test == REGEX)
-        return regex_matches(e->regex, name);
+        return regex_matches(e, name);
     return e->test == WHOLE && name.len == e->fixed.len;
 }
 

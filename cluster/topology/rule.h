@@ -5,8 +5,7 @@
 #ifndef GM_CLUSTER_TOPOLOGY_RULE_H
 #define GM_CLUSTER_TOPOLOGY_RULE_H
 
-#include <regex.h>
-
+#include "cluster/topology/pattern.h"
 #include "cluster/topology/topology.h"
 
 enum { /* sets of operations are made of these */
@@ -97,8 +96,15 @@ void rule_write_operations(struct buf *out, uint32_t operations);
 void rule_write_resource(struct buf *out, const struct topo_rule *r); /* with "on" and "in" */
 void rule_write(struct buf *out, const struct topo_rule *r);          /* "allow ada read topic:a" */
 void rule_write_regex(struct buf *out, const struct topo_rule *r);    /* its name, for RabbitMQ */
+/* Appends the pattern with RabbitMQ's {username} and {vhost} filled in. */
+void rule_regex_fill(struct buf *out, struct slice pattern, struct slice user, struct slice vhost);
+
+/* ---- regular expressions (rule_regex.c) ---- */
 bool rule_regex_check(struct slice pattern, struct buf *why);
-/* As regcomp, with RabbitMQ's {username} and {vhost} filled in. */
-int rule_regex_compile(regex_t *ret, struct slice pattern, struct slice user, struct slice vhost);
+/* NULL: it is none; `why` may be NULL. */
+struct rule_regex *rule_regex_new(struct slice pattern, struct slice user, struct slice vhost,
+                                  struct buf *why);
+void rule_regex_free(struct rule_regex *r); /* NULL is fine */
+enum pattern_result rule_regex_match(const struct rule_regex *r, struct slice name);
 
 #endif

@@ -1,6 +1,4 @@
 /* Rules as people write and read them: for gomsgctl and the audit stream. */
-#include <regex.h>
-
 #include "base/check.h"
 #include "base/mem.h"
 #include "cluster/topology/rule.h"
@@ -129,25 +127,6 @@ static bool read_operations(struct slice list, struct topo_rule *r, struct buf *
     return true;
 }
 
-/* One that cannot be read would match nothing, and nobody would know why. */
-bool rule_regex_check(struct slice pattern, struct buf *why)
-{
-    char *text = mem_strdup_slice(pattern), reason[200];
-    regex_t compiled;
-    int err = pattern.len > RULE_TEXT_MAX || strlen(text) != pattern.len
-                  ? REG_ESPACE
-                  : rule_regex_compile(&compiled, pattern, SLICE_LIT("user"), SLICE_LIT("vhost"));
-
-    if (err == 0) {
-        regfree(&compiled);
-    } else {
-        regerror(err, NULL, reason, sizeof(reason));
-        buf_printf(why, "\"%.100s\" is no regular expression (POSIX, extended): %s", text, reason);
-    }
-    mem_free(text);
-    return err == 0;
-}
-
 static bool read_pattern(struct slice text, struct buf *space, struct topo_rule *r, struct buf *why)
 {
     enum rule_face face = rule_kinds[r->kind].face;
@@ -250,11 +229,9 @@ void rule_write_regex(struct buf *out, const struct topo_rule *r)
     }
 }
 
-int rule_regex_compile(regex_t *ret, struct slice pattern, struct slice user, struct slice vhost)
+void rule_regex_fill(struct buf *out, struct slice pattern, struct slice user, struct slice vhost)
 {
     const struct slice names[] = {SLICE_LIT("{username}"), SLICE_LIT("{vhost}")}, values[] = {user, vhost};
-    struct buf text = {0};
-    int err;
 
     for (size_t at = 0; at < pattern.len;) {
         size_t i = 0;
@@ -262,14 +239,10 @@ int rule_regex_compile(regex_t *ret, struct slice pattern, struct slice user, st
         while (i < ARRAY_LEN(names) && !begins(pattern, at, names[i]))
             i++;
         if (i == ARRAY_LEN(names)) {
-            buf_put_u8(&text, pattern.data[at++]);
+            buf_put_u8(out, pattern.data[at++]);
         } else {
-            put_quoted(&text, values[i]);
+            put_quoted(out, values[i]);
             at += names[i].len;
         }
     }
-    buf_put_u8(&text, 0);
-    err = regcomp(ret, (const char *)text.data, REG_EXTENDED | REG_NOSUB);
-    buf_fini(&text);
-    return err;
 }

@@ -57,7 +57,7 @@ enum topo_rights { TOPO_USES, TOPO_MONITORS, TOPO_ADMINISTERS };
 enum topo_rights topo_user_rights(const struct topo_user *u);
 bool topo_tags_administer(struct slice tags);
 
-/* POSIX extended regular expressions on object names, "" allows nothing. */
+/* Regular expressions (rule_regex.c) on object names, "" allows nothing. */
 struct topo_permission {
     struct slice user, vhost;
     struct slice configure, write, read;

@@ -27,6 +27,8 @@ struct amqp_limits {
     uint16_t heartbeat_s;          /* proposed; 0: none */
     uint32_t handshake_timeout_ms; /* default 10000 */
     uint64_t max_message_bytes;    /* default 16 MiB */
+    uint32_t consumer_timeout_ms;  /* 0: none, as the next two */
+    uint32_t max_queues, max_exchanges;
 };
 
 struct amqp_front_options {

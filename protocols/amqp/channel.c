@@ -2,6 +2,7 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/ending.h"
+#include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 
@@ -83,6 +84,7 @@ static int closing_method(struct amqp_channel *ch, uint32_t id)
 static int channel_open(struct amqp_session *s, uint16_t number, uint32_t id, struct slice fields)
 {
     struct amqp_channel_open m;
+    int admitted;
 
     s->method = id;
     if (id != AMQP_ID_channel_open)
@@ -93,6 +95,9 @@ static int channel_open(struct amqp_session *s, uint16_t number, uint32_t id, st
         return amqp_connection_fail(
             s, AMQP_NOT_ALLOWED, "number of channels opened (%u) has reached the negotiated channel_max (%u)",
             s->channel_count, s->channel_max);
+    admitted = amqp_limits_admit_channel(s);
+    if (admitted != 0)
+        return admitted == AMQP_AGAIN ? AMQP_AGAIN : 0;
     amqp_channel_new(s, number);
     worker_note_reply(s->aw->worker);
     amqp_put_channel_open_ok(conn_out(s->conn), number, &(struct amqp_channel_open_ok){});

@@ -1,5 +1,6 @@
 /* The channels of a session: a sorted array. */
 #include "base/mem.h"
+#include "protocols/amqp/limits.h"
 #include "protocols/amqp/session.h"
 
 static uint32_t place_of(const struct amqp_session *s, uint16_t number)
@@ -55,6 +56,7 @@ void amqp_channel_unlink(struct amqp_channel *ch)
     CHECK(s->channels[i] == ch);
     memmove(&s->channels[i], &s->channels[i + 1], (s->channel_count - i - 1) * sizeof(*s->channels));
     s->channel_count--;
+    amqp_limits_channel_closed(s);
     if (s->last == ch)
         s->last = NULL;
     amqp_count(&s->aw->count.channels, (uint64_t)-1);

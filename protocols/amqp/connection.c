@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/ending.h"
+#include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
 
 static const char *state_name(enum amqp_state state)
@@ -209,10 +210,15 @@ static bool vhost_allowed(struct amqp_session *s, struct slice vhost)
 
 int amqp_on_connection_open(struct amqp_session *s, const struct amqp_connection_open *m)
 {
+    int admitted;
+
     if (s->state != AMQP_OPENING)
         return wrong_state(s);
     if (!vhost_allowed(s, m->virtual_host))
         return 0;
+    admitted = amqp_limits_admit_connection(s, m->virtual_host);
+    if (admitted != 0)
+        return admitted == AMQP_AGAIN ? AMQP_AGAIN : 0;
     s->vhost = slice_of(mem_strdup_slice(m->virtual_host), m->virtual_host.len);
     s->state = AMQP_RUNNING;
     amqp_put_connection_open_ok(conn_out(s->conn), 0, &(struct amqp_connection_open_ok){});
@@ -237,6 +243,7 @@ int amqp_on_connection_close(struct amqp_session *s, const struct amqp_connectio
         amqp_session_park(s);
         return AMQP_AGAIN;
     }
+    (void)amqp_limits_leave(s); /* so that the client may come again at once */
     amqp_put_connection_close_ok(conn_out(s->conn), 0, &(struct amqp_connection_close_ok){});
     s->state = AMQP_CLOSED;
     conn_close_soon(s->conn, ERR_CLOSED);

@@ -5,6 +5,7 @@
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/deliver.h"
 #include "protocols/amqp/methods.h"
+#include "protocols/amqp/queue_type.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
@@ -52,11 +53,14 @@ static struct amqp_consumer *consumer_new(struct amqp_channel *ch, const struct 
     return c;
 }
 
-static void consumer_enlist(struct amqp_consumer *c, const struct topo_queue *tq, uint64_t opened)
+static void consumer_enlist(struct amqp_consumer *c, const struct topo_queue *tq, uint64_t opened, struct slice arguments)
 {
     struct amqp_channel *ch = c->channel;
+    struct amqp_value timeout;
 
     c->source = amqp_source_new(ch, tq, c, opened);
+    if (amqp_table_find(arguments, "x-consumer-timeout", &timeout) && amqp_value_is_integer(&timeout) && timeout.i > 0)
+        ch->sources[c->source].timeout_ms = (uint32_t)MIN_OF(timeout.i, UINT32_MAX);
     list_push_back(&ch->consumers, &c->node);
     ch->consumer_count++;
     amqp_count(&c->aw->count.consumers, 1);
@@ -97,7 +101,7 @@ static int consume_remote(struct amqp_channel *ch, const struct amqp_basic_consu
 {
     struct amqp_consumer *c = consumer_new(ch, tq, m, priority);
 
-    consumer_enlist(c, tq, 0);
+    consumer_enlist(c, tq, 0, m->arguments);
     amqp_session_wait(ch->session)->consumer = c;
     amqp_remote_consume_begin(c, tq);
     return AMQP_AGAIN;
@@ -135,6 +139,8 @@ int amqp_on_basic_consume(struct amqp_channel *ch, const struct amqp_basic_consu
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED,
                          "invalid arg 'x-priority' for %s: \"expected integer, got %s\"",
                          amqp_rs(text, AMQP_QUEUE, name, s->vhost), amqp_value_type_name(&priority));
+    if (m->exclusive && !amqp_queue_takes_exclusive_consumer(tq))
+        return exclusive_use(ch, name);
     rank = priority.type == 0 ? 0 : (int32_t)MAX_OF(MIN_OF(priority.i, INT32_MAX), INT32_MIN);
     if (amqp_queue_is_remote(s->aw, tq))
         return consume_remote(ch, m, tq, rank);
@@ -151,7 +157,7 @@ int amqp_on_basic_consume(struct amqp_channel *ch, const struct amqp_basic_consu
         /* Deliveries are encoded at the turn's end, behind consume-ok. */
         added = queue_consumer_add(q, &c->qc, worker_wall_ms(s->aw->worker));
         if (added == 0)
-            consumer_enlist(c, tq, queue_opened(q));
+            consumer_enlist(c, tq, queue_opened(q), m->arguments);
     }
     (void)partition_leave(&g);
     if (q == NULL || added < 0) {

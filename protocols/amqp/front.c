@@ -3,6 +3,7 @@
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/claims.h"
+#include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/serve.h"
@@ -42,6 +43,9 @@ void amqp_front_set_limits(struct amqp_front *f, const struct amqp_limits *l)
     SET(heartbeat_s, l->heartbeat_s, 0);
     SET(handshake_timeout_ms, l->handshake_timeout_ms, 10000u);
     SET(max_message_bytes, l->max_message_bytes, 16ull << 20);
+    SET(consumer_timeout_ms, l->consumer_timeout_ms, 0u);
+    SET(max_queues, l->max_queues, 0u);
+    SET(max_exchanges, l->max_exchanges, 0u);
 #undef SET
 }
 
@@ -78,6 +82,7 @@ int amqp_front_new(const struct amqp_front_options *options, struct amqp_front *
     amqp_ids_init(&f->exclusive);
     mutex_init(&f->unowned.mutex);
     amqp_ids_init(&f->replies);
+    f->usage = amqp_usage_new(f);
     f->workers = mem_calloc(workers_count(options->workers), sizeof(*f->workers));
     for (unsigned i = 0; i < workers_count(options->workers); i++)
         amqp_worker_init(&f->workers[i], f, workers_get(options->workers, i));
@@ -126,6 +131,7 @@ void amqp_front_free(struct amqp_front *f)
     mutex_fini(&f->unowned.mutex);
     buf_fini(&f->unowned.seen);
     amqp_ids_fini(&f->replies);
+    amqp_usage_free(f->usage);
     buf_fini(&f->server_properties);
     MAGIC_FINI(f, AMQP_FRONT_MAGIC);
     mem_free(f);

@@ -6,7 +6,8 @@ libamqp_a_SOURCES = \
 	%D%/consume.c %D%/consumer.c %D%/consumer.h %D%/content.c %D%/content.h %D%/deliver.c \
 	%D%/deliver.h %D%/ending.c %D%/ending.h %D%/enter.c %D%/exchange.c %D%/exclusive.c %D%/fail.c \
 	%D%/forward.c %D%/forward.h %D%/front.c %D%/get.c %D%/hint.c %D%/ids.c %D%/ids.h \
-	%D%/methods.def %D%/methods.h %D%/name.c %D%/policy.c %D%/policy.h %D%/properties.def %D%/publish.c %D%/queue.c \
+	%D%/limits.c %D%/limits.h %D%/overdue.c %D%/policy.c %D%/policy.h %D%/queue_type.c %D%/queue_type.h \
+	%D%/methods.def %D%/methods.h %D%/name.c %D%/properties.def %D%/publish.c %D%/queue.c \
 	%D%/queue_args.c %D%/queues.c %D%/queues.h %D%/remote.c %D%/remote.h %D%/remote_private.h \
 	%D%/remote_queue.c %D%/replies.def %D%/reply.c %D%/reply.h %D%/round.c %D%/route.c %D%/route.h \
 	%D%/serve.c %D%/serve.h %D%/served.c %D%/served.h %D%/session.c %D%/session.h %D%/source.c \

@@ -2,10 +2,12 @@
  * waits, and runs again (session.h). */
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/parameter.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/forward.h"
 #include "protocols/amqp/methods.h"
+#include "protocols/amqp/queue_type.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
@@ -101,23 +103,14 @@ static const char *const compared_args[] = {"x-expires",
                                             "x-single-active-consumer",
                                             NULL};
 
-static bool is_classic(struct slice args)
-{
-    struct amqp_value v;
-
-    return !amqp_table_find(args, "x-queue-type", &v) || (v.type == 'S' && slice_eq(v.bytes, SLICE_LIT("classic")));
-}
-
 static bool equivalent(struct amqp_channel *ch, const struct topo_queue *q,
                        const struct amqp_queue_declare *m)
 {
-    static const char *const type[] = {"x-queue-type", NULL};
-
     if (q->exclusive != m->exclusive || !amqp_queue_is_mine(ch, q))
         return amqp_queue_locked(ch, q->name);
     return amqp_bit_equivalent(ch, AMQP_QUEUE, q->name, "durable", q->durable, m->durable && !m->exclusive) &&
            amqp_bit_equivalent(ch, AMQP_QUEUE, q->name, "auto_delete", q->auto_delete, m->auto_delete) &&
-           ((is_classic(q->args) && is_classic(m->arguments)) || amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, m->arguments, type)) &&
+           amqp_queue_type_equivalent(ch, q, m->arguments) &&
            amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, m->arguments, compared_args);
 }
 
@@ -130,6 +123,14 @@ static int declare_passive(struct amqp_channel *ch, const struct amqp_queue_decl
         return 0;
     q = amqp_queue_usable(ch, name);
     return q == NULL ? 0 : declare_ok(ch, q, m->nowait);
+}
+
+static int too_many(struct amqp_channel *ch, struct slice name)
+{
+    struct amqp_session *s = ch->session;
+
+    return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "cannot declare queue '%.*s': queue limit in vhost '%.*s' (%lld) is reached", SLICE_FMT(name), SLICE_FMT(s->vhost),
+                     (long long)topo_limit(amqp_session_view(s), PARAMETER_VHOST_LIMITS, s->vhost, "max-queues"));
 }
 
 static int declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
@@ -164,6 +165,8 @@ static int declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
         w->answered = w->proposed = false;
         if (m->exclusive)
             amqp_exclusive_declared(s, err, w->proposal.id);
+        if (err == ERR_LIMIT)
+            return too_many(ch, name);
         if (err < 0 && err != ERR_MISMATCH && err != ERR_EXISTS && err != ERR_LOCKED)
             return amqp_proposal_failed(ch, err);
     }
@@ -174,8 +177,10 @@ static int declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
         return 0;
     if (q != NULL)
         return equivalent(ch, q, m) ? declare_ok(ch, q, m->nowait) : 0;
-    if (!amqp_queue_args_check(ch, name, m))
+    if (!amqp_queue_args_check(ch, name, m) || !amqp_queue_type_check(ch, name, m))
         return 0;
+    if (AMQP_LIMIT(s, max_queues) != 0 && amqp_session_view(s)->queues.count >= AMQP_LIMIT(s, max_queues))
+        return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "cannot declare queue '%.*s': queue limit in cluster (%u) is reached", SLICE_FMT(name), AMQP_LIMIT(s, max_queues));
     w = amqp_session_wait(s);
     w->exclusive = m->exclusive;
     buf_clear(&w->proposal.command);
@@ -194,10 +199,15 @@ static int declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
 int amqp_on_queue_declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
 {
     struct amqp_queue_declare clean = *m;
+    struct buf arguments = {0};
     char text[256];
+    int r;
 
     clean.queue = amqp_clean_name(ch->session, AMQP_QUEUE, m->queue, text);
-    return declare(ch, &clean);
+    amqp_queue_type_default(ch->session, &clean, &arguments);
+    r = declare(ch, &clean);
+    buf_fini(&arguments);
+    return r;
 }
 
 /* ---- bind and unbind ----------------------------------------------------------------------------------- */

@@ -121,18 +121,18 @@ bool amqp_queue_args_check(struct amqp_channel *ch, struct slice name, const str
         }
     }
     if (is_quorum(m->arguments)) {
-        if (!m->durable)
-            property = "non-durable";
+        if (m->auto_delete)
+            property = "auto-delete";
         else if (m->exclusive)
             property = "exclusive-owner";
-        else if (m->auto_delete)
-            property = "auto-delete";
+        else if (!m->durable)
+            property = "non-durable";
         if (property != NULL) {
             amqp_fail(ch, AMQP_PRECONDITION_FAILED, "invalid property '%s' for %s", property, text);
             return false;
         }
         if (m->queue.len == 0) {
-            amqp_fail(ch, AMQP_PRECONDITION_FAILED, "Cannot declare a server-named queue for type quorum");
+            amqp_fail(ch, AMQP_PRECONDITION_FAILED, "Cannot declare a server-named queue for type rabbit_quorum_queue");
             return false;
         }
         if (amqp_table_find(m->arguments, "x-max-priority", &v)) {

@@ -4,11 +4,13 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
+#include "cluster/topology/parameter.h"
 #include "io/stranger.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/ending.h"
+#include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 
@@ -87,7 +89,7 @@ static void session_teardown(struct amqp_session *s)
     list_remove(&s->remote_full);
     if (s->wait != NULL && s->wait->asking)
         amqp_remote_forget(s);
-    if (partition_is_parked(&s->park) || s->resting || s->ending != 0 ||
+    if (!amqp_limits_leave(s) || partition_is_parked(&s->park) || s->resting || s->ending != 0 ||
         (s->wait != NULL && ((s->wait->proposed && !s->wait->answered) || s->wait->warming)))
         return;
     if (amqp_batch_flush(s) == ERR_PARKED)
@@ -158,13 +160,19 @@ static int frame_error(struct amqp_session *s, const struct amqp_frame *f, const
 
 static struct slice server_properties(struct amqp_session *s)
 {
+    const struct topology *v = amqp_session_view(s);
+    const struct topo_parameter *name = topo_parameter_find(v, PARAMETER_GLOBAL, SLICE_NONE, SLICE_LIT("cluster_name"));
     struct buf *out = &s->aw->scratch;
 
-    if (s->front->o.bus == NULL)
-        return buf_slice(&s->front->server_properties);
     buf_clear(out);
-    buf_put_slice(out, buf_slice(&s->front->server_properties));
-    amqp_put_hint(amqp_session_view(s), conn_is_tls(s->conn), out);
+    if (name != NULL && json_is_string(name->json) && json_string_length(name->json) <= UINT8_MAX) {
+        amqp_table_copy_without(out, buf_slice(&s->front->server_properties), "cluster_name");
+        amqp_table_put_str(out, "cluster_name", slice_str(json_string_value(name->json)));
+    } else {
+        buf_put_slice(out, buf_slice(&s->front->server_properties));
+    }
+    if (s->front->o.bus != NULL)
+        amqp_put_hint(v, conn_is_tls(s->conn), out);
     return buf_slice(out);
 }
 
@@ -396,6 +404,7 @@ void amqp_session_tick(struct conn *c, uint64_t now_us)
         return;
     }
     blocked_check(s, now_us);
+    amqp_end_overdue_channels(s, now_us);
     if (amqp_exclusive_is_unsure(s->front, now_us))
         amqp_exclusive_tick(s->front, now_us);
     if (s->heartbeat_s == 0)

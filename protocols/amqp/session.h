@@ -17,7 +17,7 @@
  * stand before it here (tests/docs/layers_test.py):
  *
  *     bytes      table policy spec codec stats forward ids route unacked
- *     session    enter name fail access channels exclusive content tx hint
+ *     session    enter name fail access limits overdue queue_type channels exclusive content tx hint
  *     delivery   round consumer source remote_queue attach remote claims aside batch deliver
  *     methods    reply ending queues queue_args publish ack queue exchange consume get commit channel connection
  *     node       session turn served serve front */
@@ -131,6 +131,7 @@ struct amqp_front {
         uint64_t next_us;
     } unowned; /* exclusive.c */
     struct amqp_ids replies;      /* direct reply-to */
+    struct amqp_usage *usage;     /* owned: limits.h */
     struct amqp_serve *serve;     /* for the gateways of other nodes; NULL: a node alone */
     struct amqp_claims *claims;   /* the same */
     void (*go_on)(struct amqp_session *s); /* amqp_session_continue */
@@ -227,6 +228,7 @@ struct amqp_session {
     struct partition_park park;
     struct mail rest; /* to its own worker */
     struct amqp_wait *wait;
+    struct amqp_admission *admission; /* owned: limits.h; NULL: it does not count */
     uint32_t ending;        /* deletions of exclusive queues that a connection.close waits for */
     struct buf exclusive;   /* u64 ids of exclusive queues declared here */
     uint64_t content_bytes; /* held in assemblies */
@@ -252,6 +254,7 @@ struct amqp_source {
     uint64_t queue_id;
     uint32_t partition;
     uint32_t outstanding;           /* unsettled deliveries */
+    uint32_t timeout_ms;            /* its consumer's x-consumer-timeout; 0: none */
     struct amqp_consumer *consumer; /* NULL: basic.get, or it was cancelled */
     bool used;
     bool get;     /* of basic.get; kept for the next one */
@@ -278,6 +281,7 @@ struct amqp_unacked {
         struct queue_handle handle;
     } * old;
     uint32_t old_first, old_count, old_cap; /* those in [old_first, old_count) */
+    struct amqp_ages *ages;                 /* owned: overdue.c; NULL: never looked at */
 };
 
 enum amqp_content_stage { AMQP_CONTENT_NONE, AMQP_CONTENT_HEADER, AMQP_CONTENT_BODY };
@@ -415,7 +419,10 @@ bool amqp_unacked_take(struct amqp_unacked *u, uint64_t tag, struct queue_handle
 bool amqp_unacked_pop(struct amqp_unacked *u, uint64_t tag, uint64_t *ret_tag, struct queue_handle *ret);
 bool amqp_unacked_known(const struct amqp_unacked *u, uint64_t tag);
 uint32_t amqp_unacked_count(const struct amqp_unacked *u);
+const struct queue_handle *amqp_unacked_oldest(const struct amqp_unacked *u, uint64_t *ret_tag); /* NULL: none */
 void amqp_unacked_fini(struct amqp_unacked *u);
+/* The consumer timeout (overdue.c); once a second. */
+void amqp_end_overdue_channels(struct amqp_session *s, uint64_t now_us);
 
 /* Puts back what was taken. */
 void amqp_unacked_restore(struct amqp_unacked *u, uint64_t tag, const struct queue_handle *h);

@@ -20,6 +20,7 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
     ret->exclusive = q->exclusive;
     ret->auto_delete = q->auto_delete;
     ret->single_active = amqp_table_find(q->args, "x-single-active-consumer", &v) && v.type == 't' && v.i;
+    ret->yields = amqp_table_find(q->args, "x-queue-type", &v) && v.type == 'S' && slice_eq(v.bytes, SLICE_LIT("quorum"));
     ret->max_priority = priority > 0 && priority <= 255 ? (uint8_t)priority : 0;
     ret->overflow = amqp_table_find(q->args, "x-overflow", &v) && v.type == 'S' &&
                             slice_eq(v.bytes, SLICE_LIT("reject-publish"))

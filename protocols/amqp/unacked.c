@@ -171,9 +171,20 @@ uint32_t amqp_unacked_count(const struct amqp_unacked *u)
     return u->live + u->old_count - u->old_first;
 }
 
+const struct queue_handle *amqp_unacked_oldest(const struct amqp_unacked *u, uint64_t *ret_tag)
+{
+    if (u->old_first < u->old_count) {
+        *ret_tag = u->old[u->old_first].tag;
+        return &u->old[u->old_first].handle;
+    }
+    *ret_tag = u->base;
+    return u->base == u->next ? NULL : slot(u, u->base);
+}
+
 void amqp_unacked_fini(struct amqp_unacked *u)
 {
     mem_free(u->ring);
     mem_free(u->old);
+    mem_free(u->ages);
     *u = (struct amqp_unacked){0};
 }

@@ -25,11 +25,29 @@ static void turn_insert(struct queue *q, struct queue_consumer *c)
     list_insert_between(&c->turn, at, at->next);
 }
 
+static void give_way(struct queue *q)
+{
+    struct queue_consumer *next = q->successor;
+
+    list_remove(&q->active->turn);
+    if (q->active->unsettled != 0)
+        return;
+    q->active = next;
+    q->successor = NULL;
+    if (!next->paused && room_of(next) > 0)
+        turn_insert(q, next);
+    queue_mark_dirty(q);
+}
+
 void queue_turn_update(struct queue_consumer *c)
 {
     struct queue *q = c->queue;
     bool wants = q != NULL && !c->paused && (!q->spec.single_active || q->active == c) && room_of(c) > 0;
 
+    if (GM_UNLIKELY(q != NULL && q->successor != NULL && q->active == c)) {
+        give_way(q);
+        return;
+    }
     if (!wants)
         list_remove(&c->turn);
     else if (c->turn.next == NULL)
@@ -161,6 +179,22 @@ static struct queue_consumer *choose_active(struct queue *q)
     return best;
 }
 
+/* Not while claims are awaited: the active one may hold deliveries that are not known yet. */
+void queue_choose_successor(struct queue *q)
+{
+    struct queue_consumer *best;
+
+    q->successor = NULL;
+    if (!q->spec.yields || q->active == NULL || q->unclaimed)
+        return;
+    best = choose_active(q);
+    if (best->priority > q->active->priority) {
+        q->successor = best;
+        give_back_grants(q->active);
+    }
+    queue_turn_update(q->active);
+}
+
 int queue_consumer_add(struct queue *q, struct queue_consumer *c, int64_t now_ms)
 {
     CHECK(c->queue == NULL && c->news != NULL);
@@ -185,6 +219,7 @@ int queue_consumer_add(struct queue *q, struct queue_consumer *c, int64_t now_ms
     if (q->on_disk && log_end(q->log) > 0)
         queue_reserve(q); /* ahead of the first delivery; an empty log gets it with its first message */
     queue_turn_update(c);
+    queue_choose_successor(q);
     queue_mark_dirty(q);
     return 0;
 }
@@ -226,11 +261,13 @@ bool queue_consumer_remove(struct queue_consumer *c, int64_t now_ms)
         return c->told;
     queue_see_time(q->table, now_ms);
     detach(c);
+    q->successor = NULL;
     if (q->active == c) {
         q->active = choose_active(q);
         if (q->active != NULL)
             queue_turn_update(q->active);
     }
+    queue_choose_successor(q);
     if (q->consumer_count == 0) {
         q->unused_since = q->table->now_ms;
         if (q->spec.expires_ms >= 0)
@@ -250,7 +287,7 @@ void queue_detach_all(struct queue *q, bool lost)
         c->lost = lost;
         tell(c);
     }
-    q->active = NULL;
+    q->active = q->successor = NULL;
 }
 
 void queue_consumer_resume(struct queue_consumer *c)

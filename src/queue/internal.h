@@ -122,6 +122,7 @@ struct queue {
     uint32_t consumer_count;
     uint64_t granted;
     struct queue_consumer *active; /* of a single-active queue */
+    struct queue_consumer *successor; /* ... who is next as soon as that one holds nothing; NULL: it stays */
     struct queue_consumer
         *waiter; /* will call queue_take when a reservation is committed or cold data is there */
 
@@ -265,6 +266,7 @@ void queue_adjust(struct queue *q);
 /* consumer.c */
 void queue_grant(struct queue *q);
 void queue_turn_update(struct queue_consumer *c);
+void queue_choose_successor(struct queue *q); /* after consumers came or went */
 void queue_grants_return(struct queue_consumer *c); /* it could not take what it was granted: its next turn comes before those of others */
 void queue_detach_all(struct queue *q, bool lost); /* the queue is going, or its leadership is */
 void queue_end_if_unused(struct queue *q); /* an auto-delete queue whose last consumer went */

@@ -179,6 +179,7 @@ struct queue_spec {
     bool durable, exclusive,
         auto_delete;      /* exclusive queues live in memory whatever `durable` says (rule 18) */
     bool single_active;   /* x-single-active-consumer */
+    bool yields;          /* ... who gives way to one of a higher priority, once it has settled what it holds */
     uint8_t max_priority; /* x-max-priority; 0: not a priority queue */
     enum queue_overflow overflow;
     int64_t message_ttl_ms;   /* x-message-ttl; -1 none */

@@ -64,6 +64,7 @@ static const struct verb {
     {{"vhost", "list"}, 0, 0, false, true, admin_vhost_list},
     {{"vhost", "add"}, 1, 64, true, false, admin_vhost_add},
     {{"vhost", "delete"}, 1, 1, true, false, admin_vhost_delete},
+    {{"vhost", "queue-type"}, 2, 2, true, false, admin_vhost_queue_type},
     {{"user", "list"}, 0, 0, false, true, admin_user_list},
     {{"user", "add"}, 2, 3, true, false, admin_user_add},
     {{"user", "password"}, 2, 2, true, false, admin_user_password},
@@ -78,6 +79,16 @@ static const struct verb {
     {{"permission", "list-topic"}, 0, 1, false, true, admin_permission_list_topic},
     {{"permission", "set-topic"}, 5, 5, true, false, admin_permission_set_topic},
     {{"permission", "clear-topic"}, 2, 3, true, false, admin_permission_clear_topic},
+    {{"policy", "list"}, 0, 1, false, true, admin_policy_list},
+    {{"policy", "set"}, 4, 6, true, false, admin_policy_set},
+    {{"policy", "clear"}, 2, 2, true, false, admin_policy_clear},
+    {{"policy", "explain"}, 3, 3, false, true, admin_policy_explain},
+    {{"operator-policy", "list"}, 0, 1, false, true, admin_operator_policy_list},
+    {{"operator-policy", "set"}, 4, 6, true, false, admin_operator_policy_set},
+    {{"operator-policy", "clear"}, 2, 2, true, false, admin_operator_policy_clear},
+    {{"limit", "list"}, 0, 0, false, true, admin_limit_list},
+    {{"limit", "set"}, 4, 4, true, false, admin_limit_change},
+    {{"limit", "clear"}, 3, 3, true, false, admin_limit_change},
     {{"acl", "list"}, 0, 1, false, true, admin_acl_list},
     {{"acl", "add"}, 3, 10, true, false, admin_acl_add},
     {{"acl", "delete"}, 3, 10, true, false, admin_acl_delete},
@@ -140,7 +151,7 @@ static bool grants_rights(const struct topology *view, const struct resp_admin_c
     const struct topo_user *u;
     unsigned tags; /* where the new ones stand */
 
-    if (is_about_rules(call->argv[0]) || (slice_ieq(call->argv[0], "vhost") && call->argc > 3))
+    if (is_about_rules(call->argv[0]) || (slice_ieq(call->argv[0], "vhost") && slice_ieq(call->argv[1], "add") && call->argc > 3))
         return true;
     if (!slice_ieq(call->argv[0], "user"))
         return false;

@@ -180,6 +180,10 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
 /* admin_acl.c */
 admin_handler admin_acl_list, admin_acl_add, admin_acl_delete, admin_acl_explain;
 admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_permission_clear_topic;
+/* admin_policy.c */
+admin_handler admin_policy_list, admin_policy_set, admin_policy_clear, admin_policy_explain;
+admin_handler admin_operator_policy_list, admin_operator_policy_set, admin_operator_policy_clear;
+admin_handler admin_limit_list, admin_limit_change, admin_vhost_queue_type;
 /* admin_change.c */
 json_t *admin_config_get(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_config_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);

@@ -538,6 +538,9 @@ static struct amqp_limits amqp_limits_of(const struct server *s, const struct co
         .channel_max = (uint16_t)CONFIG_GET(c, amqp_channel_max),
         .heartbeat_s = (uint16_t)(CONFIG_GET(c, amqp_heartbeat_ms) / 1000),
         .handshake_timeout_ms = (uint32_t)CONFIG_GET(c, amqp_handshake_timeout_ms),
+        .consumer_timeout_ms = (uint32_t)CONFIG_GET(c, amqp_consumer_timeout_ms),
+        .max_queues = (uint32_t)CONFIG_GET(c, amqp_max_queues),
+        .max_exchanges = (uint32_t)CONFIG_GET(c, amqp_max_exchanges),
         .max_message_bytes = server_is_clustered(s) ? MIN_OF(body_max, (uint64_t)BUS_MESSAGE_MAX - (4u << 20)) : body_max,
     };
 }

@@ -1,0 +1,240 @@
+/* AMQP_USAGE, a request: lslice vhost | lslice user. Its answer: a be64 for each of enum counted. */
+#include "protocols/amqp/limits.h"
+
+#include "base/mem.h"
+#include "cluster/bus/bus.h"
+#include "cluster/topology/parameter.h"
+
+enum { ANSWER_WAIT_MS = 1000 };
+enum counted { VHOST_CONNECTIONS, USER_CONNECTIONS, USER_CHANNELS, COUNTED };
+
+struct amqp_usage {
+    struct bus *bus; /* borrowed */
+    struct mutex lock;
+    struct pmap counts[COUNTED] GUARDED_BY(lock); /* by name, of owned int64_t that are above 0 */
+};
+
+struct question {
+    struct bus_call call;
+    struct amqp_session *session;
+};
+
+struct amqp_admission {
+    struct slice vhost; /* owned */
+    int64_t held[COUNTED];
+    int64_t total[COUNTED];     /* with the newcomer, as far as it is known */
+    struct question *questions; /* owned; not NULL: a newcomer waits */
+    unsigned unanswered;
+};
+
+/* Returns the count afterwards. */
+static int64_t add(struct amqp_usage *u, enum counted what, struct slice name, int64_t n)
+{
+    struct pmap_retired replaced = {0};
+    int64_t *count, after;
+
+    mutex_lock(&u->lock);
+    count = pmap_get(&u->counts[what], name);
+    after = n + (count == NULL ? 0 : *count);
+    if (after == 0 && count != NULL) {
+        mem_free(pmap_remove(&u->counts[what], name, &replaced));
+    } else if (after != 0) {
+        if (count == NULL) {
+            count = mem_alloc(sizeof(*count));
+            (void)pmap_put(&u->counts[what], name, count, &replaced);
+        }
+        *count = after;
+    }
+    mutex_unlock(&u->lock);
+    pmap_retired_free(&replaced);
+    return after;
+}
+
+static void hold(struct amqp_session *s, enum counted what, int64_t n)
+{
+    struct amqp_admission *a = s->admission;
+
+    a->held[what] += n;
+    a->total[what] = add(s->front->usage, what, what == VHOST_CONNECTIONS ? a->vhost : s->user, n);
+}
+
+static void on_question(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
+{
+    struct amqp_usage *u = arg;
+    struct reader in = reader_of(payload);
+    struct slice vhost = reader_lslice(&in), user = reader_lslice(&in);
+    uint8_t answer[8 * COUNTED];
+
+    (void)from;
+    if (r == NULL)
+        return;
+    for (size_t what = 0; what < COUNTED; what++)
+        be64_put(answer + 8 * what,
+                 (uint64_t)add(u, (enum counted)what, what == VHOST_CONNECTIONS ? vhost : user, 0));
+    bus_reply(u->bus, r, in.bad ? ERR_MALFORMED : 0, in.bad ? SLICE_NONE : slice_of(answer, sizeof(answer)));
+}
+
+struct amqp_usage *amqp_usage_new(struct amqp_front *f)
+{
+    struct amqp_usage *u = mem_zalloc(sizeof(*u));
+
+    mutex_init(&u->lock);
+    u->bus = f->o.bus;
+    if (u->bus != NULL)
+        bus_handle(u->bus, BUS_AMQP_USAGE, on_question, u);
+    return u;
+}
+
+static bool free_count(struct slice name, void *count, void *arg)
+{
+    (void)name;
+    (void)arg;
+    mem_free(count);
+    return true;
+}
+
+void amqp_usage_free(struct amqp_usage *u)
+{
+    mutex_lock(&u->lock);
+    for (size_t what = 0; what < COUNTED; what++) {
+        (void)pmap_each_prefix(&u->counts[what], SLICE_NONE, free_count, NULL);
+        pmap_free(&u->counts[what]);
+    }
+    mutex_unlock(&u->lock);
+    mutex_fini(&u->lock);
+    mem_free(u);
+}
+
+/* ---- asking the others ---- */
+
+static void answered(struct bus_call *call, int err, struct slice payload)
+{
+    struct amqp_session *s = CONTAINER_OF(call, struct question, call)->session;
+    struct reader r = reader_of(payload);
+
+    for (size_t what = 0; err == 0 && what < COUNTED; what++)
+        s->admission->total[what] += (int64_t)(reader_be64(&r) & UINT32_MAX);
+    if (--s->admission->unanswered == 0)
+        amqp_session_continue(s);
+}
+
+static bool ask_node(const struct topo_node *n, void *arg)
+{
+    struct amqp_session *s = arg;
+    struct amqp_admission *a = s->admission;
+    struct question *q = &a->questions[a->unanswered];
+    struct buf request = {0};
+
+    if (n->id == topology_node_id(s->front->o.topology) || n->state == TOPO_NODE_FENCED)
+        return true;
+    a->unanswered++;
+    *q = (struct question){.call = {.worker = s->aw->worker, .done = answered}, .session = s};
+    buf_put_lslice(&request, a->vhost);
+    buf_put_lslice(&request, s->user);
+    bus_call(s->front->o.bus, n->id, BUS_AMQP_USAGE, buf_slice(&request), ANSWER_WAIT_MS, &q->call);
+    buf_fini(&request);
+    return true;
+}
+
+static int64_t limit_of(struct amqp_session *s, enum counted what)
+{
+    const struct topology *v = amqp_session_view(s);
+
+    if (what == VHOST_CONNECTIONS)
+        return topo_limit(v, PARAMETER_VHOST_LIMITS, s->admission->vhost, "max-connections");
+    return topo_limit(v, PARAMETER_USER_LIMITS, s->user,
+                      what == USER_CHANNELS ? "max-channels" : "max-connections");
+}
+
+static int refuse(struct amqp_session *s, enum counted what, long long limit)
+{
+    if (what == VHOST_CONNECTIONS)
+        (void)amqp_connection_fail(
+            s, AMQP_NOT_ALLOWED,
+            "access to vhost '%.*s' refused for user '%.*s': connection limit (%lld) is reached",
+            SLICE_FMT(s->admission->vhost), SLICE_FMT(s->user), limit);
+    else if (what == USER_CONNECTIONS)
+        (void)amqp_connection_fail(
+            s, AMQP_NOT_ALLOWED,
+            "connection refused for user '%.*s': user connection limit (%lld) is reached", SLICE_FMT(s->user),
+            limit);
+    else
+        (void)amqp_connection_fail(
+            s, AMQP_NOT_ALLOWED,
+            "number of channels opened for user '%.*s' has reached the maximum allowed user limit of (%lld)",
+            SLICE_FMT(s->user), limit);
+    (void)amqp_limits_leave(s);
+    return ERR_LIMIT;
+}
+
+/* Counts a newcomer as each of first to last. */
+static int admit(struct amqp_session *s, enum counted first, enum counted last)
+{
+    struct amqp_admission *a = s->admission;
+    const struct topology *v = amqp_session_view(s);
+    bool asked = a->questions != NULL, limited = false;
+
+    if (a->unanswered != 0) {
+        amqp_session_park(s);
+        return AMQP_AGAIN;
+    }
+    mem_free(a->questions);
+    a->questions = NULL;
+    for (enum counted what = first; what <= last; what++) {
+        int64_t limit = limit_of(s, what);
+
+        if (!asked)
+            hold(s, what, 1);
+        if (limit >= 0 && a->total[what] > limit)
+            return refuse(s, what, limit);
+        limited |= limit >= 0;
+    }
+    if (asked || !limited || s->front->o.bus == NULL || s->aw->left_cluster)
+        return 0;
+    a->questions = mem_calloc(v->nodes.count + 1, sizeof(*a->questions));
+    topo_each_node(v, ask_node, s);
+    if (a->unanswered != 0) {
+        amqp_session_park(s);
+        return AMQP_AGAIN;
+    }
+    mem_free(a->questions);
+    a->questions = NULL;
+    return 0;
+}
+
+int amqp_limits_admit_connection(struct amqp_session *s, struct slice vhost)
+{
+    if (s->admission == NULL) {
+        s->admission = mem_zalloc(sizeof(*s->admission));
+        s->admission->vhost = slice_of(mem_strdup_slice(vhost), vhost.len);
+    }
+    return admit(s, VHOST_CONNECTIONS, USER_CONNECTIONS);
+}
+
+int amqp_limits_admit_channel(struct amqp_session *s)
+{
+    return s->admission == NULL ? 0 : admit(s, USER_CHANNELS, USER_CHANNELS);
+}
+
+void amqp_limits_channel_closed(struct amqp_session *s)
+{
+    if (s->admission != NULL)
+        hold(s, USER_CHANNELS, -1);
+}
+
+bool amqp_limits_leave(struct amqp_session *s)
+{
+    struct amqp_admission *a = s->admission;
+
+    if (a == NULL)
+        return true;
+    if (a->unanswered != 0)
+        return false;
+    for (enum counted what = VHOST_CONNECTIONS; what < COUNTED; what++)
+        hold(s, what, -a->held[what]);
+    mem_free(a->questions);
+    mem_free((void *)a->vhost.data);
+    mem_free(a);
+    s->admission = NULL;
+    return true;
+}
