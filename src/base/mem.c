@@ -32,8 +32,8 @@ size_t __sanitizer_get_current_allocated_bytes(void); /* mallinfo2 tells nothing
 #ifdef HAVE_JEMALLOC
 /* One arena to begin with; freed pages go back to the system after a second, by a thread of jemalloc's own. */
 const char *malloc_conf = "narenas:1,background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,"
-                          /* The sizes of entries and buckets, in runs of 512 instead of one page: jemalloc keeps 128 bytes a run. */
-                          "slab_sizes:32-32:4|48-48:6|64-64:8|128-128:8|4096-4096:4";
+                          /* The sizes of entries, buckets, leaves and chunks, in longer runs than its own: jemalloc keeps 128 bytes a run. */
+                          "slab_sizes:32-32:4|48-48:6|64-64:8|128-128:8|1024-1024:8|4096-4096:4|10240-10240:20";
 
 /* An arena that has grown past HUGE_FROM bytes asks for huge pages: a keyspace is read at random, and with pages of 4 KiB every
  * bucket and entry costs a walk of the page tables. Nothing here forks, so the reason to do without them (copies of 2 MiB for a

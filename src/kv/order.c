@@ -179,6 +179,37 @@ static void *insert_in_leaf(struct order *o, struct leaf *l, const struct order_
     return right;
 }
 
+/* A full leaf evens out with its emptier neighbour, so that it splits only between full ones: leaves are five
+ * sixths full then, not half to two thirds. True: items have moved. */
+static bool share(struct inner *in, uint32_t i)
+{
+    struct leaf *left, *right;
+    uint32_t keep;
+
+    if (in->at[i].count < LEAF_ITEMS || in->n == 1)
+        return false;
+    if (i + 1 == in->n || (i > 0 && in->at[i - 1].count < in->at[i + 1].count))
+        i--;
+    if (in->at[i].count + in->at[i + 1].count > 2 * (LEAF_ITEMS - 1))
+        return false;
+    left = in->at[i].node;
+    right = in->at[i + 1].node;
+    keep = (left->n + right->n) / 2;
+    if (left->n > keep) {
+        memmove(right->items + (left->n - keep), right->items, right->n * sizeof(right->items[0]));
+        memcpy(right->items, left->items + keep, (left->n - keep) * sizeof(left->items[0]));
+    } else {
+        memcpy(left->items + left->n, right->items, (keep - left->n) * sizeof(left->items[0]));
+        memmove(right->items, right->items + (keep - left->n),
+                (left->n + right->n - keep) * sizeof(right->items[0]));
+    }
+    right->n = left->n + right->n - keep;
+    left->n = keep;
+    in->at[i] = branch_to(left, 0);
+    in->at[i + 1] = branch_to(right, 0);
+    return true;
+}
+
 static void *insert(struct order *o, void *node, unsigned height, const struct order_item *item)
 {
     struct inner *in = node, *right = NULL;
@@ -188,6 +219,8 @@ static void *insert(struct order *o, void *node, unsigned height, const struct o
     if (height == 0)
         return insert_in_leaf(o, node, item);
     i = branch_for(in, item);
+    if (height == 1 && share(in, i))
+        i = branch_for(in, item);
     other.node = insert(o, in->at[i].node, height - 1, item);
     if (other.node == NULL) {
         in->at[i].first = first_of(in->at[i].node, height - 1);

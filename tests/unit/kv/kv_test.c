@@ -639,6 +639,10 @@ Test(order, stays_sound)
                 cr_assert_eq(kv_zset_add(&f.c, S("z"), &item, 1, 0, &done), 0);
             else
                 cr_assert_eq(kv_elements_remove(&f.c, S("z"), KV_ZSET, &item.member, 1, &removed), 0);
+            if (i == N - 1) { /* an item has 16 bytes: leaves are four fifths full, in whatever order they came */
+                kv_ref_find(f.kv, 0, S("z"), &r);
+                cr_assert_leq(order_bytes(((struct members *)entry_object(r.e))->order), N * 21, "%d", how);
+            }
             if (i % 997 == 0 && i != 2 * N - 1) {
                 kv_ref_find(f.kv, 0, S("z"), &r);
                 if (entry_encoding(r.e) == ENC_TABLE)
