@@ -55,6 +55,11 @@ def same_pairs(a: Value, b: Value) -> bool:
     return a == b or (are_lists(a, b) and sorted(pairs(a[1]), key=repr) == sorted(pairs(b[1]), key=repr))
 
 
+def same_text_order(a: Value, b: Value) -> bool:
+    """SORT ALPHA compares all bytes; Redis only those in front of the first zero."""
+    return a == b or (are_lists(a, b) and any(b"\0" in (word or b"") for _, word in a[1] + b[1]) and same_shape(a, b))
+
+
 def same_scan(a: Value, b: Value) -> bool:
     """All that there is, if it came at once."""
     if a[0] != "*" or b[0] != "*" or a[1][0] != ("$", b"0") or b[1][0] != ("$", b"0"):
@@ -122,6 +127,10 @@ def how(words: Words) -> Alike:
         names[1] = "*"
     if names[0].startswith("sort") and b"BY" in words:
         return same_kind if b"LIMIT" in words else same_set
+    if names[0].startswith("sort") and b"ALPHA" in words:
+        return same_text_order
+    if names[0] in ("expire", "pexpire") and (b"GT" in words or b"LT" in words):
+        return same_kind  # the same span as before is a later time only in a later millisecond
     if names[0].endswith("scan") and words[1 if names[0] == "scan" else 2] not in (b"0", b"-0", b"+0", b""):
         return same_kind
     return HOW.get("|".join(names)) or HOW.get(names[0] if names else "") or (lambda a, b: a == b)

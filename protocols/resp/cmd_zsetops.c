@@ -33,9 +33,7 @@ struct combination {
 
 static double score_of(const struct operand *o, struct slice value)
 {
-    double score = o->weight * (o->type == KV_SET ? 1 : zset_score(value));
-
-    return isnan(score) ? 0 : score;
+    return o->weight * (o->type == KV_SET ? 1 : zset_score(value)); /* 0 times inf is NaN */
 }
 
 static bool look_up(const struct operand *o, struct slice member, double *ret)
@@ -64,6 +62,8 @@ static void visit(struct slice member, struct slice value, void *arg)
 
     if (c->limit != 0 && c->found == c->limit)
         return;
+    if (isnan(score)) /* as in Redis: of the set that is walked; those of the others are left to join */
+        score = 0;
     if (c->op == UNION) {
         if (kv_scores_get(c->result, member, &other))
             score = join(c->aggregate, other, score);
