@@ -105,13 +105,20 @@ static bool read_expiration(struct amqp_channel *ch, struct slice text, int64_t 
 }
 
 /* user-id, expiration and CC/BCC must hold. False: the channel was failed. */
+static bool may_impersonate(const struct amqp_session *s)
+{
+    const struct topo_user *u = topo_user_find(amqp_session_view(s), s->user);
+
+    return u != NULL && topo_user_has_tag(u, "impersonator");
+}
+
 static bool check_properties(struct amqp_channel *ch, const struct amqp_properties *p,
                              int64_t *ret_expiration)
 {
     struct amqp_session *s = ch->session;
     const char *name, *type;
 
-    if (p->flags & AMQP_HAS_user_id && !slice_eq(p->user_id, s->user)) {
+    if (p->flags & AMQP_HAS_user_id && !slice_eq(p->user_id, s->user) && !may_impersonate(s)) {
         amqp_fail(ch, AMQP_PRECONDITION_FAILED,
                   "user_id property set to '%.*s' but authenticated user was '%.*s'", SLICE_FMT(p->user_id),
                   SLICE_FMT(s->user));

@@ -216,6 +216,8 @@ void queue_claims_told(struct queue_table *t, uint64_t id, uint64_t opened)
     if (q->spec.single_active && q->active != NULL)
         choose_active(q);
     queue_choose_successor(q);
+    if (q->adjusting)
+        queue_adjust(q);
     queue_bound_length(q);
     queue_end_if_unused(q);
     if (q->has_ttl && q->ready > 0)

@@ -261,7 +261,7 @@ void queue_producer_note(struct queue *q, int64_t id, int16_t epoch, int32_t seq
 void queue_bound_length(struct queue *q); /* drops what is over x-max-length */
 
 /* respec.c */
-void queue_adjust(struct queue *q);
+void queue_adjust(struct queue *q); /* one step towards its limits; ticks do the rest */
 
 /* consumer.c */
 void queue_grant(struct queue *q);

@@ -58,10 +58,9 @@ void queue_adjust(struct queue *q)
 {
     bool counted, trimmed = false;
 
-    if (q->failed != 0) {
-        q->adjusting = false;
+    q->adjusting = q->failed == 0;
+    if (q->failed != 0 || q->unclaimed)
         return;
-    }
     counted = recount(q);
     for (unsigned n = 0; n < STEP_MESSAGES && !trimmed; n++) {
         uint64_t before = q->ready;
@@ -70,6 +69,8 @@ void queue_adjust(struct queue *q)
         trimmed = q->ready == before;
     }
     q->adjusting = !counted || !trimmed;
+    if (q->adjusting)
+        queue_mark_timed(q, q->table->now_ms);
 }
 
 void queue_respec(struct queue *q, const struct queue_spec *spec, int64_t now_ms)
@@ -97,8 +98,6 @@ void queue_respec(struct queue *q, const struct queue_spec *spec, int64_t now_ms
         q->recount_end = 0;
     else if (was.max_length_bytes < 0 && q->bytes_inexact && q->rings == NULL)
         recount_begin(q);
-    q->adjusting = true;
     queue_adjust(q);
-    queue_mark_timed(q, now_ms);
     queue_mark_dirty(q);
 }

@@ -318,7 +318,7 @@ static int64_t due_at(const struct queue *q)
         due = q->next_expiry;
     if (q->spec.expires_ms >= 0 && q->consumer_count == 0 && !q->ending)
         due = MIN_OF(due, q->unused_since + q->spec.expires_ms);
-    if (q->adjusting)
+    if (q->adjusting && !q->unclaimed)
         due = t->now_ms;
     if (q->ending)
         due = MIN_OF(due, t->now_ms + RETRY_MS);
@@ -434,6 +434,8 @@ void queue_enter(struct queue_table *t, struct queue *q)
     /* A queue that never held anything has given nobody anything. */
     q->unclaimed = !q->spec.exclusive && queue_has_past(q) && t->options.ask_claims != NULL &&
                    t->options.ask_claims(t->options.arg, q->spec.id, q->opened);
+    if (q->ready > 0 && (q->spec.max_length >= 0 || q->spec.max_length_bytes >= 0))
+        queue_adjust(q); /* a policy may have lowered its limits while it was closed */
 }
 
 struct queue_replayed queue_table_replayed(const struct queue_table *t)

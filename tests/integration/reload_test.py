@@ -151,6 +151,35 @@ def long_message_is_refused(node):
         return True
 
 
+def amqp_refuses(node, step, words):
+    a = Amqp(node.ports["amqp"], timeout=5)
+    try:
+        step(a, next(names))
+        return False
+    except AmqpClosed as e:
+        assert words in e.text, e
+        return True
+    finally:
+        a.close()
+
+
+def declare_exchange(a, name):
+    a.method(1, 40, 10, b"\0\0" + shortstr(name) + shortstr("direct") + b"\0" + longstr(b""))
+    a.expect(40, 11)
+
+
+def keep_a_delivery(a, name, kept=[]):
+    """Asks the connection of the call before, whose delivery has grown older meanwhile."""
+    if not kept:
+        kept.append(Amqp(a.sock.getpeername()[1]))
+        kept[0].declare(name)
+        kept[0].publish(name, b"x")
+        kept[0].get(name)
+    holder = kept.pop()
+    holder.sync()
+    kept.append(holder)
+
+
 def debug_is_logged(node):
     before = node.log().count("amqp channel error")
     try:
@@ -179,6 +208,9 @@ ROWS = {
     "amqp.channel_max": ("33", lambda n: tune(n)[0] == 33),
     "amqp.message_max_bytes": ("2000", long_message_is_refused),
     "amqp.handshake_timeout": ("100ms", lambda n: closes(Stream(n.ports["amqp"], timeout=3))),
+    "amqp.consumer_timeout": ("100ms", lambda n: amqp_refuses(n, keep_a_delivery, "timed out")),
+    "amqp.max_queues": ("1", lambda n: amqp_refuses(n, Amqp.declare, "queue limit in cluster (1) is reached")),
+    "amqp.max_exchanges": ("1", lambda n: amqp_refuses(n, declare_exchange, "exchange limit of 1 is reached")),
     "kv.ack": ("quorum", write_waits_for_a_sync),
     "kv.snapshot_log_bytes": ("1MiB", snapshot_is_written),
     "log.fsync": ("always", write_waits_for_a_sync),

@@ -120,7 +120,7 @@ Test(amqp_session, the_queue_type_names_and_unbindings_are_taken_as_rabbitmq_tak
     declare(&c, "plain", "d", buf_slice(&args));
     client_expect_error(&c, 406,
                         "PRECONDITION_FAILED - inequivalent arg 'x-queue-type' for queue 'plain' in vhost '/': "
-                        "received the value 'quorum' of type 'longstr' but current is none");
+                        "received 'quorum' but current is 'classic'");
 
     declare(&c, "two\r\nlines", "", SLICE_NONE);
     cr_assert_eq(amqp_get_queue_declare_ok(client_expect(&c, 1, AMQP_ID_queue_declare_ok).payload, &ok), 0);

@@ -115,3 +115,43 @@ Test(rule, those_of_a_virtual_host_go_with_it)
     cr_assert(s.v.rules.count == 1 && !topo_rule_exists(&s.v, &queue));
     topo_state_free(&s);
 }
+
+static enum pattern_result match(const char *pattern, const char *name)
+{
+    struct rule_regex *r = rule_regex_new(slice_str(pattern), SLICE_LIT("a.b"), SLICE_LIT("/"), NULL);
+    enum pattern_result found;
+
+    cr_assert_not_null(r, "%s", pattern);
+    found = rule_regex_match(r, slice_str(name));
+    rule_regex_free(r);
+    return found;
+}
+
+Test(rule, patterns_of_the_first_release_keep_their_meaning_beside_those_of_rabbitmq)
+{
+    cr_assert_eq(match("\\<b\\>", "a b"), PATTERN_MATCHES);
+    cr_assert_eq(match("^a{,2}$", "aa"), PATTERN_MATCHES);
+    cr_assert_eq(match("^(?!amq\\.).*", "amq.topic"), PATTERN_MISSES);
+    cr_assert_eq(match("^(?!amq\\.).*", "mine"), PATTERN_MATCHES);
+    cr_assert_eq(match("^{username}-\\d+$", "a.b-12"), PATTERN_MATCHES);
+    cr_assert_eq(match("^{username}-\\d+$", "axb-12"), PATTERN_MISSES);
+}
+
+Test(rule, a_denial_holds_where_its_pattern_gives_up)
+{
+    struct access_rights *rights = access_rights_new(NULL, SLICE_LIT("ada"));
+    struct access_question q = {.kind = RULE_QUEUE, .operations = MAY_READ};
+    struct topo_rule r = on_topic("*");
+
+    r.kind = RULE_QUEUE;
+    access_rights_give(rights, &r, 0);
+    r.deny = true;
+    r.form = RULE_REGEX;
+    r.name = SLICE_LIT("^(\\w+)+$");
+    access_rights_give(rights, &r, 0);
+    q.name = SLICE_LIT("a-");
+    cr_assert(access_decide(rights, NULL, &q).allowed);
+    q.name = SLICE_LIT("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa-");
+    cr_assert_not(access_decide(rights, NULL, &q).allowed);
+    access_rights_free(rights);
+}

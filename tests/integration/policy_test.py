@@ -1,0 +1,138 @@
+"""Policies and limits through restarts, over the nodes of a cluster, and as gomsgctl shows them.
+compat-tests/amqp/administered.py has what they mean to a client."""
+
+import json
+import os
+import subprocess
+
+from amqp_cluster import amqp, confirmed_to, formed, move_leader, roles
+from node import BUILD, Node, eventually, run_tests
+from wire import Amqp, AmqpClosed, longstr, shortstr
+
+
+def ctl(node, *words, code=0):
+    argv = [os.path.join(BUILD, "gomsgctl"), "-d", node.data, "--json", *words]
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == code, (words, done.stdout, done.stderr)
+    return json.loads(done.stdout or "null") if code == 0 else done.stderr
+
+
+def fill(c, queue, n, body=b"0123456789"):
+    if not hasattr(c, "sent"):
+        c.confirm_select()
+        c.sent = 0
+    c.send(c.publish_bytes(queue, body) * n)
+    c.sent += n
+    assert confirmed_to(c, c.sent) == []
+
+
+def ready(c, queue):
+    return c.declare(queue, passive=True)[1]
+
+
+def refusal(func, *args):
+    try:
+        func(*args)
+    except AmqpClosed as e:
+        return e.text
+    return ""
+
+
+def gomsgctl_shows_what_was_set_and_says_what_is_wrong():
+    with Node() as node:
+        node.start()
+        Amqp(node.ports["amqp"]).declare("jobs")
+        ctl(node, "policy", "set", "/", "p", "^j", '{"max-length":9,"ha-mode":"all"}', "-1", "queues")
+        ctl(node, "operator-policy", "set", "/", "cap", "", '{"max-length":5}')
+        ctl(node, "limit", "set", "user", "guest", "max-channels", "7")
+        ctl(node, "limit", "set", "user", "guest", "max-connections", "8")
+        ctl(node, "limit", "clear", "user", "guest", "max-connections")
+        node.restart()
+        (row,) = ctl(node, "policy", "list", "/")
+        assert json.loads(row.pop("definition")) == {"max-length": 9, "ha-mode": "all"}
+        assert row == {"vhost": "/", "name": "p", "pattern": "^j", "apply_to": "queues", "priority": -1}
+        assert ctl(node, "policy", "explain", "/", "queue", "jobs") == {
+            "policy": "p",
+            "operator_policy": "cap",
+            "definition": '{"max-length":5,"ha-mode":"all"}',
+        }
+        assert ctl(node, "limit", "list") == [{"of": "user", "name": "guest", "limit": "max-channels", "value": 7}]
+        ctl(node, "operator-policy", "clear", "/", "cap")
+        assert ctl(node, "operator-policy", "list") == []
+        for words, text in (
+            (["policy", "set", "/", "p", "(", '{"expires":1}'], "pattern should be regular expression"),
+            (["policy", "set", "/", "p", "", '{"expires":0}'], "0 is not a valid queue expiry"),
+            (["policy", "set", "/", "p", "", "{"], "JSON object"),
+            (["policy", "set", "nowhere", "p", "", '{"expires":1}'], "no such virtual host"),
+            (["policy", "clear", "/", "none"], "no such policy"),
+            (["policy", "explain", "/", "exchange", "jobs"], "none of that name"),
+            (["limit", "set", "vhost", "/", "max-channels", "1"], "a vhost has"),
+            (["limit", "set", "vhost", "/", "max-queues", "many"], "should be a number"),
+            (["limit", "set", "user", "nobody", "max-channels", "1"], "no such user"),
+            (["vhost", "queue-type", "/", "odd"], "one of classic"),
+        ):
+            assert text in ctl(node, *words, code=1), words
+
+
+def policies_reach_queues_that_nobody_has_opened():
+    with Node() as node:
+        node.start()
+        c = Amqp(node.ports["amqp"])
+        for name in ("long", "stale", "forgotten"):
+            c.declare(name)
+            fill(c, name, 10)
+        node.restart()
+        ctl(node, "policy", "set", "/", "long", "^long", '{"max-length":3}')
+        ctl(node, "policy", "set", "/", "stale", "^stale", '{"message-ttl":1}')
+        ctl(node, "policy", "set", "/", "forgotten", "^forgotten", '{"expires":50}')
+        eventually(lambda: ctl(node, "vhost", "list")[0]["queues"] == 2)
+        c = Amqp(node.ports["amqp"])
+        eventually(lambda: (ready(c, "long"), ready(c, "stale")) == (3, 0))
+
+
+def a_policy_reaches_every_open_queue():
+    with Node() as node:
+        node.start()
+        c = Amqp(node.ports["amqp"])
+        names = ["q%d" % i for i in range(300)]
+        for name in names:  # transient, nowait
+            c.method(1, 50, 10, b"\0\0" + shortstr(name) + b"\x10" + longstr(b""))
+            c.send(c.publish_bytes(name, b"m") * 2)
+        c.sync()
+        ctl(node, "policy", "set", "/", "one", "", '{"max-length":1}')
+        eventually(lambda: {row["ready"] for row in ctl(node, "queues")} == {1})
+
+
+def policies_and_limits_hold_over_the_nodes():
+    with formed() as cluster:
+        q, leader, (a, b) = roles(cluster)
+        c = amqp(a)
+        c.declare(q)
+        fill(c, q, 10)
+        b.ctl("policy", "set", "/", "short", "", '{"max-length":4}')
+        eventually(lambda: ready(c, q) == 4)
+        move_leader(cluster, q, b)
+        fill(c, q, 10)
+        assert ready(c, q) == 4
+
+        b.ctl("limit", "set", "user", "rig", "max-channels", 2)
+        second = amqp(leader)
+        assert "maximum allowed user limit of (2)" in refusal(amqp, b)
+        b.ctl("limit", "clear", "user", "rig", "max-channels")
+        b.ctl("limit", "set", "vhost", "/", "max-connections", 2)
+        assert "connection limit (2) is reached" in refusal(amqp, b)
+        b.ctl("limit", "set", "vhost", "/", "max-queues", 1)
+        assert "queue limit in vhost '/' (1) is reached" in refusal(second.declare, "another")
+        leader.kill()  # its connections count no more
+        assert refusal(amqp, b) == ""
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            gomsgctl_shows_what_was_set_and_says_what_is_wrong,
+            policies_reach_queues_that_nobody_has_opened,
+            a_policy_reaches_every_open_queue,
+            policies_and_limits_hold_over_the_nodes,
+        ]
+    )
