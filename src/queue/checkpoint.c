@@ -10,7 +10,7 @@
  *
  *   4   "GMQC"
  *   4   CRC32C of everything behind it
- *   1   version = 2
+ *   1   version: 3 with the last section, else 2
  *   8   queue id
  *       uvarint S: the offset the next record gets
  *       uvarint M: the last reservation (rule 8)
@@ -21,6 +21,7 @@
  *           form 1: 256 bytes, bit i of byte i/8 set: live
  *           form 2: uvarint k, k x (uvarint gap, uvarint count) of live offsets, from the chunk's start
  *       uvarint n, n x producer: 8 id; 2 incarnation; 4 number of its last batch (rule 16). Version 1 ends before this
+ *       dead letters, counts of returns, times of expiry: extra.c
  *
  * Deleting goes by what was live at S, never by what was settled since: those acknowledgements may yet be
  * lost. */
@@ -32,9 +33,9 @@
 #include "base/crc32c.h"
 #include "base/diag.h"
 #include "base/fileio.h"
-#include "queue/internal.h"
+#include "queue/extra.h"
 
-#define CHECKPOINT_VERSION 2
+#define CHECKPOINT_VERSION 3
 #define PRODUCERS_MAX 65536
 #define CHECKPOINT_MAX (1u << 30)
 #define SEGMENTS_MAX 4096 /* dropped by one checkpoint */
@@ -113,20 +114,11 @@ static void encode_chunk(const struct ackmap *m, const struct ackmap_chunk *c, i
     }
 }
 
-void queue_checkpoint_encode(struct queue *q, struct buf *out)
+void queue_chunks_encode(const struct ackmap *m, struct buf *out)
 {
-    const struct ackmap *m = &q->acks;
     uint64_t chunks = 0;
     int64_t before = 0;
-    size_t start = out->len;
 
-    buf_put(out, "GMQC\0\0\0\0", 8);
-    buf_put_u8(out, CHECKPOINT_VERSION);
-    buf_put_be64(out, q->spec.id);
-    buf_put_uvarint(out, (uint64_t)m->end);
-    buf_put_uvarint(out, (uint64_t)q->reserve_logged);
-    buf_put_uvarint(out, q->bytes_inexact || q->unacked > 0 ? 0 : q->ready_bytes + 1);
-    buf_put_uvarint(out, m->live);
     for (uint32_t i = 0; i < m->count; i++)
         chunks += m->chunks[m->first + i].live != 0;
     buf_put_uvarint(out, chunks);
@@ -138,17 +130,34 @@ void queue_checkpoint_encode(struct queue *q, struct buf *out)
             continue;
         buf_put_uvarint(out, (uint64_t)(number - before));
         before = number;
-        if (c->bits == NULL && m->origin <= number * ACKMAP_CHUNK)
+        if (c->bits == NULL && m->origin <= number * ACKMAP_CHUNK && (number + 1) * ACKMAP_CHUNK <= m->end)
             buf_put_u8(out, 0);
         else
             encode_chunk(m, c, number, out);
     }
+}
+
+void queue_checkpoint_encode(struct queue *q, struct buf *out)
+{
+    const struct ackmap *m = &q->acks;
+    size_t start = out->len;
+
+    buf_put(out, "GMQC\0\0\0\0", 8);
+    buf_put_u8(out, q->extra != NULL ? CHECKPOINT_VERSION : 2);
+    buf_put_be64(out, q->spec.id);
+    buf_put_uvarint(out, (uint64_t)m->end);
+    buf_put_uvarint(out, (uint64_t)q->reserve_logged);
+    buf_put_uvarint(out, q->bytes_inexact || q->unacked > 0 ? 0 : q->ready_bytes + 1);
+    buf_put_uvarint(out, m->live);
+    queue_chunks_encode(m, out);
     buf_put_uvarint(out, q->producer_count);
     for (uint32_t i = 0; i < q->producer_count; i++) {
         buf_put_be64(out, (uint64_t)q->producers[i].id);
         buf_put_be16(out, (uint16_t)q->producers[i].epoch);
         buf_put_be32(out, (uint32_t)q->producers[i].sequence);
     }
+    if (q->extra != NULL)
+        queue_extra_encode(q, out);
     be32_put(out->data + start + 4, crc32c(0, out->data + start + 8, out->len - start - 8));
 }
 
@@ -190,6 +199,29 @@ static int decode_chunk(struct ackmap *m, int64_t number, struct reader *r, int6
     }
 }
 
+int queue_chunks_decode(struct ackmap *m, struct reader *r, uint64_t end)
+{
+    uint64_t chunks = reader_uvarint(r), first = 0, last = 0;
+    int err = 0;
+
+    for (uint64_t i = 0; i < chunks && err == 0; i++) {
+        uint64_t gap = reader_uvarint(r);
+
+        if (r->bad || (i > 0 && gap == 0) || gap > end || (last + gap) > end / ACKMAP_CHUNK) {
+            err = ERR_CORRUPT;
+            break;
+        }
+        last += gap;
+        first = i == 0 ? last : first;
+        if (last - first > SPAN_MAX) {
+            err = ERR_CORRUPT;
+            break;
+        }
+        err = decode_chunk(m, (int64_t)last, r, (int64_t)end);
+    }
+    return err;
+}
+
 static int decode_producers(struct queue *q, struct reader *r)
 {
     uint64_t n = reader_uvarint(r);
@@ -211,8 +243,8 @@ static int decode_producers(struct queue *q, struct reader *r)
 int queue_checkpoint_decode(struct queue *q, struct slice in)
 {
     struct reader r = reader_of(in);
-    struct ackmap m;
-    uint64_t end, reserve, bytes, live, chunks, first = 0, last = 0;
+    struct ackmap m, was;
+    uint64_t end, reserve, bytes, live;
     const uint8_t *magic = reader_take(&r, 4);
     uint32_t crc = reader_be32(&r);
     uint8_t version;
@@ -229,37 +261,29 @@ int queue_checkpoint_decode(struct queue *q, struct slice in)
     reserve = reader_uvarint(&r);
     bytes = reader_uvarint(&r);
     live = reader_uvarint(&r);
-    chunks = reader_uvarint(&r);
     if (r.bad || end > INT64_MAX >> 17 || reserve > INT64_MAX >> 8 || live > end)
         return ERR_CORRUPT;
     ackmap_init(&m, 0);
-    for (uint64_t i = 0; i < chunks && err == 0; i++) {
-        uint64_t gap = reader_uvarint(&r);
-
-        if (r.bad || (i > 0 && gap == 0) || gap > end || (last + gap) > end / ACKMAP_CHUNK) {
-            err = ERR_CORRUPT;
-            break;
-        }
-        last += gap;
-        first = i == 0 ? last : first;
-        if (last - first > SPAN_MAX) {
-            err = ERR_CORRUPT;
-            break;
-        }
-        err = decode_chunk(&m, (int64_t)last, &r, (int64_t)end);
-    }
+    err = queue_chunks_decode(&m, &r, end);
     q->producer_count = 0;
     if (err == 0 && version >= 2)
         err = decode_producers(q, &r);
+    if (err == 0)
+        ackmap_add_hole(&m, (int64_t)end);
+    was = q->acks;
+    q->acks = m; /* the last section is read against it */
+    queue_extra_free(q);
+    if (err == 0 && version >= 3)
+        err = queue_extra_decode(q, &r, (int64_t)end);
     if (err == 0 && (r.bad || reader_left(&r) != 0 || m.live != live))
         err = ERR_CORRUPT;
     if (err != 0) {
+        q->acks = was;
         ackmap_fini(&m);
+        queue_extra_free(q);
         return err;
     }
-    ackmap_add_hole(&m, (int64_t)end);
-    ackmap_fini(&q->acks);
-    q->acks = m;
+    ackmap_fini(&was);
     q->reserve_logged = (int64_t)reserve;
     q->ready_bytes = bytes == 0 ? 0 : bytes - 1;
     q->bytes_inexact = bytes == 0;
@@ -364,6 +388,7 @@ static int shorten(const char *path, uint64_t queue_id, int64_t end)
         err = queue_checkpoint_decode(&q, buf_slice(&bytes));
     if (err == 0) {
         ackmap_cut(&q.acks, end);
+        queue_extra_trim(&q, 0, end);
         q.bytes_inexact = true;
         buf_clear(&bytes);
         queue_checkpoint_encode(&q, &bytes);
@@ -371,6 +396,7 @@ static int shorten(const char *path, uint64_t queue_id, int64_t end)
     }
     ackmap_fini(&q.acks);
     mem_free(q.producers);
+    queue_extra_free(&q);
     buf_fini(&bytes);
     return err;
 }
@@ -422,7 +448,8 @@ int64_t *queue_checkpoint_dead(struct queue *q, size_t *ret_n)
 
     *ret_n = 0;
     for (size_t i = 0; i < n; i++)
-        if (!segments[i].active && segments[i].next <= q->acks.end && ackmap_count_live(&q->acks, segments[i].base, segments[i].next) == 0)
+        if (!segments[i].active && segments[i].next <= q->acks.end && ackmap_count_live(&q->acks, segments[i].base, segments[i].next) == 0 &&
+            !queue_letters_need(q, segments[i].base, segments[i].next))
             dead[(*ret_n)++] = segments[i].base;
     mem_free(segments);
     return dead;
@@ -446,6 +473,7 @@ unsigned queue_checkpoint_drop_dead(struct log *log, const char *data_dir, uint3
     }
     ackmap_fini(&q.acks);
     mem_free(q.producers);
+    queue_extra_free(&q);
     buf_fini(&bytes);
     mem_free(path);
     return dropped;
@@ -588,6 +616,7 @@ static struct queue_checkpoint_job *job_new(struct queue *q)
     j->end = log_end(q->log);
     j->path = path_of(q, "checkpoint");
     j->start = MIN_OF(ackmap_next_live(&q->acks, q->acks.origin), j->end);
+    j->start = MIN_OF(j->start, queue_letters_start(q));
     queue_checkpoint_encode(q, &j->bytes);
     j->drop = queue_checkpoint_dead(q, &j->drop_count);
     return j;
@@ -601,7 +630,7 @@ bool queue_checkpoint_due(const struct queue *q)
     if (!q->on_disk || q->bytes_since == 0)
         return false;
     return q->bytes_since >= limit || q->settled_since * q->average_size >= limit ||
-           (q->acks.live == 0 && log_bytes(q->log) >= limit / 2);
+           (q->acks.live == 0 && log_bytes(q->log) >= limit / 2 && !queue_has_letters(q));
 }
 
 void queue_checkpoint_tick(struct queue *q)
@@ -630,6 +659,8 @@ void queue_drop_settled(struct queue *q)
     int64_t start = ackmap_next_live(&q->acks, log_start(q->log)); /* below that it was looked before */
 
     start = MIN_OF(start, log_end(q->log));
+    if (GM_UNLIKELY(q->extra != NULL))
+        start = MIN_OF(start, queue_letters_start(q));
     if (start > log_start(q->log))
         log_advance_start(q->log, start);
 }

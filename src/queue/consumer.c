@@ -2,7 +2,7 @@
  * each in turn, as RabbitMQ deals them) without deciding which message, and it wakes no more consumers than
  * there are messages. */
 #include "base/fence.h"
-#include "queue/internal.h"
+#include "queue/extra.h"
 
 static uint32_t room_of(const struct queue_consumer *c)
 {
@@ -214,7 +214,9 @@ void queue_end(struct queue *q, enum queue_end reason)
     q->ending = true;
     q->ended_s = (uint32_t)(q->table->now_ms / 1000);
     queue_mark_timed(q, q->table->now_ms + QUEUE_END_AGAIN_S * 1000);
-    if (q->table->options.ended != NULL)
+    if (queue_has_letters(q)) /* they would go with its log */
+        q->extra->end_put_off = true;
+    else if (q->table->options.ended != NULL)
         q->table->options.ended(q->table->options.arg, q->spec.id, reason);
 }
 

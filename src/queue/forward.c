@@ -2,7 +2,7 @@
  *
  * A forwarded batch is one batch in the log whose header carries the producer's id, its incarnation and the batch's number, so that followers, checkpoints and the next leader know what came already. Producer ids are the
  * front ends' own (their node, its epoch, the worker), not Kafka's. */
-#include "queue/internal.h"
+#include "queue/extra.h"
 
 struct queue_producer *queue_producer_find(const struct queue *q, int64_t id)
 {
@@ -46,6 +46,11 @@ uint32_t queue_producers(const struct queue *q)
 bool queue_refuses_when_full(const struct queue *q)
 {
     return q->spec.overflow == QUEUE_REJECT_PUBLISH && (q->spec.max_length >= 0 || q->spec.max_length_bytes >= 0);
+}
+
+bool queue_refuses_into_letters(const struct queue *q)
+{
+    return q->spec.dead_letters && q->spec.dead_letters_refused;
 }
 
 /* Incarnations go round after 32,767: the later one is less than half of that ahead. */
@@ -136,16 +141,8 @@ static bool take_from_heap(struct queue_heap *h, int64_t offset)
 static bool take_from_rings(struct queue *q, int64_t offset)
 {
     for (unsigned p = 0; p <= q->spec.max_priority; p++) {
-        struct queue_ring *r = &q->rings[p];
-
-        for (uint32_t i = 0; i < r->count; i++) {
-            if (queue_entry_offset(queue_ring_at(r, i)) != offset)
-                continue;
-            for (; i + 1 < r->count; i++)
-                *queue_ring_at(r, i) = *queue_ring_at(r, i + 1);
-            r->count--;
+        if (queue_ring_remove(&q->rings[p], offset))
             return true;
-        }
     }
     return false;
 }
@@ -219,6 +216,8 @@ void queue_claims_told(struct queue_table *t, uint64_t id, uint64_t opened)
     queue_end_if_unused(q);
     if (q->has_ttl && q->ready > 0)
         queue_mark_timed(q, t->now_ms);
+    if (queue_extra_due(q) != INT64_MAX)
+        queue_mark_timed(q, queue_extra_due(q));
     queue_mark_dirty(q); /* grants */
     if (t->options.opened != NULL)
         t->options.opened(t->options.arg);

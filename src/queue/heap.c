@@ -96,9 +96,47 @@ struct queue_entry queue_ring_pop(struct queue_ring *r)
 
     DCHECK(r->count > 0);
     r->head = (r->head + 1) & (r->cap - 1);
-    if (--r->count == 0 && r->cap > 64)
+    for (r->count--; r->removed > 0 && queue_ring_at(r, 0)->removed; r->removed--, r->count--)
+        r->head = (r->head + 1) & (r->cap - 1);
+    if (r->count == 0 && r->cap > 64)
         queue_ring_fini(r);
     return e;
+}
+
+static void close_gaps(struct queue_ring *r)
+{
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0; i < r->count; i++) {
+        if (!queue_ring_at(r, i)->removed)
+            *queue_ring_at(r, kept++) = *queue_ring_at(r, i);
+    }
+    r->count = kept;
+    r->removed = 0;
+}
+
+bool queue_ring_remove(struct queue_ring *r, int64_t offset)
+{
+    uint32_t low = 0, high = r->count;
+
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+
+        if (queue_entry_offset(queue_ring_at(r, middle)) < offset)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    if (low == r->count || queue_entry_offset(queue_ring_at(r, low)) != offset || queue_ring_at(r, low)->removed)
+        return false;
+    if (low == 0) {
+        queue_ring_pop(r);
+        return true;
+    }
+    queue_ring_at(r, low)->removed = 1;
+    if (++r->removed > r->count / 2)
+        close_gaps(r);
+    return true;
 }
 
 void queue_ring_fini(struct queue_ring *r)

@@ -11,7 +11,7 @@
 struct queue_entry {
     uint64_t offset_flags; /* as in struct queue_handle */
     uint32_t size;         /* of the body */
-    uint32_t unused;
+    uint32_t removed;      /* in a ring: it only keeps its place */
 };
 
 static inline int64_t queue_entry_offset(const struct queue_entry *e)
@@ -35,6 +35,7 @@ void queue_heap_fini(struct queue_heap *h);
 struct queue_ring {
     struct queue_entry *entries; /* owned; cap is a power of two */
     uint32_t head, count, cap;
+    uint32_t removed; /* of `count`; never the first */
 };
 void queue_ring_push(struct queue_ring *r, struct queue_entry e);
 struct queue_entry queue_ring_pop(struct queue_ring *r); /* not empty */
@@ -42,6 +43,7 @@ static inline struct queue_entry *queue_ring_at(const struct queue_ring *r, uint
 {
     return &r->entries[(r->head + i) & (r->cap - 1)];
 }
+bool queue_ring_remove(struct queue_ring *r, int64_t offset); /* of ascending ones; false: it is not there */
 void queue_ring_fini(struct queue_ring *r);
 
 #endif

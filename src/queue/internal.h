@@ -2,7 +2,7 @@
  *
  * Invariants of a queue, `end` being the offset the next record will get:
  *   I1  acks.end <= end, and equal after a flush; offsets in [log_end, end) are in the pending batch.
- *   I2  acks.live == ready + unacked: a live message is ready or held by a channel.
+ *   I2  acks.live == ready + unacked: a live message is ready, or held by a channel or for a delayed retry.
  *   I3  ready == heap.count + sum of rings + live offsets at or above head.
  *   I4  head <= end; a live message below head is in the heap, in a ring, or unacked.
  *   I5  granted == sum over consumers of c->granted.
@@ -66,6 +66,7 @@ struct queue_reader {
 };
 
 struct queue_checkpoint_job;
+struct queue_extra;
 struct queue_frozen;
 
 struct queue {
@@ -96,6 +97,7 @@ struct queue {
     struct log *log;
     struct ackmap acks;
     struct queue_pending *pending; /* NULL: nothing gathered */
+    struct queue_extra *extra;     /* owned; NULL: it needs none (extra.h) */
 
     int64_t head;                  /* the cursor: everything below was passed */
     int64_t cursor_batch;          /* base of the batch the cursor is in, -1: none; */
@@ -247,12 +249,18 @@ void queue_drop_head(struct queue *q);
 int64_t queue_expiry_of(const struct queue *q, const struct queue_entry *e, const struct record *r, const struct queue_message_view *m);
 /* Settles what has expired at the head. */
 void queue_expire_head(struct queue *q, int64_t now_ms);
+void queue_expired(struct queue *q, int64_t offset); /* one that is no longer ready */
+/* Reading for expiry has failed; with ERR_AGAIN the span is warmed. */
+void queue_expiry_stopped(struct queue *q, int err, const struct log_span *cold);
 /* Rebuilds what is ready from the live offsets, all of which are ready: after recovery. */
 int queue_rebuild_ready(struct queue *q);
 
 /* forward.c */
 struct queue_producer *queue_producer_find(const struct queue *q, int64_t id);
 void queue_producer_note(struct queue *q, int64_t id, int16_t epoch, int32_t sequence, int32_t taken);
+
+/* settle.c */
+void queue_requeue(struct queue *q, const struct queue_handle *h); /* it is ready again */
 
 /* publish.c */
 void queue_bound_length(struct queue *q); /* drops what is over x-max-length */
@@ -279,6 +287,8 @@ int queue_checkpoint_write(struct queue *q, bool durable); /* at once; backgroun
 int queue_checkpoint_put(struct queue *q, struct slice bytes, int64_t end, bool durable); /* one that was encoded, with its S; background */
 /* Bases of the sealed segments below S without a live message there; owned by the caller. */
 int64_t *queue_checkpoint_dead(struct queue *q, size_t *ret_n);
+void queue_chunks_encode(const struct ackmap *m, struct buf *out);
+int queue_chunks_decode(struct ackmap *m, struct reader *r, uint64_t end); /* into an empty one that begins at 0 */
 int queue_checkpoint_decode(struct queue *q, struct slice in);
 void queue_drop_settled(struct queue *q); /* memory logs: give back what lies below the first live message */
 

@@ -13,6 +13,8 @@ size_t queue_message_encode(const struct queue_message *m, int64_t now_ms,
     CHECK(m->exchange.len <= 255 && m->routing_key.len <= 255);
     if (m->persistent)
         flags |= QUEUE_MESSAGE_PERSISTENT;
+    if (m->died)
+        flags |= QUEUE_MESSAGE_DIED;
     if (m->expiration_ms >= 0) {
         flags |= QUEUE_MESSAGE_EXPIRES;
         p += uvarint_put(p, (uint64_t)now_ms + (uint64_t)m->expiration_ms);
@@ -58,7 +60,8 @@ int queue_message_decode(struct slice value, struct queue_message_view *ret)
     ret->exchange = reader_lslice(&r);
     ret->routing_key = reader_lslice(&r);
     ret->properties = reader_lslice(&r);
-    if (r.bad || (ret->flags & ~QUEUE_MESSAGE_FLAGS) || ret->exchange.len > 255 || ret->routing_key.len > 255)
+    if (r.bad || (ret->flags & ~(QUEUE_MESSAGE_FLAGS | QUEUE_MESSAGE_DIED)) || ret->exchange.len > 255 ||
+        ret->routing_key.len > 255)
         return ERR_CORRUPT;
     ret->body = slice_of(r.p, reader_left(&r));
     return 0;

@@ -1,7 +1,8 @@
 /* The message record: the value of a QUEUE_MESSAGE effect. Its key is the kind and database 0 with an empty
  * name; its record timestamp is the time of publishing, which x-message-ttl counts from.
  *
- *   u8       flags: 1 persistent (delivery-mode 2), 2 expires, 4 has a priority; other bits zero
+ *   u8       flags: 1 persistent (delivery-mode 2), 2 expires, 4 has a priority, 16 was dead-lettered;
+ *            other bits zero
  *   uvarint  expire_at_ms            when flag 2: absolute, from the property `expiration`
  *   u8       priority                when flag 4
  *   lslice   exchange
@@ -23,7 +24,8 @@ enum {
     QUEUE_MESSAGE_PERSISTENT = 1,
     QUEUE_MESSAGE_EXPIRES = 2,
     QUEUE_MESSAGE_PRIORITY = 4,
-    QUEUE_MESSAGE_FLAGS = 7,
+    QUEUE_MESSAGE_FLAGS = 7, /* those that a publisher can set */
+    QUEUE_MESSAGE_DIED = 16, /* from level 3 on */
 };
 
 /* What a publisher hands over; everything is borrowed for the call. */
@@ -34,6 +36,7 @@ struct queue_message {
     const struct slice *body; /* in pieces, as the frames came */
     size_t body_count;
     bool persistent;
+    bool died;             /* its x-death header is the server's own */
     uint8_t priority;      /* 0: none */
     int64_t expiration_ms; /* relative, from the property `expiration`; -1: none. 0: expires unless it can be
                               delivered at once */

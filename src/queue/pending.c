@@ -2,7 +2,7 @@
  * order, then all settled offsets as one effect of ranges; one batch (P17, P24). */
 #include <stdlib.h>
 
-#include "queue/internal.h"
+#include "queue/extra.h"
 
 #define POOL_MAX 16
 #define POOL_BYTES_MAX (256u << 10)
@@ -122,6 +122,8 @@ static void take_back(struct queue *q, struct queue_pending *p)
 
     CHECK(q->ready >= gone);
     q->ready -= gone;
+    if (q->extra != NULL)
+        queue_dead_trim(q->extra, 0, p->base);
     if (q->rings != NULL)
         for (unsigned i = 0; i <= q->spec.max_priority; i++) {
             struct queue_ring *r = &q->rings[i];
@@ -159,6 +161,8 @@ static int append(struct queue *q, struct queue_pending *p)
 
     if (p->range_count > 0)
         add_ack_effect(q, p);
+    if (GM_UNLIKELY(q->extra != NULL) && q->extra->dead_unlogged > 0)
+        queue_dead_log(q);
     if (p->batch.count == 0)
         return 0;
     q->bytes_since += p->batch.bytes.len;
@@ -166,6 +170,8 @@ static int append(struct queue *q, struct queue_pending *p)
     if (err != 0)
         return err;
     CHECK(base == p->base);
+    if (GM_UNLIKELY(q->extra != NULL))
+        q->extra->dead_unlogged = 0;
     return 0;
 }
 

@@ -1,6 +1,6 @@
 /* Publishing. */
 #include "base/budget.h"
-#include "queue/internal.h"
+#include "queue/extra.h"
 
 #define PARTS_ON_STACK 16
 #define PENDING_BYTES_MAX (1u << 20) /* a batch larger than this is written at once */
@@ -89,7 +89,7 @@ void queue_bound_length(struct queue *q)
         queue_drop_head(q);
 }
 
-static void note_expiry(struct queue *q, const struct queue_message *m, int64_t offset)
+static void note_expiry(struct queue *q, const struct queue_message *m, int64_t offset, size_t size)
 {
     int64_t at = INT64_MAX;
 
@@ -100,6 +100,10 @@ static void note_expiry(struct queue *q, const struct queue_message *m, int64_t 
     if (at == INT64_MAX)
         return;
     q->ttl_end = offset + 1;
+    if (m->expiration_ms > 0 || q->rings != NULL) { /* it may be due before the head */
+        queue_note_expiry(q, offset, at, size);
+        queue_mark_timed(q, at);
+    }
     if (!q->has_ttl || q->ready == 0) {
         q->has_ttl = true;
         q->next_expiry = 0;
@@ -113,6 +117,8 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     uint8_t head[QUEUE_MESSAGE_HEAD_MAX];
     struct queue_pending *p;
     bool lives = (q->spec.message_ttl_ms != 0 && m->expiration_ms != 0) || is_awaited(q);
+    struct queue_message delayed;
+    bool refused = false;
     int64_t offset;
     size_t n, size = 0;
     int err;
@@ -122,8 +128,17 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
         return q->failed;
     if (!q->forwarding && (err = queue_lacks_room(q)) != 0)
         return err;
-    if (q->spec.overflow == QUEUE_REJECT_PUBLISH && !q->unclaimed && is_full(q))
-        return ERR_LIMIT;
+    if (q->spec.overflow == QUEUE_REJECT_PUBLISH && !q->unclaimed && is_full(q)) {
+        if (!queue_refuses_into_letters(q))
+            return ERR_LIMIT;
+        refused = true;
+    }
+    if (GM_UNLIKELY(q->spec.delay_of != NULL)) {
+        delayed = *m;
+        delayed.expiration_ms = MAX_OF(q->spec.delay_of(m->properties), 1);
+        m = &delayed;
+        lives = true;
+    }
     if (q->pending != NULL && !q->forwarding && q->pending->batch.bytes.len > PENDING_BYTES_MAX) {
         err = queue_flush(q);
         if (err != 0)
@@ -135,10 +150,15 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
         parts = mem_alloc((m->body_count + QUEUE_MESSAGE_PARTS) * sizeof(*parts));
     p = queue_pending_open(q);
     n = queue_message_encode(m, p->fx.now_ms, head, parts);
-    effect_add_parts(&p->fx, EFFECT_QUEUE_MESSAGE, QUEUE_LOG_DB, SLICE_NONE, parts, n);
+    effect_add_parts(&p->fx, refused ? EFFECT_QUEUE_REFUSED : EFFECT_QUEUE_MESSAGE, QUEUE_LOG_DB, SLICE_NONE, parts, n);
     if (parts != on_stack)
         mem_free(parts);
     offset = p->base + p->batch.count - 1;
+    if (GM_UNLIKELY(refused)) {
+        ackmap_add_settled(&q->acks, offset);
+        queue_add_dead(q, offset, QUEUE_MAXLEN);
+        return ERR_LIMIT;
+    }
     p->messages++;
     ackmap_add_live(&q->acks, offset);
     q->published++;
@@ -147,12 +167,11 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     if (!lives) { /* a TTL of 0, and nobody to take it at once */
         if (q->rings != NULL)
             q->head = offset + 1;
-        q->expired++;
-        queue_settle_one(q, offset);
+        queue_expired(q, offset);
         return 0;
     }
     p->bytes += size;
-    note_expiry(q, m, offset);
+    note_expiry(q, m, offset, size);
     q->ready++;
     q->ready_bytes += size;
     q->average_size = q->average_size == 0

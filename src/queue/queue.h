@@ -82,6 +82,9 @@ struct queue_table_options {
      * its last leader. True: they are being asked, and queue_claims_told follows. Under the lock; may
      * only post. NULL: nobody can hold any. */
     bool (*ask_claims)(void *arg, uint64_t queue_id, uint64_t opened);
+    /* A queue has dead letters to be routed or carried (letters.h). Not again for this opening of it until
+     * queue_letters_rest. Under the lock; may only post. */
+    void (*letters)(void *arg, uint64_t queue_id, uint64_t opened, bool exclusive);
     int32_t (*epoch)(void *arg); /* of the partition. NULL: always 0 */
 };
 
@@ -173,6 +176,7 @@ struct queue_replayed queue_table_replayed(const struct queue_table *t);
 /* ---- queues ---------------------------------------------------------------------------------- */
 
 enum queue_overflow { QUEUE_DROP_HEAD, QUEUE_REJECT_PUBLISH };
+enum { QUEUE_RETRY_FAILED = 1, QUEUE_RETRY_RETURNED = 2 };
 
 struct queue_spec {
     uint64_t id; /* the topology's, never reused */
@@ -185,6 +189,14 @@ struct queue_spec {
     int64_t expires_ms;       /* x-expires; -1 none */
     int64_t max_length;       /* x-max-length, ready messages; -1 none */
     int64_t max_length_bytes; /* x-max-length-bytes, bodies of ready messages; -1 none */
+    bool dead_letters;         /* what is rejected, expires or is dropped goes on (letters.h) */
+    bool dead_letters_refused; /* and what QUEUE_REJECT_PUBLISH refuses */
+    bool counts_returns;       /* the next three need it */
+    uint8_t retry;             /* QUEUE_RETRY_*: the returns that wait before they are ready again */
+    int64_t retry_min_ms, retry_max_ms; /* above 0 with `retry` */
+    int64_t delivery_limit;    /* x-delivery-limit; -1 none */
+    /* Of a queue that only makes messages wait: for how long, in place of their expiration. Else NULL. */
+    int64_t (*delay_of)(struct slice properties);
 };
 void queue_spec_init(struct queue_spec *s, uint64_t id); /* id, all limits none */
 
@@ -249,6 +261,7 @@ int32_t queue_forward_taken(const struct queue *q, int64_t producer, int32_t seq
 void queue_producers_forget(struct queue *q, bool (*ended)(void *arg, int64_t id), void *arg);
 uint32_t queue_producers(const struct queue *q);
 bool queue_refuses_when_full(const struct queue *q); /* x-overflow: reject-publish */
+bool queue_refuses_into_letters(const struct queue *q); /* ... reject-publish-dlx */
 
 /* ---- consumers ------------------------------------------------------------------------------- */
 /* Embedded in what the front end keeps for a consumer. Messages are granted in turn among those with credit,
@@ -323,6 +336,7 @@ struct queue_delivery {
     int64_t timestamp_ms;                                 /* of publishing */
     uint32_t delivery_count; /* earlier deliveries, at most 127 counted; after a restart unknown (1 when
                                 redelivered) */
+    uint32_t returns, failures; /* with queue_spec.counts_returns: how often it came back, and as a failure */
     bool redelivered;
 };
 
@@ -368,7 +382,16 @@ bool queue_awaits_claims(const struct queue *q);
 void queue_claims_told(struct queue_table *t, uint64_t id, uint64_t opened);
 
 /* ---- settling -------------------------------------------------------------------------------- */
-enum queue_settle { QUEUE_ACK, QUEUE_REQUEUE, QUEUE_DISCARD /* reject, nack without requeue */ };
+enum queue_settle {
+    QUEUE_ACK,
+    QUEUE_REQUEUE,
+    QUEUE_DISCARD, /* reject, nack without requeue */
+    QUEUE_RETURN,  /* nack with requeue: as QUEUE_REQUEUE, but no failure to delayed retries; from level 3 on */
+};
+static inline bool queue_settle_keeps(enum queue_settle how)
+{
+    return how == QUEUE_REQUEUE || how == QUEUE_RETURN;
+}
 /* Settles n deliveries of this queue; c is the consumer that took them, NULL for basic.get or a consumer that
  * is gone. Requeued messages are ready again at their position, redelivered. The caller asks once for a
  * delivery. */

@@ -1,5 +1,5 @@
 /* Which message is next, and leaving the ready ones: taken, dropped, expired. */
-#include "queue/internal.h"
+#include "queue/extra.h"
 
 #define LOOK_MS 100
 
@@ -90,6 +90,13 @@ bool queue_settle_one(struct queue *q, int64_t offset)
     return true;
 }
 
+void queue_expired(struct queue *q, int64_t offset)
+{
+    q->expired++;
+    queue_settle_one(q, offset);
+    queue_died(q, offset, QUEUE_EXPIRED);
+}
+
 static void lose_bytes(struct queue *q, uint64_t size)
 {
     q->ready_bytes -= MIN_OF(q->ready_bytes, size);
@@ -134,6 +141,7 @@ void queue_drop_head(struct queue *q)
         q->dropped++;
         lose_bytes(q, e.size);
         queue_settle_one(q, queue_entry_offset(&e));
+        queue_died(q, queue_entry_offset(&e), QUEUE_MAXLEN);
         return;
     }
     n = queue_next_ready(q, INT64_MAX);
@@ -165,6 +173,7 @@ void queue_drop_head(struct queue *q)
     queue_next_take(q, &n);
     q->dropped++;
     queue_settle_one(q, queue_entry_offset(&n.entry));
+    queue_died(q, queue_entry_offset(&n.entry), QUEUE_MAXLEN);
 }
 
 /* A TTL of 0 means "expires unless a consumer takes it at once" (queue_publish has looked for one), and at once takes a moment. What came back had that moment. */
@@ -202,6 +211,8 @@ static void warm_done(struct queue_job *job)
         q->warm = NULL;
         q->tick_cold = true;
         queue_mark_timed(q, 0);
+        if (q->spec.dead_letters)
+            queue_letters_tell(q); /* routing goes on with expiry at once */
     }
     mem_free(w);
 }
@@ -234,11 +245,15 @@ void queue_expire_head(struct queue *q, int64_t now_ms)
             break;
         queue_next_take(q, &n);
         lose_bytes(q, m.body.len);
-        q->expired++;
-        queue_settle_one(q, queue_entry_offset(&n.entry));
+        queue_expired(q, queue_entry_offset(&n.entry));
     }
     queue_reader_close(&r);
     q->tick_cold = false;
+    queue_expiry_stopped(q, err, &cold);
+}
+
+void queue_expiry_stopped(struct queue *q, int err, const struct log_span *cold)
+{
     if (err == ERR_AGAIN) {
         struct warm_job *w = mem_zalloc(sizeof(*w));
 
@@ -246,7 +261,7 @@ void queue_expire_head(struct queue *q, int64_t now_ms)
         w->job.done = warm_done;
         w->table = q->table;
         w->queue_id = q->spec.id;
-        w->span = cold;
+        w->span = *cold;
         q->warm = &w->job;
         queue_submit(q->table, &w->job);
     } else if (err != 0 && err != ERR_NOFILE) {
@@ -297,6 +312,8 @@ int queue_rebuild_ready(struct queue *q)
 
             queue_ring_push(&q->rings[p],
                             (struct queue_entry){(uint64_t)o << 16 | p, (uint32_t)m.body.len, 0});
+            if (q->spec.message_ttl_ms >= 0) /* the oldest is not the head */
+                queue_note_expiry(q, o, record.timestamp + q->spec.message_ttl_ms, m.body.len);
         }
     }
     queue_reader_close(&r);

@@ -1,7 +1,7 @@
 /* Opening a queue's log: the checkpoint, then every record behind it. All that is live is ready again; what
  * may have been delivered says so (rule 8). */
 #include "base/diag.h"
-#include "queue/internal.h"
+#include "queue/extra.h"
 
 #define WINDOW (256u << 10)
 
@@ -38,6 +38,8 @@ static int apply(struct queue *q, const struct record *record, int32_t *messages
             return err;
         ackmap_add_live(&q->acks, record->offset);
         ++*messages;
+        if (m.expire_at_ms > record->timestamp)
+            queue_note_expiry(q, record->offset, m.expire_at_ms, m.body.len);
         q->average_size = (uint32_t)MIN_OF(m.body.len, 1u << 20) + 64;
         return 0;
     case EFFECT_QUEUE_ACK:
@@ -53,7 +55,7 @@ static int apply(struct queue *q, const struct record *record, int32_t *messages
     case EFFECT_NOOP:
         break;
     default:
-        return ERR_CORRUPT;
+        err = queue_extra_apply(q, &e, record->offset);
     }
     ackmap_add_settled(&q->acks, record->offset);
     return err;
@@ -142,6 +144,7 @@ void queue_follow_start(struct queue *q)
     (void)ackmap_settle_range(&q->acks, q->acks.origin, MIN_OF(start, q->acks.end));
     if (q->acks.end < start)
         ackmap_add_hole(&q->acks, start);
+    queue_extra_trim(q, start, INT64_MAX);
 }
 
 /* What this node kept while it followed, when the log still holds all of that. */
@@ -158,6 +161,8 @@ static bool take_followed(struct queue *q)
         q->producer_count = f->producer_count;
         q->producer_cap = f->producer_cap;
         f->producers = NULL;
+        q->extra = f->extra;
+        f->extra = NULL;
         q->reserve_logged = f->reserve_logged;
         q->average_size = f->average_size;
         q->checkpoint_end = f->checkpoint_end;
@@ -185,6 +190,7 @@ int queue_recover(struct queue *q)
         diag_warn("a queue's log ends before its checkpoint: the tail was lost",
                   "dir=%s end=%lld checkpoint=%lld", log_dir(q->log), (long long)end, (long long)q->acks.end);
         ackmap_cut(&q->acks, end);
+        queue_extra_trim(q, 0, end);
         q->bytes_inexact = true;
         /* What is appended next is not what the checkpoint knows by these offsets: after another crash it would be believed. */
         err = queue_checkpoint_write(q, true);
@@ -197,6 +203,7 @@ int queue_recover(struct queue *q)
         if (err != 0)
             return err;
         ackmap_add_hole(&q->acks, end);
+        queue_extra_trim(q, log_start(q->log), INT64_MAX);
     }
     q->redeliver_below = MIN_OF(q->reserve_logged, end);
     q->reserve_end = q->reserve_logged > 0 ? end : 0;

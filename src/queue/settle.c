@@ -1,7 +1,7 @@
 /* Settling deliveries, and purging. */
-#include "queue/internal.h"
+#include "queue/extra.h"
 
-static void requeue(struct queue *q, const struct queue_handle *h)
+void queue_requeue(struct queue *q, const struct queue_handle *h)
 {
     uint32_t count = (uint32_t)(h->offset_flags & QUEUE_HANDLE_COUNT) >> 8;
     struct queue_entry e = {.size = h->size};
@@ -18,21 +18,36 @@ static void requeue(struct queue *q, const struct queue_handle *h)
     q->ready_bytes += h->size;
 }
 
+/* False: it is not ready yet, and goes on counting as unacked. */
+static bool come_back(struct queue *q, const struct queue_handle *h, enum queue_settle how)
+{
+    enum queue_fate fate = q->spec.counts_returns ? queue_count_return(q, h, how) : QUEUE_FATE_READY;
+
+    if (fate == QUEUE_FATE_READY) {
+        queue_requeue(q, h);
+    } else if (fate == QUEUE_FATE_DEAD) {
+        q->dropped++;
+        queue_settle_one(q, queue_handle_offset(h));
+        queue_died(q, queue_handle_offset(h), QUEUE_DELIVERY_LIMIT);
+    }
+    return fate != QUEUE_FATE_WAITS;
+}
+
 void queue_settle(struct queue *q, struct queue_consumer *c, enum queue_settle how,
                   const struct queue_handle *handles, size_t n)
 {
-    if (how == QUEUE_REQUEUE && q->spec.message_ttl_ms == 0) /* it was delivered at once, and not kept */
-        how = QUEUE_DISCARD;
+    bool keeps = queue_settle_keeps(how) && q->spec.message_ttl_ms != 0; /* else it was delivered at once, and not kept */
+
     for (size_t i = 0; i < n && q->unacked != 0; i++) {
         int64_t offset = queue_handle_offset(&handles[i]);
 
-        if (how != QUEUE_REQUEUE) {
+        if (!keeps) {
             if (!queue_settle_one(q, offset))
                 continue;
             q->acked += how == QUEUE_ACK;
-        } else if (ackmap_is_live(&q->acks, offset)) {
-            requeue(q, &handles[i]);
-        } else {
+            if (GM_UNLIKELY(how != QUEUE_ACK))
+                queue_died(q, offset, how == QUEUE_DISCARD ? QUEUE_REJECTED : QUEUE_EXPIRED);
+        } else if (!ackmap_is_live(&q->acks, offset) || !come_back(q, &handles[i], how)) {
             continue;
         }
         q->unacked--;
@@ -41,7 +56,7 @@ void queue_settle(struct queue *q, struct queue_consumer *c, enum queue_settle h
         c->unsettled -= (uint32_t)MIN_OF((size_t)c->unsettled, n);
         queue_turn_update(c);
     }
-    if (how == QUEUE_REQUEUE)
+    if (keeps)
         queue_bound_length(q);
     queue_mark_dirty(q);
 }
@@ -57,8 +72,11 @@ uint64_t queue_purge(struct queue *q)
         for (unsigned p = 0; p <= q->spec.max_priority; p++) {
             struct queue_ring *r = &q->rings[p];
 
-            for (uint32_t i = 0; i < r->count; i++, seen++)
-                queue_settle_one(q, queue_entry_offset(queue_ring_at(r, i)));
+            for (; r->count > 0; seen++) {
+                struct queue_entry e = queue_ring_pop(r);
+
+                queue_settle_one(q, queue_entry_offset(&e));
+            }
             queue_ring_fini(r);
         }
     if (seen < n) { /* from the cursor on everything was ready: one range */
@@ -76,5 +94,5 @@ uint64_t queue_purge(struct queue *q)
     q->ready_bytes = 0;
     q->bytes_inexact = false;
     queue_mark_dirty(q);
-    return n;
+    return n + queue_retries_purge(q);
 }

@@ -1,5 +1,5 @@
 /* The table: queues by id, what is dirty, what is timed. */
-#include "queue/internal.h"
+#include "queue/extra.h"
 
 #include <stdio.h>
 #include <sys/stat.h>
@@ -199,6 +199,7 @@ void queue_free(struct queue *q)
             queue_ring_fini(&q->rings[p]);
     mem_free(q->rings);
     mem_free(q->producers);
+    queue_extra_free(q);
     buf_fini(&q->own_window);
     queue_frozen_free(q->frozen);
     mem_free(q);
@@ -316,6 +317,8 @@ static int64_t due_at(const struct queue *q)
 
     if (q->has_ttl && q->ready > 0 && q->warm == NULL && !q->unclaimed)
         due = q->next_expiry;
+    if (q->warm == NULL && !q->unclaimed)
+        due = MIN_OF(due, queue_extra_due(q));
     if (q->spec.expires_ms >= 0 && q->consumer_count == 0 && !q->ending)
         due = MIN_OF(due, q->unused_since + q->spec.expires_ms);
     if (q->ending)
@@ -329,8 +332,7 @@ static int64_t due_at(const struct queue *q)
 
 static void tick_queue(struct queue *q, int64_t now_ms)
 {
-    if (!q->unclaimed)
-        queue_expire_head(q, now_ms);
+    queue_expire(q, now_ms);
     if (q->ending && (uint32_t)(now_ms / 1000) - q->ended_s >= QUEUE_END_AGAIN_S) {
         q->ending = false; /* the topology had no controller, say */
         queue_end_if_unused(q);
@@ -391,7 +393,8 @@ uint64_t queue_table_count(const struct queue_table *t)
 void queue_spec_init(struct queue_spec *s, uint64_t id)
 {
     *s = (struct queue_spec){
-        .id = id, .message_ttl_ms = -1, .expires_ms = -1, .max_length = -1, .max_length_bytes = -1};
+        .id = id, .message_ttl_ms = -1, .expires_ms = -1, .max_length = -1, .max_length_bytes = -1,
+        .delivery_limit = -1};
 }
 
 static _Atomic uint64_t openings;
@@ -427,6 +430,7 @@ void queue_enter(struct queue_table *t, struct queue *q)
         queue_mark_timed(q, q->unused_since + q->spec.expires_ms);
     if (q->has_ttl && q->ready > 0)
         queue_mark_timed(q, t->now_ms);
+    queue_extra_enter(q);
     /* A queue that never held anything has given nobody anything. */
     q->unclaimed = !q->spec.exclusive && queue_has_past(q) && t->options.ask_claims != NULL &&
                    t->options.ask_claims(t->options.arg, q->spec.id, q->opened);
@@ -491,14 +495,16 @@ void queue_touch(struct queue *q, int64_t now_ms)
 void queue_info(const struct queue *q, struct queue_info *ret)
 {
     size_t memory = sizeof(*q) + ackmap_memory(&q->acks) + q->heap.cap * sizeof(struct queue_entry);
+    uint64_t waiting = q->extra == NULL ? 0 : MIN_OF(q->unacked, q->extra->retries.count);
 
+    memory += queue_extra_memory(q);
     if (q->rings != NULL)
         for (unsigned p = 0; p <= q->spec.max_priority; p++)
             memory += sizeof(*q->rings) + q->rings[p].cap * sizeof(struct queue_entry);
     *ret = (struct queue_info){
         .id = q->spec.id,
         .ready = q->ready,
-        .unacked = q->unacked,
+        .unacked = q->unacked - waiting,
         .consumers = q->consumer_count,
         .log_bytes = log_bytes(q->log),
         .memory_bytes = memory,

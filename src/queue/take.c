@@ -1,5 +1,5 @@
 /* Delivering: consumers' takes and basic.get. */
-#include "queue/internal.h"
+#include "queue/extra.h"
 
 #define READ_MIN (8u << 10)
 #define READ_MAX (256u << 10)
@@ -115,8 +115,7 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
         if (queue_expiry_of(q, &n.entry, &record, &m) <= now_ms) {
             queue_next_take(q, &n);
             q->ready_bytes -= MIN_OF(q->ready_bytes, m.body.len);
-            q->expired++;
-            queue_settle_one(q, offset);
+            queue_expired(q, offset);
             continue;
         }
         d.redelivered = (n.entry.offset_flags & QUEUE_HANDLE_REDELIVERED) != 0 || offset < q->redeliver_below;
@@ -134,6 +133,9 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
         d.copy = r.copied ? take->copy : NULL;
         d.timestamp_ms = record.timestamp;
         d.delivery_count = before;
+        d.returns = d.failures = 0;
+        if (GM_UNLIKELY(d.redelivered) && q->spec.counts_returns)
+            queue_tell_returns(q, &d);
         if (!take->deliver(take->arg, &d)) {
             refused = true;
             if (c != NULL)

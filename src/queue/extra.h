@@ -1,0 +1,118 @@
+/* What only some queues need: dead letters on their way, the sources of those that came, counts of returns,
+ * times of expiry. A queue gets it with its first use and pays one pointer before. Followers and checkpoints
+ * have all of it but what is marked as the leader's. Nothing of it exists below feature level 3. */
+#ifndef GM_QUEUE_EXTRA_H
+#define GM_QUEUE_EXTRA_H
+
+#include "queue/internal.h"
+#include "queue/letters.h"
+#include "queue/timers.h"
+
+struct queue_lane {
+    uint64_t target;
+    struct ackmap intents; /* live: the target is not known to have it */
+    bool adopted, stuck;   /* the leader's */
+};
+
+/* The last letter that came from a queue. */
+struct queue_source {
+    uint64_t id;
+    int64_t offset, time_ms;
+};
+
+/* Of a message that came back. */
+struct queue_returns {
+    struct queue_handle handle; /* offset_flags UINT64_MAX: a free slot */
+    uint32_t returns, failures;
+    int64_t ready_ms; /* when it may be delivered again */
+};
+
+struct queue_extra {
+    /* dead.c: runs of offsets in the order of death; an entry's priority is the reason, its size the length */
+    struct queue_ring dead;
+    uint64_t dead_count;
+    int64_t dead_low;       /* none of them lies below it */
+    uint32_t dead_unlogged; /* the last entries, which go with the pending batch */
+    bool told;              /* the leader's: the host was called and has not come to rest */
+    bool end_put_off;       /* the leader's: the queue's deletion waits for its letters */
+    /* lanes.c: by target */
+    struct queue_lane *lanes; /* owned */
+    uint32_t lane_count, lane_cap;
+    /* receive.c: by id */
+    struct queue_source *sources; /* owned */
+    uint32_t source_count, source_cap, sources_swept;
+    /* returns.c: open addressing by offset; entries of settled messages go when the table is rebuilt */
+    struct queue_returns *returns; /* owned */
+    uint32_t returns_used, returns_cap;
+    struct queue_timers retries; /* the leader's: offsets that wait, and count as unacked meanwhile */
+    /* expiry.c */
+    struct queue_timers spans;
+    struct queue_timer open_span; /* `what` 0: none */
+    uint64_t open_bytes;
+    size_t spans_swept;
+};
+
+static inline bool queue_may_extend(const struct queue *q)
+{
+    return log_store_level(q->table->options.store) >= effect_kind_since(EFFECT_QUEUE_DEAD);
+}
+
+/* extra.c */
+struct queue_extra *queue_extra(struct queue *q); /* made on demand */
+void queue_extra_free(struct queue *q);
+size_t queue_extra_memory(const struct queue *q);
+int queue_extra_apply(struct queue *q, const struct effect *e, int64_t offset); /* a record of the log */
+void queue_extra_encode(struct queue *q, struct buf *out);
+int queue_extra_decode(struct queue *q, struct reader *r, int64_t end);
+/* Forgets what lies outside of [start, end), which is all that the log has. */
+void queue_extra_trim(struct queue *q, int64_t start, int64_t end);
+/* The first offset that letters need, INT64_MAX when they need none; whether they may need one of these. */
+int64_t queue_letters_start(const struct queue *q);
+bool queue_letters_need(const struct queue *q, int64_t from, int64_t to);
+void queue_extra_enter(struct queue *q);       /* the queue was opened */
+int64_t queue_extra_due(const struct queue *q); /* when it wants a tick */
+/* A record that is no message joins the pending batch. */
+void queue_log_note(struct queue *q, enum effect_kind kind, struct slice value);
+
+/* dead.c */
+void queue_add_dead(struct queue *q, int64_t offset, enum queue_death reason);
+/* A message that was settled a moment ago is a dead letter, if the queue has any. */
+static inline void queue_died(struct queue *q, int64_t offset, enum queue_death reason)
+{
+    if (GM_UNLIKELY(q->spec.dead_letters))
+        queue_add_dead(q, offset, reason);
+}
+void queue_letters_tell(struct queue *q);
+void queue_letters_left(struct queue *q); /* some have: an end that waited for them may come */
+void queue_dead_log(struct queue *q); /* the unlogged ones join the pending batch */
+void queue_dead_encode(const struct queue_extra *x, uint32_t from, struct buf *out);
+int queue_dead_decode(struct queue *q, struct slice runs, int64_t end);
+int queue_dead_apply_routed(struct queue *q, struct slice value);
+void queue_dead_trim(struct queue_extra *x, int64_t start, int64_t end);
+
+/* lanes.c */
+struct queue_lane *queue_lane_get(struct queue *q, uint64_t target, int64_t first); /* made on demand */
+int queue_lanes_apply_intent(struct queue *q, struct slice value, int64_t offset);
+int queue_lanes_apply_done(struct queue *q, struct slice value);
+void queue_lanes_trim(struct queue_extra *x, int64_t start, int64_t end);
+
+/* receive.c */
+int queue_sources_apply(struct queue *q, struct slice value);
+void queue_source_encode(const struct queue_source *s, struct buf *out);
+
+/* returns.c */
+enum queue_fate { QUEUE_FATE_READY, QUEUE_FATE_WAITS, QUEUE_FATE_DEAD };
+enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h, enum queue_settle how);
+void queue_tell_returns(const struct queue *q, struct queue_delivery *d);
+int queue_returns_apply(struct queue *q, struct slice value);
+void queue_returns_encode(const struct queue_returns *c, struct buf *out);
+void queue_returns_sweep(struct queue *q);
+void queue_retries_restore(struct queue *q);
+void queue_retries_come_due(struct queue *q, int64_t now_ms);
+uint64_t queue_retries_purge(struct queue *q);
+
+/* expiry.c */
+void queue_note_expiry(struct queue *q, int64_t offset, int64_t at_ms, size_t size);
+void queue_expire(struct queue *q, int64_t now_ms); /* what is due, within a budget */
+
+#endif

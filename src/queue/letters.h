@@ -1,0 +1,79 @@
+/* Dead letters: how a message goes from one queue's log to others', exactly once (rule 15, intents).
+ *
+ *   1  It dies: rejected, expired, over the length or over the delivery limit. It is settled, and its
+ *      offset joins the queue's *dead* in the same batch. Nothing is read for that (dead.c).
+ *   2  The host routes it (queue_route_dead). One batch takes it from the dead and adds an *intent*: the
+ *      message as it is to arrive, and the ids of its targets. Each target has a *lane*, a bit for each
+ *      intent that it lacks (lanes.c).
+ *   3  The first intents of a lane are read as a *parcel*. When they are committed, the host carries it to
+ *      the target, which logs in one batch the messages and how far it has this source (receive.c).
+ *   4  When that is committed, the lane lets go of them (queue_parcel_done).
+ *
+ * A new leader goes on from whatever step its log shows, and the target drops repeats. Lanes do not wait for
+ * each other, and consumers wait for none. All under the partition's lock. */
+#ifndef GM_QUEUE_LETTERS_H
+#define GM_QUEUE_LETTERS_H
+
+#include "queue/queue.h"
+
+/* The numbers are in logs. */
+enum queue_death { QUEUE_REJECTED, QUEUE_EXPIRED, QUEUE_MAXLEN, QUEUE_DELIVERY_LIMIT, QUEUE_DEATHS };
+
+/* ---- routing ---- */
+
+struct queue_routing {
+    /* Calls queue_routing_add once, or not at all for a message that goes nowhere. False: this message and
+     * those behind it stay for later. */
+    bool (*route)(struct queue_routing *r, const struct queue_message_view *m, enum queue_death reason);
+    bool read_cold;       /* as in struct queue_take */
+    struct log_span cold; /* with ERR_AGAIN, as there */
+    bool put_off;         /* result: `route` said false */
+    struct buf intents;   /* private */
+};
+void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t n,
+                       const struct queue_message *m);
+/* Routes the first of the dead, a few hundred at most, after it has expired what is due. 0; ERR_AGAIN; or
+ * why the log takes nothing. */
+int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms);
+uint64_t queue_dead_count(const struct queue *q);
+/* The target of a lane that nobody serves; the caller does from now on, until queue_parcel_read finds it
+ * empty. 0: there is none. */
+uint64_t queue_lane_adopt(struct queue *q);
+/* Whoever was called by queue_table_options.letters asks this last. True: nothing is left for it to do,
+ * and the next death calls again. */
+bool queue_letters_rest(struct queue *q);
+
+/* ---- carrying ---- */
+
+struct queue_parcel {
+    size_t max_bytes; /* one letter is read whatever its size */
+    bool read_cold;
+    struct log_span cold;
+    struct buf *out; /* the letters are appended: n x (uvarint offset, uvarint time, lslice message) */
+    int64_t end;     /* result: they may be sent when the log is committed up to here */
+};
+/* 0; ERR_NOT_FOUND: the lane is empty, and is no more; ERR_AGAIN; or why the log cannot be read. */
+int queue_parcel_read(struct queue *q, uint64_t target, struct queue_parcel *p);
+/* The target has committed the letters below `end`. INT64_MAX: it was deleted. */
+void queue_parcel_done(struct queue *q, uint64_t target, int64_t end);
+/* The target did not take them: it is down or full. Holds until the next queue_parcel_done. */
+void queue_parcel_failed(struct queue *q, uint64_t target);
+
+bool queue_has_letters(const struct queue *q);  /* dead, or in a lane */
+bool queue_letters_move(const struct queue *q); /* in a lane whose last parcel has not failed */
+
+/* ---- receiving ---- */
+
+struct queue_receipt {
+    uint64_t source;
+    struct slice letters;
+    bool may_drop; /* what x-overflow refuses counts as taken */
+    bool (*gone)(void *arg, uint64_t queue_id); /* a source that was deleted, and need not be remembered */
+    void *arg;
+    int64_t end; /* result: for queue_parcel_done, once the log's end is committed */
+};
+/* Takes the letters that it has not yet, as far as there is room. 0: it has one at least; ERR_MALFORMED;
+ * or what queue_publish says. */
+int queue_parcel_take(struct queue *q, struct queue_receipt *r, int64_t now_ms);
+
+#endif
