@@ -1,5 +1,6 @@
 /* basic.ack, nack, reject and recover: settling deliveries. */
 #include "protocols/amqp/batch.h"
+#include "protocols/amqp/death.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/tx.h"
 
@@ -48,7 +49,11 @@ int amqp_on_basic_ack(struct amqp_channel *ch, const struct amqp_basic_ack *m)
 
 int amqp_on_basic_nack(struct amqp_channel *ch, const struct amqp_basic_nack *m)
 {
-    return settle(ch, m->requeue ? QUEUE_REQUEUE : QUEUE_DISCARD, m->delivery_tag, m->multiple);
+    enum queue_settle how = QUEUE_DISCARD;
+
+    if (m->requeue) /* an older leader knows one kind of return */
+        how = amqp_session_view(ch->session)->level >= AMQP_LETTERS_LEVEL ? QUEUE_RETURN : QUEUE_REQUEUE;
+    return settle(ch, how, m->delivery_tag, m->multiple);
 }
 
 int amqp_on_basic_reject(struct amqp_channel *ch, const struct amqp_basic_reject *m)

@@ -50,6 +50,10 @@ void amqp_front_leave_cluster(struct amqp_front *f);
 const struct conn_ops *amqp_front_ops(const struct amqp_front *f);
 /* A queue_table_options.ask_claims for queues of this partition. f NULL is fine. */
 bool amqp_front_ask_claims(struct amqp_front *f, uint32_t partition, uint64_t queue_id, uint64_t opened);
+/* A queue_table_options.letters for queues of this partition. */
+void amqp_front_letters(struct amqp_front *f, uint32_t partition, uint64_t queue_id, uint64_t opened, bool exclusive);
+/* No more letters are moved: on the main thread, before the bus closes and the workers stop. f NULL is fine. */
+void amqp_front_stop_letters(struct amqp_front *f);
 
 /* Numbers of the whole front, summed over workers; any thread. */
 struct amqp_front_stats {

@@ -4,6 +4,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "protocols/amqp/consumer.h"
+#include "protocols/amqp/death.h"
 #include "protocols/amqp/deliver.h"
 #include "protocols/amqp/remote.h"
 
@@ -52,6 +53,8 @@ static bool deliver_one(void *arg, const struct queue_delivery *d)
         c->full = true;
         return false;
     }
+    if (GM_UNLIKELY(d->returns != 0))
+        return amqp_deliver_with_counts(d, deliver_one, arg);
     amqp_consumer_put(c, d);
     return true;
 }

@@ -1,6 +1,7 @@
 #include "protocols/amqp/forward.h"
 
 #include "base/err.h"
+#include "protocols/amqp/death.h"
 
 void forward_put_head(struct buf *out, const struct forward_head *h)
 {
@@ -74,11 +75,20 @@ void forward_get_handle(struct reader *r, struct queue_handle *ret)
         r->bad = 1;
 }
 
-void forward_put_delivery(struct buf *out, const struct queue_delivery *d)
+static bool put_delivery(void *out, const struct queue_delivery *d)
 {
     forward_put_handle(out, &d->handle);
     buf_put_u8(out, d->redelivered);
     put_content(out, d->exchange, d->routing_key, d->properties, d->body);
+    return true;
+}
+
+void forward_put_delivery(struct buf *out, const struct queue_delivery *d)
+{
+    if (GM_UNLIKELY(d->returns != 0))
+        amqp_deliver_with_counts(d, put_delivery, out);
+    else
+        put_delivery(out, d);
 }
 
 void forward_get_delivery(struct reader *r, struct queue_delivery *ret)

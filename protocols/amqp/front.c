@@ -3,6 +3,7 @@
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/claims.h"
+#include "protocols/amqp/letters.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/serve.h"
@@ -87,6 +88,7 @@ int amqp_front_new(const struct amqp_front_options *options, struct amqp_front *
         f->serve = amqp_serve_new(f);
         f->claims = amqp_claims_new(f);
     }
+    f->couriers = amqp_couriers_new(f);
     *ret = f;
     return 0;
 }
@@ -115,6 +117,7 @@ void amqp_front_free(struct amqp_front *f)
         return;
     amqp_serve_free(f->serve);
     amqp_claims_free(f->claims);
+    amqp_couriers_free(f->couriers);
     for (unsigned i = 0; i < workers_count(f->o.workers); i++) {
         amqp_remote_fini(&f->workers[i]);
         amqp_batch_free(f->workers[i].spare);

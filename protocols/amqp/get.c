@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/forward.h"
+#include "protocols/amqp/death.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
@@ -29,6 +30,8 @@ static bool deliver_get(void *arg, const struct queue_delivery *d)
         .redelivered = d->redelivered, .exchange = d->exchange, .routing_key = d->routing_key};
     struct buf *out = &s->aw->scratch;
 
+    if (GM_UNLIKELY(d->returns != 0))
+        return amqp_deliver_with_counts(d, deliver_get, arg);
     if (get->no_ack) {
         m.delivery_tag = amqp_unacked_skip(&ch->unacked);
     } else {

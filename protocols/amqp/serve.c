@@ -367,7 +367,7 @@ static bool settles_are_sound(struct reader r, uint64_t n)
         uint64_t k;
 
         reader_be64(&r);
-        if (reader_u8(&r) > QUEUE_DISCARD)
+        if (reader_u8(&r) > QUEUE_RETURN)
             return false;
         k = forward_get_count(&r, FORWARD_HANDLE_SIZE);
         while (k-- > 0)
@@ -384,7 +384,7 @@ static void settle_group(struct ask *a, struct served *c, enum queue_settle how,
         forward_get_handle(&a->r, &asked);
         if (holding_take(&c->holding, queue_handle_offset(&asked), &h)) {
             queue_settle(a->q, c->attached ? &c->qc : NULL, how, &h, 1);
-        } else if (holding_take(&c->elsewhere, queue_handle_offset(&asked), &h) && how != QUEUE_REQUEUE) {
+        } else if (holding_take(&c->elsewhere, queue_handle_offset(&asked), &h) && !queue_settle_keeps(how)) {
             (void)queue_claim(a->q, NULL, &h); /* the other one gave it back meanwhile */
             queue_settle(a->q, NULL, how, &h, 1);
         }

@@ -133,6 +133,7 @@ struct amqp_front {
     struct amqp_ids replies;      /* direct reply-to */
     struct amqp_serve *serve;     /* for the gateways of other nodes; NULL: a node alone */
     struct amqp_claims *claims;   /* the same */
+    struct amqp_couriers *couriers; /* of dead letters */
     void (*go_on)(struct amqp_session *s); /* amqp_session_continue */
 };
 

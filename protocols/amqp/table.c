@@ -301,6 +301,13 @@ void amqp_table_put_table(struct buf *out, const char *name, struct slice table)
     buf_put_slice(out, table);
 }
 
+void amqp_table_put_array(struct buf *out, const char *name, struct slice array)
+{
+    put_name(out, name, 'A');
+    buf_put_be32(out, (uint32_t)array.len);
+    buf_put_slice(out, array);
+}
+
 void amqp_table_copy_without(struct buf *out, struct slice table, const char *name)
 {
     struct amqp_table_iter it;

@@ -56,6 +56,7 @@ void amqp_table_put_bool(struct buf *out, const char *name, bool value);
 void amqp_table_put_i64(struct buf *out, const char *name, int64_t value);
 void amqp_table_put_i32(struct buf *out, const char *name, int32_t value);
 void amqp_table_put_table(struct buf *out, const char *name, struct slice table);
+void amqp_table_put_array(struct buf *out, const char *name, struct slice array);
 /* Copies `table` leaving out one name. */
 void amqp_table_copy_without(struct buf *out, struct slice table, const char *name);
 

@@ -132,6 +132,8 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
             if (kv_blocked_due(p->kv) <= now_ms)
                 serve_due(p);
             soon = soon || kv_blocked_due(p->kv) <= now_ms + IDLE_MS;
+        } else if (partition_role(p) <= PARTITION_FOLLOWER) {
+            partition_queues_tick(&p->queues, now_ms); /* exclusive queues live here whoever leads (rule 18) */
         }
         soon = soon || partition_queues_due_soon(&p->queues, now_ms);
     }

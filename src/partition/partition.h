@@ -37,6 +37,8 @@ struct partitions_options {
     void *queue_ended_arg;
     /* See queue_table_options.ask_claims; NULL: nobody can hold deliveries of a former leader. The same argument. */
     bool (*queue_claims)(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened);
+    /* See queue_table_options.letters; may be NULL. The same argument. */
+    void (*queue_letters)(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened, bool exclusive);
     /* In a cluster: this node leads the partition and has its only in-sync copy, as far as its disk knows. Only then does recovery judge what a kill left of a command over several partitions (rule 5). Any thread;
      * NULL: never. */
     bool (*only_copy)(void *arg, uint32_t partition);

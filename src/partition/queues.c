@@ -55,6 +55,14 @@ static bool ask_claims(void *arg, uint64_t queue_id, uint64_t opened)
     return pq->claims != NULL && pq->claims(pq->ended_arg, partition_index(pq->partition), queue_id, opened);
 }
 
+static void letters(void *arg, uint64_t queue_id, uint64_t opened, bool exclusive)
+{
+    struct partition *p = ((struct partition_queues *)arg)->partition;
+
+    if (p->ps->o.queue_letters != NULL)
+        p->ps->o.queue_letters(p->ps->o.queue_ended_arg, partition_index(p), queue_id, opened, exclusive);
+}
+
 static int32_t epoch(void *arg)
 {
     return partition_epoch(((struct partition_queues *)arg)->partition);
@@ -117,6 +125,7 @@ void partition_queues_init(struct partition_queues *pq, struct partition *p,
         .arg = pq,
         .ended = ended,
         .ask_claims = ask_claims,
+        .letters = letters,
         .epoch = epoch,
         .background = background,
         .opened = opened,

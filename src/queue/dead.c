@@ -155,7 +155,7 @@ void queue_dead_trim(struct queue_extra *x, int64_t start, int64_t end)
 /* ---- routing ---- */
 
 /* `intents` holds the values of the records to be, each behind its length in four bytes. */
-void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t n,
+void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t n, uint64_t filter,
                        const struct queue_message *m)
 {
     struct slice parts[QUEUE_MESSAGE_PARTS + 1];
@@ -167,6 +167,7 @@ void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t 
     buf_put_uvarint(&r->intents, n);
     for (size_t i = 0; i < n; i++)
         buf_put_uvarint(&r->intents, targets[i]);
+    buf_put_uvarint(&r->intents, filter);
     count = queue_message_encode(m, 0, head, parts); /* its time to live begins at the target */
     for (size_t i = 0; i < count; i++)
         buf_put_slice(&r->intents, parts[i]);
@@ -184,20 +185,21 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
     int err = 0;
 
     queue_reader_init(&reader);
-    for (unsigned n = 0; n < ROUTE_COUNT && bytes < ROUTE_BYTES && run < dead->count; n++) {
+    while (r->count < ROUTE_COUNT && bytes < ROUTE_BYTES && run < dead->count) {
         const struct queue_entry *e = queue_ring_at(dead, run);
         int64_t offset = queue_entry_offset(e) + within;
         struct queue_message_view m;
         struct record record;
         struct effect effect;
 
-        err = queue_reader_find(&reader, q, offset, READ_BYTES, r->read_cold && n == 0, &record, &r->cold);
+        err = queue_reader_find(&reader, q, offset, READ_BYTES, r->read_cold && r->count == 0, &record, &r->cold);
         if (err != 0 || (err = effect_read(&record, &effect)) != 0 ||
             (err = queue_message_decode(effect.value, &m)) != 0)
             break;
         r->put_off = !r->route(r, &m, (enum queue_death)queue_entry_priority(e));
         if (r->put_off)
             break;
+        r->count++;
         bytes += effect.value.len;
         buf_put_varint(routed, offset - before);
         before = offset;
@@ -232,6 +234,7 @@ int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms)
     int err, logged = 0;
 
     r->put_off = false;
+    r->count = 0;
     queue_see_time(q->table, now_ms);
     if (queue_dead_count(q) <= ROUTE_COUNT) /* ticks alone would set the pace */
         queue_expire(q, now_ms);

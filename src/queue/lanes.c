@@ -124,16 +124,19 @@ static int put_letter(const struct record *record, struct buf *out)
 {
     struct effect e;
     struct reader r;
+    uint64_t filter;
 
     if (effect_read(record, &e) != 0 || e.kind != EFFECT_QUEUE_INTENT)
         return ERR_CORRUPT;
     r = reader_of(e.value);
     for (uint64_t n = reader_uvarint(&r); n > 0 && !r.bad; n--)
         reader_uvarint(&r);
+    filter = reader_uvarint(&r);
     if (r.bad)
         return ERR_CORRUPT;
     buf_put_uvarint(out, (uint64_t)record->offset);
     buf_put_uvarint(out, (uint64_t)record->timestamp);
+    buf_put_uvarint(out, filter);
     buf_put_lslice(out, slice_of(r.p, reader_left(&r)));
     return 0;
 }

@@ -22,15 +22,17 @@ enum queue_death { QUEUE_REJECTED, QUEUE_EXPIRED, QUEUE_MAXLEN, QUEUE_DELIVERY_L
 /* ---- routing ---- */
 
 struct queue_routing {
-    /* Calls queue_routing_add once, or not at all for a message that goes nowhere. False: this message and
+    /* Calls queue_routing_add, unless the message goes nowhere. False: this message and
      * those behind it stay for later. */
     bool (*route)(struct queue_routing *r, const struct queue_message_view *m, enum queue_death reason);
     bool read_cold;       /* as in struct queue_take */
     struct log_span cold; /* with ERR_AGAIN, as there */
+    uint32_t count;       /* result: how many were routed */
     bool put_off;         /* result: `route` said false */
     struct buf intents;   /* private */
 };
-void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t n,
+/* `filter`: the id of a struct queue_filter on the way to these targets; 0: none. */
+void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t n, uint64_t filter,
                        const struct queue_message *m);
 /* Routes the first of the dead, a few hundred at most, after it has expired what is due. 0; ERR_AGAIN; or
  * why the log takes nothing. */
@@ -49,7 +51,7 @@ struct queue_parcel {
     size_t max_bytes; /* one letter is read whatever its size */
     bool read_cold;
     struct log_span cold;
-    struct buf *out; /* the letters are appended: n x (uvarint offset, uvarint time, lslice message) */
+    struct buf *out; /* gets n x letter: uvarint offset, time and filter; lslice message */
     int64_t end;     /* result: they may be sent when the log is committed up to here */
 };
 /* 0; ERR_NOT_FOUND: the lane is empty, and is no more; ERR_AGAIN; or why the log cannot be read. */
@@ -68,8 +70,10 @@ struct queue_receipt {
     uint64_t source;
     struct slice letters;
     bool may_drop; /* what x-overflow refuses counts as taken */
-    bool (*gone)(void *arg, uint64_t queue_id); /* a source that was deleted, and need not be remembered */
-    void *arg;
+    bool (*gone)(const void *arg, uint64_t queue_id); /* a source that need not be remembered */
+    const struct queue_filter *(*filter_of)(const void *arg, uint64_t id, struct slice properties,
+                                            struct queue_filter *space);
+    const void *arg;
     int64_t end; /* result: for queue_parcel_done, once the log's end is committed */
 };
 /* Takes the letters that it has not yet, as far as there is room. 0: it has one at least; ERR_MALFORMED;

@@ -1,13 +1,15 @@
 /* The message record: the value of a QUEUE_MESSAGE effect. Its key is the kind and database 0 with an empty
  * name; its record timestamp is the time of publishing, which x-message-ttl counts from.
  *
- *   u8       flags: 1 persistent (delivery-mode 2), 2 expires, 4 has a priority, 16 was dead-lettered;
- *            other bits zero
+ *   u8       flags: 1 persistent (delivery-mode 2), 2 expires, 4 has a priority, 16 was dead-lettered,
+ *            32 has blind keys; other bits zero
  *   uvarint  expire_at_ms            when flag 2: absolute, from the property `expiration`
  *   u8       priority                when flag 4
+ *   uvarint  length of the blind keys   when flag 32
  *   lslice   exchange
  *   lslice   routing key
  *   lslice   properties: the AMQP content header from its property flags on, exactly as they came
+ *   bytes    blind keys              when flag 32: the array of the header BCC, which no consumer sees
  *   bytes    body, to the end of the value
  *
  * Pure functions. */
@@ -25,7 +27,8 @@ enum {
     QUEUE_MESSAGE_EXPIRES = 2,
     QUEUE_MESSAGE_PRIORITY = 4,
     QUEUE_MESSAGE_FLAGS = 7, /* those that a publisher can set */
-    QUEUE_MESSAGE_DIED = 16, /* from level 3 on */
+    QUEUE_MESSAGE_DIED = 16, /* from level 3 on, as the next */
+    QUEUE_MESSAGE_BLIND = 32,
 };
 
 /* What a publisher hands over; everything is borrowed for the call. */
@@ -33,6 +36,7 @@ struct queue_message {
     struct slice exchange;    /* at most 255 bytes, as all short strings of AMQP */
     struct slice routing_key; /* at most 255 bytes */
     struct slice properties;  /* AMQP: property flags and list, as they came */
+    struct slice blind_keys;  /* kept for the routing of a dead letter or a delayed message */
     const struct slice *body; /* in pieces, as the frames came */
     size_t body_count;
     bool persistent;
@@ -46,15 +50,17 @@ struct queue_message {
 struct queue_message_view {
     uint8_t flags, priority;
     int64_t expire_at_ms; /* -1: never */
-    struct slice exchange, routing_key, properties, body;
+    struct slice exchange, routing_key, properties, blind_keys, body;
 };
+/* To publish it again; borrows from *v, whose expire_at_ms is taken as relative. */
+struct queue_message queue_message_of(const struct queue_message_view *v);
 
 /* Puts a record's value together for a gathered append: `head` receives everything up to the length of the
  * properties, then come the properties and the pieces of the body. Returns the number of parts put into
  * `parts`, for which the caller has room: QUEUE_MESSAGE_PARTS + m->body_count. `head` and `m` must outlive
  * them. */
 #define QUEUE_MESSAGE_PARTS 3
-#define QUEUE_MESSAGE_HEAD_MAX (1 + VARINT_MAX + 1 + 2 * (VARINT_MAX + 255) + VARINT_MAX)
+#define QUEUE_MESSAGE_HEAD_MAX (1 + 2 * VARINT_MAX + 1 + 2 * (VARINT_MAX + 255) + VARINT_MAX)
 size_t queue_message_encode(const struct queue_message *m, int64_t now_ms,
                             uint8_t head[QUEUE_MESSAGE_HEAD_MAX], struct slice *parts);
 /* ERR_CORRUPT. */

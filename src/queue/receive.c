@@ -9,6 +9,7 @@
 
 struct letter {
     int64_t offset, time_ms;
+    uint64_t filter;
     struct queue_message_view m;
 };
 
@@ -89,6 +90,7 @@ static bool next_letter(struct reader *r, struct letter *ret)
         return false;
     offset = reader_uvarint(r);
     time_ms = reader_uvarint(r);
+    ret->filter = reader_uvarint(r);
     if (queue_message_decode(reader_lslice(r), &ret->m) != 0 || offset > INT64_MAX / 2 ||
         time_ms > INT64_MAX || ret->m.expire_at_ms > INT64_MAX / 4 || ret->m.properties.len < 2)
         r->bad = 1;
@@ -110,15 +112,8 @@ static bool is_sound(struct slice letters)
 /* The first one opens the batch. */
 static int take_letter(struct queue *q, const struct queue_receipt *r, const struct letter *l, int64_t now_ms)
 {
-    struct queue_message m = {.exchange = l->m.exchange,
-                              .routing_key = l->m.routing_key,
-                              .properties = l->m.properties,
-                              .body = &l->m.body,
-                              .body_count = 1,
-                              .persistent = (l->m.flags & QUEUE_MESSAGE_PERSISTENT) != 0,
-                              .died = (l->m.flags & QUEUE_MESSAGE_DIED) != 0,
-                              .priority = l->m.priority,
-                              .expiration_ms = l->m.expire_at_ms};
+    struct queue_message m = queue_message_of(&l->m);
+    struct queue_filter filter;
     int err;
 
     if (!q->forwarding) {
@@ -126,6 +121,8 @@ static int take_letter(struct queue *q, const struct queue_receipt *r, const str
             return err;
         q->forwarding = true;
     }
+    if (l->filter != 0)
+        m.filter = r->filter_of(r->arg, l->filter, m.properties, &filter);
     err = queue_publish(q, &m, now_ms, NULL);
     return err == ERR_LIMIT && (r->may_drop || queue_refuses_into_letters(q)) ? 0 : err;
 }

@@ -1,13 +1,33 @@
 /* What a change of the topology means for the engines: a deleted queue's log and a deleted topic's streams go. On the metadata thread, before the proposal is answered, so that a
  * client who was told "deleted" finds nothing of it. */
+#include <unistd.h>
+
+#include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
 #include "cluster/member/member.h"
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/resp/resp.h"
-#include "queue/queue.h"
+#include "queue/letters.h"
 #include "server/internal.h"
+
+#define LETTERS_WAIT_US 1000000
+
+/* A client may reject a message and delete the queue, or close its connection, at once: what is on its way
+ * to a target that answers gets there first. Entered, before and after. */
+static void let_letters_leave(struct partition_guard *g, uint64_t id)
+{
+    uint64_t until_us = clock_mono_us() + LETTERS_WAIT_US;
+    struct partition *p = g->p;
+    const struct queue *q;
+
+    while ((q = queue_find(partition_queues(p), id)) != NULL && queue_letters_move(q) && clock_mono_us() < until_us) {
+        partition_leave(g);
+        usleep(1000);
+        partition_enter_background(p, 0, g);
+    }
+}
 
 void server_topology_changed(void *arg, const struct topology_change *c)
 {
@@ -18,6 +38,7 @@ void server_topology_changed(void *arg, const struct topology_change *c)
     switch (c->kind) {
     case TOPO_QUEUE_DELETED:
         partition_enter_background(partitions_get(s->partitions, c->partition), 0, &g);
+        let_letters_leave(&g, c->id);
         queue_delete(partition_queues(g.p), c->id);
         partition_leave(&g);
         break;
@@ -73,6 +94,13 @@ void server_queue_ended(void *arg, uint64_t queue_id, uint32_t partition)
     p->done = ended_done;
     topo_cmd_queue_delete(&p->command, queue_id);
     topology_propose(s->topology, p);
+}
+
+void server_queue_letters(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened, bool exclusive)
+{
+    struct server *s = arg;
+
+    amqp_front_letters(__atomic_load_n(&s->amqp, __ATOMIC_ACQUIRE), partition, queue_id, opened, exclusive);
 }
 
 bool server_ask_claims(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened)

@@ -208,6 +208,7 @@ void server_topology_changed(void *arg, const struct topology_change *change); /
 /* A partitions_options.queue_ended: proposes the queue's deletion. Under the partition's lock. */
 void server_queue_ended(void *arg, uint64_t queue_id, uint32_t partition);
 /* A partitions_options.queue_claims. */
+void server_queue_letters(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened, bool exclusive);
 bool server_ask_claims(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened);
 /* Before AMQP opens. On the main thread. */
 void server_open_expiring_queues(struct server *s);

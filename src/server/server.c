@@ -480,6 +480,7 @@ static int open_engines(struct server *s)
         .queue_ended = server_queue_ended,
         .queue_ended_arg = s,
         .queue_claims = server_ask_claims,
+        .queue_letters = server_queue_letters,
         .only_copy = server_has_only_copy,
         .only_copy_arg = s,
         .swept = server_keys_swept,
@@ -854,6 +855,7 @@ static void stop(struct server *s)
     if (s->workers != NULL)
         on_first_worker(s, close_listeners);
     server_audit_leave(s);
+    amqp_front_stop_letters(s->amqp);
     server_leave_cluster(s);
     partitions_stop(s->partitions);
     if (s->workers != NULL)

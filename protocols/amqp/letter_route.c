@@ -1,0 +1,168 @@
+/* A dead letter is routed as a publish to the dead-letter exchange would be, with the arguments and policies
+ * that hold now. Nobody's permissions are asked: the queue's declaration needed them. */
+#include "base/diag.h"
+#include "protocols/amqp/letters.h"
+#include "protocols/amqp/policy.h"
+#include "protocols/amqp/route.h"
+
+struct sorting {
+    struct queue_routing routing; /* first */
+    const struct topology *view;
+    struct slice vhost, queue;
+    struct slice exchange, key; /* data NULL: none */
+    bool delayed;               /* the queue is that exchange's */
+    bool needs_route;           /* at-least-once */
+    uint32_t node;
+    int64_t now_ms;
+    struct buf headers, properties, targets;
+};
+
+static struct slice text_arg(struct slice args, const char *name)
+{
+    struct amqp_value v;
+
+    if (!amqp_table_find(args, name, &v) || v.type != 'S' || v.bytes.len > 255)
+        return SLICE_NONE;
+    return v.bytes;
+}
+
+/* It was checked when it was published. */
+static int64_t expiration_of(const struct amqp_properties *p)
+{
+    int64_t ms = 0;
+
+    for (size_t i = 0; i < p->expiration.len && i < 18; i++)
+        ms = ms * 10 + (p->expiration.data[i] - '0');
+    return p->flags & AMQP_HAS_expiration ? ms : -1;
+}
+
+static bool is_cycle(const struct sorting *s, struct slice headers, const struct amqp_target *t)
+{
+    const struct topo_queue *q = s->delayed ? NULL : topo_queue_by_id(s->view, t->queue_id);
+
+    if (q == NULL || topo_queue_is_hidden(q) || !amqp_death_is_cycle(headers, q->name))
+        return false;
+    DIAG_EVERY(DIAG_WARN, "amqp: a dead letter is dropped: it goes round, and nobody rejects it",
+               "vhost=\"%.*s\" from=\"%.*s\" to=\"%.*s\"", SLICE_FMT(s->vhost), SLICE_FMT(s->queue),
+               SLICE_FMT(q->name));
+    return true;
+}
+
+/* One intent for neighbours in the route that have one filter, which nearly always are all. */
+static void add_intents(struct sorting *s, const struct amqp_route *route, struct slice headers,
+                        const struct queue_message *m)
+{
+    uint64_t *ids = (uint64_t *)buf_reserve(&s->targets, route->count * sizeof(*ids) + 1);
+    size_t n = 0;
+
+    for (uint32_t i = 0; i < route->count; i++) {
+        const struct amqp_target *t = &route->targets[i];
+
+        if (!is_cycle(s, headers, t))
+            ids[n++] = t->queue_id;
+        if (n != 0 && (i + 1 == route->count || t[1].filter != t->filter)) {
+            queue_routing_add(&s->routing, ids, n, t->filter, m);
+            n = 0;
+        }
+    }
+}
+
+/* Makes *p and *letter what the targets get. */
+static void rewrite(struct sorting *s, const struct queue_message_view *m, enum queue_death reason,
+                    struct amqp_properties *p, struct queue_message *letter)
+{
+    buf_clear(&s->headers);
+    if (s->delayed) {
+        amqp_delay_over(p->headers, &s->headers);
+    } else {
+        amqp_death_headers(&(struct amqp_death){s->queue, reason, s->now_ms, s->key.data != NULL}, m, p,
+                           &s->headers);
+        p->flags &= (uint16_t)~AMQP_HAS_expiration;
+        letter->died = true;
+        letter->exchange = s->exchange;
+    }
+    if (s->key.data != NULL) {
+        letter->routing_key = s->key;
+        letter->blind_keys = SLICE_NONE;
+    }
+    p->flags |= AMQP_HAS_headers;
+    p->headers = buf_slice(&s->headers);
+    buf_clear(&s->properties);
+    amqp_properties_write(p, &s->properties);
+    letter->properties = buf_slice(&s->properties);
+    letter->expiration_ms = expiration_of(p);
+    if (letter->blind_keys.len != 0) { /* for routing alone */
+        amqp_table_put_array(&s->headers, "BCC", letter->blind_keys);
+        p->headers = buf_slice(&s->headers);
+    }
+}
+
+static bool route_one(struct queue_routing *r, const struct queue_message_view *m, enum queue_death reason)
+{
+    struct sorting *s = CONTAINER_OF(r, struct sorting, routing);
+    struct queue_message letter = queue_message_of(m);
+    struct amqp_route *route = NULL;
+    struct amqp_properties p;
+    bool routed;
+
+    if (s->exchange.data == NULL || amqp_properties_read(m->properties, &p) != 0)
+        return true; /* its policy was taken away */
+    rewrite(s, m, reason, &p, &letter);
+    routed = amqp_route_message(s->view,
+                                &(struct amqp_routed){.vhost = s->vhost,
+                                                      .exchange = s->exchange,
+                                                      .routing_key = letter.routing_key,
+                                                      .properties = &p,
+                                                      .node = s->node,
+                                                      .inside = true},
+                                &route) == 0 &&
+             !route->unroutable;
+    if (!routed && s->needs_route)
+        DIAG_EVERY(DIAG_WARN, "amqp: dead letters wait for a route", "vhost=\"%.*s\" queue=\"%.*s\" exchange=\"%.*s\"",
+                   SLICE_FMT(s->vhost), SLICE_FMT(s->queue), SLICE_FMT(s->exchange));
+    else if (route != NULL)
+        add_intents(s, route, p.headers, &letter);
+    amqp_route_free(route);
+    return routed || !s->needs_route;
+}
+
+int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queue *q,
+                       struct amqp_letter_routing *r)
+{
+    struct sorting s = {.routing = r->routing,
+                        .view = topology_view(f->o.topology),
+                        .node = topology_node_id(f->o.topology),
+                        .now_ms = worker_wall_ms(w)};
+    const struct topo_queue *declared = topo_queue_by_id(s.view, queue_id(q));
+    const struct topo_exchange *x = declared == NULL ? NULL : topo_delaying_exchange(s.view, declared);
+    struct buf space = {0};
+    int err;
+
+    if (declared == NULL)
+        return ERR_NOT_FOUND;
+    r->may_drop = !declared->durable;
+    if (x != NULL) {
+        s.delayed = true;
+        s.vhost = x->vhost;
+        s.exchange = x->name;
+    } else {
+        struct slice args = amqp_queue_effective(s.view, declared, &space).args;
+        struct slice strategy = text_arg(args, "x-dead-letter-strategy");
+
+        s.vhost = declared->vhost;
+        s.queue = declared->name;
+        s.exchange = text_arg(args, "x-dead-letter-exchange");
+        s.key = text_arg(args, "x-dead-letter-routing-key");
+        s.needs_route = slice_eq(strategy, SLICE_LIT("at-least-once"));
+        if (strategy.data != NULL)
+            r->may_drop = !s.needs_route;
+    }
+    s.routing.route = route_one;
+    err = queue_route_dead(q, &s.routing, s.now_ms);
+    r->routing = s.routing;
+    buf_fini(&s.headers);
+    buf_fini(&s.properties);
+    buf_fini(&s.targets);
+    buf_fini(&space);
+    return err;
+}
