@@ -369,7 +369,7 @@ static int decode_exchange(struct topo_state *s, struct reader *r)
     o.vhost = reader_lslice(r);
     o.name = reader_lslice(r);
     o.args = reader_lslice(r);
-    if (type > TOPO_HEADERS)
+    if (topo_exchange_type_since(type) == 0)
         return ERR_CORRUPT;
     o.type = (enum topo_exchange_type)type;
     o.durable = flags & 1;

@@ -357,8 +357,10 @@ int topo_apply_exchange_declare(struct topo_state *s, struct reader *r, struct t
     type = reader_u8(r);
     flags = reader_u8(r);
     o.args = reader_lslice(r);
-    if (r->bad || type > TOPO_HEADERS)
+    if (r->bad || topo_exchange_type_since(type) == 0)
         return ERR_CORRUPT;
+    if (topo_exchange_type_since(type) > s->v.level)
+        return ERR_UNSUPPORTED;
     o.type = (enum topo_exchange_type)type;
     o.durable = flags & 1;
     o.auto_delete = flags >> 1 & 1;

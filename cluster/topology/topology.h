@@ -62,7 +62,14 @@ struct topo_permission {
     struct slice configure, write, read;
 };
 
-enum topo_exchange_type { TOPO_DIRECT, TOPO_FANOUT, TOPO_TOPIC, TOPO_HEADERS };
+enum topo_exchange_type {
+#define X(NAME, number, since_level, text) TOPO_##NAME = number,
+#include "cluster/topology/exchange_types.def"
+#undef X
+};
+uint32_t topo_exchange_type_since(unsigned number); /* the level that brings it; 0: no such type */
+const char *topo_exchange_type_name(enum topo_exchange_type type);
+bool topo_exchange_type_of(struct slice name, enum topo_exchange_type *ret); /* false: none */
 
 struct topo_exchange {
     uint64_t id;

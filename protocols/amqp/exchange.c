@@ -3,21 +3,6 @@
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/queues.h"
 
-static const struct {
-    const char *name;
-    enum topo_exchange_type type;
-} types[] = {
-    {"direct", TOPO_DIRECT}, {"fanout", TOPO_FANOUT}, {"topic", TOPO_TOPIC}, {"headers", TOPO_HEADERS}};
-
-static const char *type_name(enum topo_exchange_type type)
-{
-    for (size_t i = 0; i < ARRAY_LEN(types); i++) {
-        if (types[i].type == type)
-            return types[i].name;
-    }
-    return "unknown";
-}
-
 static bool is_reserved(struct slice name)
 {
     return name.len >= 4 && memcmp(name.data, "amq.", 4) == 0;
@@ -45,7 +30,8 @@ static bool equivalent(struct amqp_channel *ch, const struct topo_exchange *x, e
     if (x->type != type) {
         amqp_fail(
             ch, AMQP_PRECONDITION_FAILED, "inequivalent arg 'type' for %s: received '%s' but current is '%s'",
-            amqp_rs(text, AMQP_EXCHANGE, x->name, ch->session->vhost), type_name(type), type_name(x->type));
+            amqp_rs(text, AMQP_EXCHANGE, x->name, ch->session->vhost), topo_exchange_type_name(type),
+            topo_exchange_type_name(x->type));
         return false;
     }
     return amqp_bit_equivalent(ch, AMQP_EXCHANGE, x->name, "durable", x->durable, m->durable) &&
@@ -76,13 +62,11 @@ static int declare(struct amqp_channel *ch, const struct amqp_exchange_declare *
     const struct topo_exchange *x;
     struct amqp_value alternate;
     char text[AMQP_RS_MAX];
-    size_t t = 0;
+    enum topo_exchange_type type;
 
     if (m->passive)
         return declare_passive(ch, m);
-    while (t < ARRAY_LEN(types) && !slice_eq(m->type, slice_str(types[t].name)))
-        t++;
-    if (t == ARRAY_LEN(types))
+    if (!topo_exchange_type_of(m->type, &type))
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "unknown exchange type '%.*s'", SLICE_FMT(m->type));
     if (m->exchange.len == 0)
         return default_exchange(ch);
@@ -97,7 +81,7 @@ static int declare(struct amqp_channel *ch, const struct amqp_exchange_declare *
         return 0;
     x = topo_exchange_find(amqp_session_view(s), s->vhost, m->exchange);
     if (x != NULL)
-        return equivalent(ch, x, types[t].type, m) ? declare_ok(ch, m->nowait) : 0;
+        return equivalent(ch, x, type, m) ? declare_ok(ch, m->nowait) : 0;
     if (is_reserved(m->exchange))
         return amqp_fail(ch, AMQP_ACCESS_REFUSED, "exchange name '%.*s' contains reserved prefix 'amq.*'",
                          SLICE_FMT(m->exchange));
@@ -114,7 +98,7 @@ static int declare(struct amqp_channel *ch, const struct amqp_exchange_declare *
     buf_clear(&w->proposal.command);
     topo_cmd_exchange_declare(&w->proposal.command, &(struct topo_exchange){.vhost = s->vhost,
                                                                             .name = m->exchange,
-                                                                            .type = types[t].type,
+                                                                            .type = type,
                                                                             .durable = m->durable,
                                                                             .auto_delete = m->auto_delete,
                                                                             .internal = m->internal,
