@@ -3,7 +3,8 @@
  *   be32 level, be64 index, 16 cluster id, be32 partitions, be64 next id, be64 next producer id, then objects: a letter and its fields, ended by 'E'.
  *
  * From level 2 on (rule 10: written only when the topology is there): 'n' instead of 'N', 'S' the cluster's settings, 'R' a partition's record. From level 3 on 'u': a
- * user with rules; 'v': the verifiers of the user in front; 'A': a rule of the table (rule.h). */
+ * user with rules; 'v': the verifiers of the user in front; 'A': a rule of the table (rule.h).
+ * 'F' instead of 'V', also from level 3 on: a virtual host whose firehose is on. */
 #include "base/err.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/partition.h"
@@ -52,7 +53,7 @@ EACH(nodes_of_level_1, topo_node, {
     buf_put_lslice(b, o->name);
 })
 EACH(vhosts, topo_vhost, {
-    buf_put_u8(b, 'V');
+    buf_put_u8(b, o->traced ? 'F' : 'V');
     buf_put_be64(b, o->id);
     buf_put_lslice(b, o->name);
 })
@@ -286,14 +287,24 @@ static int decode_settings(struct topo_state *s, struct reader *r)
     return 0;
 }
 
-static int decode_vhost(struct topo_state *s, struct reader *r)
+static int decode_vhost_of(struct topo_state *s, struct reader *r, bool traced)
 {
-    struct topo_vhost o = {.id = reader_be64(r)};
+    struct topo_vhost o = {.id = reader_be64(r), .traced = traced};
 
     o.name = reader_lslice(r);
     if (!r->bad)
         topo_insert_vhost(s, &o);
     return 0;
+}
+
+static int decode_vhost(struct topo_state *s, struct reader *r)
+{
+    return decode_vhost_of(s, r, false);
+}
+
+static int decode_vhost_with_firehose(struct topo_state *s, struct reader *r)
+{
+    return decode_vhost_of(s, r, true);
 }
 
 static int decode_user_of(struct topo_state *s, struct reader *r, bool with_rules)
@@ -446,6 +457,7 @@ static int decode_config(struct topo_state *s, struct reader *r)
 static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
     ['A'] = decode_rule,
     ['t'] = decode_node_with_tls,
+    ['F'] = decode_vhost_with_firehose,
     ['N'] = decode_node_of_level_1, ['n'] = decode_node,       ['R'] = decode_partition, ['S'] = decode_settings,
     ['V'] = decode_vhost,           ['U'] = decode_user,       ['P'] = decode_permission, ['X'] = decode_exchange,
     ['Q'] = decode_queue,           ['B'] = decode_binding,    ['T'] = decode_topic,      ['C'] = decode_config,

@@ -59,6 +59,12 @@ void topo_cmd_vhost_delete(struct buf *out, struct slice name)
     put_named(out, TOPO_CMD_VHOST_DELETE, name);
 }
 
+void topo_cmd_vhost_trace(struct buf *out, struct slice name, bool on)
+{
+    put_named(out, TOPO_CMD_VHOST_TRACE, name);
+    buf_put_u8(out, on);
+}
+
 void topo_cmd_user_put(struct buf *out, const struct topo_user *u)
 {
     put_named(out, TOPO_CMD_USER_PUT, u->name);

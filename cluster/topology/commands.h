@@ -75,6 +75,8 @@ void topo_cmd_partition_damaged(struct buf *out, uint32_t node, uint64_t node_ep
 void topo_cmd_vhost_add(struct buf *out, struct slice name);
 /* ERR_NOT_FOUND. Its exchanges, queues, bindings and permissions go with it. */
 void topo_cmd_vhost_delete(struct buf *out, struct slice name);
+/* Turns its firehose on or off. ERR_NOT_FOUND. */
+void topo_cmd_vhost_trace(struct buf *out, struct slice name, bool on);
 /* Adds or replaces, but for its rules: another password only takes those out of them, and nopass. hash = SHA-256(salt + password). */
 void topo_cmd_user_put(struct buf *out, const struct topo_user *u);
 /* Redis' rules of a user, who is added when there is none. `was`: those that they were made from; ERR_MISMATCH: it has others by now. Without keep_password the one of USER_PUT is forgotten. From level 3 on. */
@@ -98,6 +100,7 @@ void topo_cmd_queue_declare(struct buf *out, const struct topo_queue *q);
 /* By id, so that a queue declared anew meanwhile is left alone; ERR_NOT_FOUND. Auto-delete exchanges that lose their last binding go too. */
 void topo_cmd_queue_delete(struct buf *out, uint64_t queue_id);
 /* Binding twice is one binding: 0. ERR_NOT_FOUND: source or destination is gone. Args take part in a binding's identity. */
+/* The answer's id is not 0 when the binding is new. */
 void topo_cmd_bind(struct buf *out, const struct topo_binding *b);
 /* Unbinding what is not bound: 0, as RabbitMQ. */
 void topo_cmd_unbind(struct buf *out, const struct topo_binding *b);

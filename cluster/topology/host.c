@@ -263,7 +263,7 @@ static int load_snapshot(struct topology_store *t, uint64_t index, uint64_t term
         host_fail(t, err, "the topology's snapshot cannot be read; is this build older than the cluster's?");
         return err;
     }
-    topo_each_queue(&old.v, SLICE_NONE, find_queue, arg);
+    topo_each_queue_and_hidden(&old.v, find_queue, arg);
     topo_each_topic(&old.v, find_topic, arg);
     topo_add_change(&fresh, TOPO_USER_CHANGED, SLICE_NONE);
     t->state = fresh;

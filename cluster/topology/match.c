@@ -6,14 +6,14 @@
 #include "cluster/topology/state.h"
 
 #define WORDS_MAX 256 /* a routing key has at most 255 bytes */
+#define PREFIX_MAX 1100 /* the exchange, a pattern, and a word of the key; each byte may be escaped */
 
 struct positions {
     uint64_t bits[(WORDS_MAX + 64) / 64];
 };
 
 struct walk {
-    const struct topology *v;
-    struct slice words[WORDS_MAX];
+    const struct slice *words;
     unsigned count;
     struct buf prefix;
     bool (*fn)(const struct topo_binding *, void *);
@@ -38,7 +38,7 @@ static bool emit_one(struct slice key, void *value, void *arg)
     return w->fn(value, w->arg);
 }
 
-static bool walk_node(struct walk *w, const struct positions *at);
+static bool walk_node(struct walk *w, const struct pmap *node, const struct positions *at);
 
 static bool is_none(const struct positions *p)
 {
@@ -49,13 +49,12 @@ static bool is_none(const struct positions *p)
     return true;
 }
 
-/* Follows one pattern word below the prefix: bindings that end with it, then those that go on. */
-static bool walk_word(struct walk *w, struct slice word, bool escape, const struct positions *at)
+/* Follows one pattern word below the prefix: bindings that end with it, then those that go on. Each step searches only the part of the map that the one before has left. */
+static bool walk_word(struct walk *w, const struct pmap *node, struct slice word, bool escape, const struct positions *at)
 {
     size_t mark = w->prefix.len;
     bool go_on = true;
-    struct slice key;
-    void *value;
+    struct pmap below;
 
     if (is_none(at))
         return true;
@@ -63,20 +62,21 @@ static bool walk_word(struct walk *w, struct slice word, bool escape, const stru
         topo_key_word(&w->prefix, word);
     else
         buf_put_slice(&w->prefix, word);
+    below = pmap_below(node, buf_slice(&w->prefix));
     if (has(at, w->count)) {
         buf_put_u8(&w->prefix, 0);
-        go_on = pmap_each_prefix(&w->v->bindings, buf_slice(&w->prefix), emit_one, w);
+        go_on = pmap_each_prefix(&below, buf_slice(&w->prefix), emit_one, w);
         w->prefix.len--;
     }
     buf_put_u8(&w->prefix, 1);
-    if (go_on && pmap_seek(&w->v->bindings, buf_slice(&w->prefix), &key, &value) && key.len >= w->prefix.len &&
-        memcmp(key.data, w->prefix.data, w->prefix.len) == 0)
-        go_on = walk_node(w, at);
+    below = pmap_below(&below, buf_slice(&w->prefix));
+    if (go_on && below.root != NULL)
+        go_on = walk_node(w, &below, at);
     w->prefix.len = mark;
     return go_on;
 }
 
-static bool walk_node(struct walk *w, const struct positions *at)
+static bool walk_node(struct walk *w, const struct pmap *node, const struct positions *at)
 {
     struct positions star = {{0}}, hash = {{0}}, done = {{0}};
     bool any = false;
@@ -102,16 +102,19 @@ static bool walk_node(struct walk *w, const struct positions *at)
         }
         if (slice_eq(w->words[i], SLICE_LIT("*")) || slice_eq(w->words[i], SLICE_LIT("#")))
             continue; /* reached below as the wildcard, which covers it */
-        if (!walk_word(w, w->words[i], true, &next))
+        if (!walk_word(w, node, w->words[i], true, &next))
             return false;
     }
-    return walk_word(w, SLICE_LIT("*"), false, &star) && walk_word(w, SLICE_LIT("#"), false, &hash);
+    return walk_word(w, node, SLICE_LIT("*"), false, &star) && walk_word(w, node, SLICE_LIT("#"), false, &hash);
 }
 
 void topo_match_topic(const struct topology *v, uint64_t exchange_id, struct slice routing_key,
                       bool (*fn)(const struct topo_binding *, void *), void *arg)
 {
-    struct walk w = {.v = v, .fn = fn, .arg = arg};
+    struct slice words[WORDS_MAX];
+    uint8_t space[PREFIX_MAX];
+    struct walk w = {.words = words, .prefix = {space, 0, sizeof(space)}, .fn = fn, .arg = arg};
+    struct pmap root;
     struct positions at = {{0}};
     size_t start = 0;
 
@@ -119,20 +122,19 @@ void topo_match_topic(const struct topology *v, uint64_t exchange_id, struct sli
         return;
     for (size_t i = 0; routing_key.len > 0 && i <= routing_key.len; i++) {
         if (i == routing_key.len || routing_key.data[i] == '.') {
-            w.words[w.count++] = slice_of(routing_key.data + start, i - start);
+            words[w.count++] = slice_of(routing_key.data + start, i - start);
             start = i + 1;
         }
     }
     add(&at, 0);
     buf_put_be64(&w.prefix, exchange_id);
+    root = pmap_below(&v->bindings, buf_slice(&w.prefix));
     if (w.count == 0) {
         /* The empty key has no words; a binding with the empty pattern is its only literal match. */
         buf_put_u8(&w.prefix, 0);
-        if (!pmap_each_prefix(&v->bindings, buf_slice(&w.prefix), emit_one, &w))
-            goto done;
+        if (!pmap_each_prefix(&root, buf_slice(&w.prefix), emit_one, &w))
+            return;
         w.prefix.len--;
     }
-    walk_node(&w, &at);
-done:
-    buf_fini(&w.prefix);
+    walk_node(&w, &root, &at);
 }

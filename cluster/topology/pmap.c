@@ -180,24 +180,38 @@ bool pmap_seek(const struct pmap *m, struct slice from, struct slice *ret_key, v
     return true;
 }
 
-static bool has_prefix(struct slice key, struct slice prefix)
+struct pmap pmap_below(const struct pmap *m, struct slice prefix)
 {
-    return key.len >= prefix.len && (prefix.len == 0 || memcmp(key.data, prefix.data, prefix.len) == 0);
+    struct pmap_node *n = m->root;
+
+    while (n != NULL) {
+        int cmp = slice_cmp(slice_of(n->key, MIN_OF(n->key_len, prefix.len)), prefix);
+
+        if (cmp == 0)
+            break;
+        n = cmp < 0 ? n->right : n->left;
+    }
+    return (struct pmap){.root = n};
 }
 
-static bool each(const struct pmap_node *n, struct slice prefix, bool (*fn)(struct slice, void *, void *), void *arg)
+/* `from_first`, `to_last`: no key of this subtree lies before, or behind, those with the prefix. With both, nothing is compared. */
+static bool each(const struct pmap_node *n, struct slice prefix, bool from_first, bool to_last, bool (*fn)(struct slice, void *, void *), void *arg)
 {
-    if (n == NULL)
-        return true;
-    if (!has_prefix(node_key(n), prefix))
-        return each(slice_cmp(node_key(n), prefix) < 0 ? n->right : n->left, prefix, fn, arg);
-    return each(n->left, prefix, fn, arg) && fn(node_key(n), n->value, arg) && each(n->right, prefix, fn, arg);
+    while (n != NULL) {
+        int cmp = from_first && to_last ? 0 : slice_cmp(slice_of(n->key, MIN_OF(n->key_len, prefix.len)), prefix);
+
+        if (cmp == 0 && !(each(n->left, prefix, from_first, true, fn, arg) && fn(node_key(n), n->value, arg)))
+            return false;
+        from_first |= cmp == 0;
+        n = cmp <= 0 ? n->right : n->left;
+    }
+    return true;
 }
 
 bool pmap_each_prefix(const struct pmap *m, struct slice prefix, bool (*fn)(struct slice key, void *value, void *arg),
                       void *arg)
 {
-    return each(m->root, prefix, fn, arg);
+    return each(m->root, prefix, false, false, fn, arg);
 }
 
 static void free_nodes(struct pmap_node *n)

@@ -33,6 +33,8 @@ void *pmap_get(const struct pmap *m, struct slice key);
 bool pmap_seek(const struct pmap *m, struct slice from, struct slice *ret_key, void **ret_value);
 /* Calls fn for each key that begins with prefix, in order, until it returns false. True: went through all. */
 bool pmap_each_prefix(const struct pmap *m, struct slice prefix, bool (*fn)(struct slice key, void *value, void *arg), void *arg);
+/* The part of the map in which all keys with this prefix lie, among others; only to read, and without a count. Its root is NULL when there is no such key. */
+struct pmap pmap_below(const struct pmap *m, struct slice prefix);
 /* Frees every node of a map nobody reads any more. */
 void pmap_free(struct pmap *m);
 

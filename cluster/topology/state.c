@@ -71,9 +71,10 @@ struct slice topo_key_id(uint8_t space[8], uint64_t id)
 
 void topo_insert_vhost(struct topo_state *s, const struct topo_vhost *from)
 {
-    struct topo_vhost *o = topo_vhost_copy(from);
+    struct topo_vhost *o = topo_vhost_copy(from), *old = pmap_put(&s->v.vhosts, o->name, o, &s->retired.nodes);
 
-    map_put(s, &s->v.vhosts, o->name, o);
+    s->v.traced_vhosts += o->traced - (old != NULL && old->traced);
+    topo_retire_object(s, old);
 }
 
 void topo_insert_user(struct topo_state *s, const struct topo_user *from)
@@ -119,9 +120,12 @@ void topo_insert_queue(struct topo_state *s, const struct topo_queue *from)
 
 void topo_insert_binding(struct topo_state *s, const struct topo_binding *from)
 {
+    const struct topo_exchange *source = topo_exchange_by_id(&s->v, from->source_id);
     struct topo_binding *o = topo_binding_copy(from);
     struct buf b = {0};
 
+    if (source != NULL && source->type == TOPO_HEADERS)
+        topo_index_terms(s, o, true);
     topo_key_binding(&b, o);
     map_put(s, &s->v.bindings, buf_slice(&b), o);
     buf_clear(&b);
@@ -241,7 +245,7 @@ void topo_state_free(struct topo_state *s)
     struct topology *v = &s->v;
     struct pmap *owners[] = {&v->nodes,  &v->vhosts,   &v->users,  &v->permissions, &v->exchanges,
                              &v->queues, &v->bindings, &v->topics, &v->configs,     &v->rules};
-    struct pmap *indexes[] = {&v->exchanges_by_id, &v->queues_by_id, &v->bindings_by_destination, &v->topics_by_id, &v->rules_by_user};
+    struct pmap *indexes[] = {&v->exchanges_by_id, &v->queues_by_id, &v->bindings_by_destination, &v->bindings_by_terms, &v->topics_by_id, &v->rules_by_user};
 
     for (size_t i = 0; i < ARRAY_LEN(owners); i++) {
         pmap_each_prefix(owners[i], SLICE_NONE, free_object, NULL);

@@ -46,6 +46,9 @@ void topo_key_binding(struct buf *b, const struct topo_binding *x);
 void topo_key_binding_to(struct buf *b, const struct topo_binding *x);
 void topo_key_word(struct buf *b, struct slice word); /* one word, escaped, no terminator */
 
+#define TOPO_HISTORY_NAME_MAX 32
+struct slice topo_history_name(char text[TOPO_HISTORY_NAME_MAX], uint64_t exchange_id); /* view.c */
+
 struct topo_config_item {
     struct slice name, value;
 };

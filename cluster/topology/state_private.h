@@ -23,6 +23,9 @@ int topo_add_vhost(struct topo_state *s, struct slice name, uint64_t *ret_id);
 void topo_remove_queues(struct topo_state *s, bool (*gone)(const struct topo_queue *q, const void *arg), const void *arg);
 void topo_remove_transient_exchanges(struct topo_state *s);
 
+/* terms.c: a binding of a headers exchange comes, or goes. */
+void topo_index_terms(struct topo_state *s, const struct topo_binding *b, bool add);
+
 /* state_rule.c */
 /* The rules that go with a user or, user.data NULL, with a virtual host. */
 void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost);

@@ -35,6 +35,7 @@ static bool gather_binding(const struct topo_binding *x, void *arg)
 }
 
 static void remove_exchange(struct topo_state *s, const struct topo_exchange *x);
+static void remove_queue(struct topo_state *s, const struct topo_queue *q);
 
 static bool stop_at_first(const struct topo_binding *x, void *arg)
 {
@@ -56,6 +57,8 @@ static void remove_binding(struct topo_state *s, const struct topo_binding *x, b
     const struct topo_exchange *source = topo_exchange_by_id(&s->v, x->source_id);
     struct buf b = {0};
 
+    if (source == NULL || source->type == TOPO_HEADERS) /* it may have gone first */
+        topo_index_terms(s, x, false);
     topo_key_binding(&b, x);
     topo_map_remove(s, &s->v.bindings, buf_slice(&b));
     buf_clear(&b);
@@ -80,10 +83,13 @@ static void remove_bindings_to(struct topo_state *s, enum topo_binding_kind kind
 
 static void remove_exchange(struct topo_state *s, const struct topo_exchange *x)
 {
+    const struct topo_queue *history = topo_history_of(&s->v, x);
     struct gather g = {0};
     struct buf b = {0};
     uint8_t id[8];
 
+    if (history != NULL)
+        remove_queue(s, history);
     topo_key_scoped(&b, x->vhost, x->name);
     topo_map_remove(s, &s->v.exchanges, buf_slice(&b));
     topo_map_remove(s, &s->v.exchanges_by_id, topo_key_id(id, x->id));
@@ -220,8 +226,28 @@ int topo_apply_vhost_delete(struct topo_state *s, struct reader *r, struct topo_
     mem_free(g.items);
     topo_remove_rules_of(s, SLICE_NONE, name);
     topo_add_change(s, TOPO_VHOST_DELETED, name)->id = o->id;
+    s->v.traced_vhosts -= o->traced;
     topo_map_remove(s, &s->v.vhosts, o->name);
     topo_retire_object(s, (void *)o);
+    return 0;
+}
+
+int topo_apply_vhost_trace(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    struct slice name = reader_lslice(r);
+    bool on = reader_u8(r) != 0;
+    const struct topo_vhost *old;
+    struct topo_vhost o;
+
+    (void)ret;
+    if (r->bad)
+        return ERR_CORRUPT;
+    old = topo_vhost_find(&s->v, name);
+    if (old == NULL)
+        return ERR_NOT_FOUND;
+    o = *old;
+    o.traced = on;
+    topo_insert_vhost(s, &o);
     return 0;
 }
 
@@ -346,6 +372,22 @@ int topo_apply_permission_delete(struct topo_state *s, struct reader *r, struct 
 /* ---- exchanges and queues
  * ------------------------------------------------------------------------------------------------- */
 
+static uint32_t partition_of_queue(const struct topology *v, const struct topo_queue *q);
+
+static void add_history(struct topo_state *s, const struct topo_exchange *x)
+{
+    char text[TOPO_HISTORY_NAME_MAX];
+    struct topo_queue q = {.id = s->v.next_id++,
+                           .vhost_id = x->vhost_id,
+                           .vhost = SLICE_LIT(""),
+                           .name = topo_history_name(text, x->id),
+                           .durable = x->durable,
+                           .args = x->args};
+
+    q.partition = partition_of_queue(&s->v, &q);
+    topo_insert_queue(s, &q);
+}
+
 int topo_apply_exchange_declare(struct topo_state *s, struct reader *r, struct topo_result *ret)
 {
     struct topo_exchange o = {.vhost = reader_lslice(r)};
@@ -381,6 +423,8 @@ int topo_apply_exchange_declare(struct topo_state *s, struct reader *r, struct t
     ret->id = o.id = s->v.next_id++;
     o.vhost_id = vhost->id;
     topo_insert_exchange(s, &o);
+    if (o.type == TOPO_RECENT_HISTORY)
+        add_history(s, &o);
     return 0;
 }
 
@@ -498,7 +542,6 @@ int topo_apply_bind(struct topo_state *s, struct reader *r, struct topo_result *
     struct topo_binding o;
     int err = read_binding(r, &o);
 
-    (void)ret;
     if (err < 0)
         return err;
     if (o.routing_key.len > NAME_MAX_BYTES)
@@ -510,6 +553,7 @@ int topo_apply_bind(struct topo_state *s, struct reader *r, struct topo_result *
     if (find_binding(&s->v, &o) != NULL)
         return 0;
     topo_insert_binding(s, &o);
+    ret->id = o.destination_id;
     if (source->auto_delete && !source->had_binding) {
         struct topo_exchange had = *source;
 
@@ -542,7 +586,7 @@ void topo_remove_queues(struct topo_state *s, bool (*gone)(const struct topo_que
 {
     struct gather g = {0};
 
-    topo_each_queue(&s->v, SLICE_NONE, gather_queue, &g);
+    topo_each_queue(&s->v, SLICE_NONE, gather_queue, &g); /* hidden ones go with their exchanges */
     for (size_t i = 0; i < g.count; i++)
         if (gone(g.items[i], arg))
             remove_queue(s, g.items[i]);

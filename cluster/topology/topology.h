@@ -21,6 +21,7 @@
 struct topo_vhost {
     uint64_t id;
     struct slice name;
+    bool traced; /* the firehose is on */
 };
 
 struct topo_user {
@@ -91,6 +92,14 @@ struct topo_queue {
     struct slice args;
     uint32_t partition;        /* placement, fixed when declared */
 };
+
+/* A queue that holds messages for an exchange is in no virtual host, so that no client can name it. */
+static inline bool topo_queue_is_hidden(const struct topo_queue *q)
+{
+    return q->vhost.len == 0;
+}
+/* The last messages of an x-recent-history exchange: hidden, with the exchange's arguments, and there as long as that is. */
+bool topo_queue_is_history(const struct topo_queue *q);
 
 enum topo_binding_kind { TOPO_TO_QUEUE, TOPO_TO_EXCHANGE };
 
@@ -208,6 +217,8 @@ struct topology {
     uint32_t replication_factor, min_insync; /* as the cluster keeps them; 0: the defaults, 3 and rule 12's */
     struct pmap nodes, vhosts, users, permissions, exchanges, exchanges_by_id, queues, queues_by_id, bindings, bindings_by_destination, topics,
         topics_by_id, configs;
+    struct pmap bindings_by_terms; /* of headers exchanges: terms.c */
+    uint32_t traced_vhosts;        /* how many; not stored */
     struct pmap rules, rules_by_user; /* rule.h */
     uint64_t rights_index; /* is another whenever users, permissions or rules are; not stored */
 };
@@ -222,6 +233,7 @@ const struct topology *topology_pin(struct topology_store *t);
 void topology_unpin(struct topology_store *t);
 
 const struct topo_vhost *topo_vhost_find(const struct topology *v, struct slice name);
+bool topo_is_traced(const struct topology *v, struct slice vhost);
 const struct topo_user *topo_user_find(const struct topology *v, struct slice name);
 /* Why nobody can log in by this name, whatever the proof; NULL: one can. */
 const char *topo_user_barred(const struct topology *v, struct slice name, bool from_loopback);
@@ -232,6 +244,7 @@ const struct topo_exchange *topo_exchange_find(const struct topology *v, struct 
 const struct topo_exchange *topo_exchange_by_id(const struct topology *v, uint64_t id);
 const struct topo_queue *topo_queue_find(const struct topology *v, struct slice vhost, struct slice name);
 const struct topo_queue *topo_queue_by_id(const struct topology *v, uint64_t id);
+const struct topo_queue *topo_history_of(const struct topology *v, const struct topo_exchange *x); /* NULL: it has none */
 const struct topo_topic *topo_topic_find(const struct topology *v, struct slice name);
 const struct topo_topic *topo_topic_by_uuid(const struct topology *v, const uint8_t uuid[16]);
 const struct topo_node *topo_node_find(const struct topology *v, uint32_t id);
@@ -250,17 +263,19 @@ void topo_each_user(const struct topology *v, bool (*fn)(const struct topo_user 
 void topo_each_permission(const struct topology *v, bool (*fn)(const struct topo_permission *, void *arg), void *arg);
 void topo_each_exchange(const struct topology *v, struct slice vhost, bool (*fn)(const struct topo_exchange *, void *arg), void *arg);
 void topo_each_queue(const struct topology *v, struct slice vhost, bool (*fn)(const struct topo_queue *, void *arg), void *arg);
+void topo_each_queue_and_hidden(const struct topology *v, bool (*fn)(const struct topo_queue *, void *arg), void *arg);
 /* The next topic by name; none after an empty name: the first. NULL: that was the last. */
 const struct topo_topic *topo_topic_after(const struct topology *v, struct slice name);
 void topo_each_topic(const struct topology *v, bool (*fn)(const struct topo_topic *, void *arg), void *arg);
 void topo_each_node(const struct topology *v, bool (*fn)(const struct topo_node *, void *arg), void *arg);
 
 /* Routing: calls fn for each binding of the exchange that matches. Direct: equal keys. Topic: `*` one word, `#` any number, walked as a trie over the ordered
- * map, so the work depends on matches and wildcards, not on the number of bindings. All: fanout and headers (the caller compares the arguments). The same
+ * map, so the work depends on matches and wildcards, not on the number of bindings. All: fanout. Headers: those that may match (the caller compares the arguments). The same
  * destination may come more than once. */
 void topo_match_direct(const struct topology *v, uint64_t exchange_id, struct slice routing_key, bool (*fn)(const struct topo_binding *, void *arg), void *arg);
 void topo_match_topic(const struct topology *v, uint64_t exchange_id, struct slice routing_key, bool (*fn)(const struct topo_binding *, void *arg), void *arg);
 void topo_match_all(const struct topology *v, uint64_t exchange_id, bool (*fn)(const struct topo_binding *, void *arg), void *arg);
+void topo_match_headers(const struct topology *v, const struct topo_exchange *x, struct slice headers, bool (*fn)(const struct topo_binding *, void *arg), void *arg);
 /* Bindings whose destination is this queue or exchange. */
 void topo_bindings_to(const struct topology *v, enum topo_binding_kind kind, uint64_t destination_id, bool (*fn)(const struct topo_binding *, void *arg), void *arg);
 

@@ -1,4 +1,6 @@
 /* Reading the topology: finders and listings over one immutable version. Pure. */
+#include <stdio.h>
+
 #include "cluster/topology/state.h"
 
 static void *find_scoped(const struct pmap *m, struct slice vhost, struct slice name)
@@ -212,10 +214,47 @@ void topo_each_exchange(const struct topology *v, struct slice vhost, bool (*fn)
     each_scoped(&v->exchanges, vhost, (bool (*)(const void *, void *))fn, arg);
 }
 
+static bool unless_hidden(const void *queue, void *arg)
+{
+    struct each_arg *a = arg;
+
+    return topo_queue_is_hidden(queue) || a->fn(queue, a->arg);
+}
+
 void topo_each_queue(const struct topology *v, struct slice vhost, bool (*fn)(const struct topo_queue *, void *),
                      void *arg)
 {
-    each_scoped(&v->queues, vhost, (bool (*)(const void *, void *))fn, arg);
+    each_scoped(&v->queues, vhost, unless_hidden, &(struct each_arg){(bool (*)(const void *, void *))fn, arg});
+}
+
+void topo_each_queue_and_hidden(const struct topology *v, bool (*fn)(const struct topo_queue *, void *), void *arg)
+{
+    EACH(&v->queues, SLICE_NONE);
+}
+
+struct slice topo_history_name(char text[TOPO_HISTORY_NAME_MAX], uint64_t exchange_id)
+{
+    snprintf(text, TOPO_HISTORY_NAME_MAX, "history.%llu", (unsigned long long)exchange_id);
+    return slice_str(text);
+}
+
+bool topo_queue_is_history(const struct topo_queue *q)
+{
+    return topo_queue_is_hidden(q) && q->name.len > 8 && memcmp(q->name.data, "history.", 8) == 0;
+}
+
+const struct topo_queue *topo_history_of(const struct topology *v, const struct topo_exchange *x)
+{
+    char text[TOPO_HISTORY_NAME_MAX];
+
+    return x->type == TOPO_RECENT_HISTORY ? topo_queue_find(v, SLICE_LIT(""), topo_history_name(text, x->id)) : NULL;
+}
+
+bool topo_is_traced(const struct topology *v, struct slice vhost)
+{
+    const struct topo_vhost *o = v->traced_vhosts == 0 ? NULL : topo_vhost_find(v, vhost);
+
+    return o != NULL && o->traced;
 }
 
 const struct topo_topic *topo_topic_after(const struct topology *v, struct slice name)

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
+#include "protocols/amqp/plugins.h"
 
 #define AGAIN_NS 200000 /* somebody else has the partition */
 
@@ -12,6 +13,7 @@ struct writing {
     uint32_t op; /* of the batch */
     uint64_t queue_id;
     struct queue_message message;
+    struct queue_filter filter;
     struct slice body;
     bool needs_replicas; /* it is confirmed when enough have it */
     int err;
@@ -118,6 +120,9 @@ static void add(struct amqp_aside *a, const struct amqp_batch *b, uint32_t op)
                                       .persistent = p->persistent,
                                       .priority = p->priority,
                                       .expiration_ms = p->expiration_ms}};
+    if (b->ops[op].filter != 0)
+        w->message.filter = amqp_filter_of(amqp_session_view(p->channel->session), b->ops[op].filter,
+                                           p->properties, &w->filter);
 }
 
 int amqp_aside_start(struct amqp_session *s, const struct amqp_batch_part *part, struct partition_guard *g)

@@ -1,6 +1,7 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
+#include "protocols/amqp/plugins.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/tx.h"
 
@@ -10,6 +11,7 @@
 
 #define BATCH_KEEP_PUBLISHES 1024 /* larger arrays are not kept for reuse */
 #define STRETCH_QUEUES 8          /* of a long batch, in one acquisition of their partition: the first message of a durable queue makes its files, a millisecond's work */
+#define GROUP_BITS 10
 #define FORWARD_AT_ONCE 64        /* queues that a message goes to; forwarding to more takes its turns, too */
 #define TURN_US 3000              /* then the worker's other connections are served */
 
@@ -147,6 +149,7 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
         op->is_long = !remote && p->body.len >= AMQP_LONG_BODY;
         b->has_long |= op->is_long;
         op->queue_id = route->targets[i].queue_id;
+        op->filter = t->filter;
         op->item = item;
         op->channel = p->channel;
     }
@@ -249,7 +252,7 @@ static void note_lost_settles(struct amqp_batch *b, const struct amqp_batch_part
     }
 }
 
-static void run_publish(struct amqp_batch *b, const struct amqp_op *op, struct queue *q, int64_t now_ms)
+static void run_publish(struct amqp_session *s, struct amqp_batch *b, const struct amqp_op *op, struct queue *q, int64_t now_ms)
 {
     const struct amqp_publish *p = &b->publishes[op->item];
     struct queue_message m = {.exchange = p->exchange,
@@ -260,8 +263,12 @@ static void run_publish(struct amqp_batch *b, const struct amqp_op *op, struct q
                               .persistent = p->persistent,
                               .priority = p->priority,
                               .expiration_ms = p->expiration_ms};
-    int err = queue_publish(q, &m, now_ms, NULL);
+    struct queue_filter filter;
+    int err;
 
+    if (GM_UNLIKELY(op->filter != 0))
+        m.filter = amqp_filter_of(amqp_session_view(s), op->filter, p->properties, &filter);
+    err = queue_publish(q, &m, now_ms, NULL);
     if (err < 0)
         amqp_publish_failed(b, op, err);
 }
@@ -363,7 +370,7 @@ static void run_part(struct amqp_session *s, struct amqp_batch *b, const struct 
         else if (q != NULL && short_of_replicas && b->publishes[op->item].persistent && (b->publishes[op->item].confirm != 0 || b->transaction))
             amqp_publish_failed(b, op, ERR_NO_REPLICAS);
         else if (q != NULL)
-            run_publish(b, op, q, now_ms);
+            run_publish(s, b, op, q, now_ms);
     }
     if (whole != NULL)
         queue_whole_end(whole);
@@ -520,6 +527,30 @@ static void split_whole(struct amqp_batch *b, const struct amqp_batch_part *part
     b->whole = 0;
 }
 
+/* A fan-out gathers message by message. Run queue by queue, each log gets one batch instead of one for every message. */
+static void group_by_queue(struct amqp_batch *b, struct amqp_batch_part *part)
+{
+    struct {
+        uint32_t first, last;
+    } groups[1 << GROUP_BITS] = {0};
+    uint32_t *link = &part->first;
+
+    for (uint32_t i = part->first; i != 0; i = b->ops[i].next) {
+        size_t g = b->ops[i].queue_id * 0x9e3779b97f4a7c15ull >> (64 - GROUP_BITS);
+
+        *(groups[g].first == 0 ? &groups[g].first : &b->ops[groups[g].last].next) = i;
+        groups[g].last = i;
+    }
+    for (size_t g = 0; g < ARRAY_LEN(groups); g++) {
+        if (groups[g].first == 0)
+            continue;
+        *link = groups[g].first;
+        link = &b->ops[groups[g].last].next;
+    }
+    *link = 0;
+    part->grouped = true;
+}
+
 /* The part's first ops, of about STRETCH_QUEUES queues: however many messages there are for a few, they stay together.
  * Long messages are a stretch of their own. */
 static void cut_stretch(struct amqp_batch *b, struct amqp_batch_part *part)
@@ -540,6 +571,11 @@ static void cut_stretch(struct amqp_batch *b, struct amqp_batch_part *part)
             seen |= bit;
             if (++queues < STRETCH_QUEUES)
                 continue;
+            if (!part->grouped && b->publish_count > 1) {
+                group_by_queue(b, part);
+                cut_stretch(b, part);
+                return;
+            }
         }
         part->rest = next;
         b->ops[i].next = 0;

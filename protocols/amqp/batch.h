@@ -2,7 +2,7 @@
  * is entered once and each queue's effects are one record batch.
  *
  * Slices borrow from the input buffer until the batch must wait; then everything is copied once (batch_own)
- * and the input may go. Order is kept within a channel and queue: operations of one partition run in the
+ * and the input may go. Order is kept within a channel and queue: operations of one queue run in the
  * order they were gathered.
  *
  * A long batch (a fan-out to thousands of queues) runs in stretches, and after a few milliseconds the rest
@@ -50,6 +50,7 @@ struct amqp_op {
     bool is_long;    /* a publish of AMQP_LONG_BODY */
     uint16_t source; /* of a settle */
     uint64_t queue_id;
+    uint64_t filter; /* of a publish, as in amqp_target */
     uint32_t item;  /* publish index, or the first handle */
     uint32_t count; /* handles */
     int err;        /* of a settle that its queue did not keep */
@@ -61,6 +62,7 @@ struct amqp_batch_part {
     uint32_t first, last; /* ops */
     uint32_t rest;        /* those behind the stretch in hand; 0: none */
     bool cut;             /* [first, rest) is in hand */
+    bool grouped;         /* the ops of each queue stand together */
     bool commit;          /* has a publish whose confirm waits for the disk */
 };
 

@@ -50,7 +50,7 @@ static int compare_needs(const void *a, const void *b)
     return x->queue_id < y->queue_id ? -1 : x->queue_id > y->queue_id;
 }
 
-/* Sorted by queue, in *ret, a buf of struct tx_need; *ret_far: some goes to other nodes. False: a message is
+/* Sorted by queue, in *ret, a buf of struct tx_need; *ret_far: some may go elsewhere. False: a message is
  * wrong, and the channel was failed. */
 static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_far)
 {
@@ -63,6 +63,7 @@ static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_fa
 
         if (route == NULL)
             return false;
+        *ret_far |= route->by_chance; /* it is routed again when it is published */
         for (uint32_t k = 0; k < route->count; k++) {
             const struct amqp_target *t = &route->targets[k];
             struct tx_need need = {t->queue_id, tx->publishes[i].body.len, persistent && t->durable};

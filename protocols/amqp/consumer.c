@@ -5,6 +5,7 @@
  * when that arrives. */
 #include "base/mem.h"
 #include "protocols/amqp/consumer.h"
+#include "protocols/amqp/trace.h"
 
 void amqp_consumer_ready(struct amqp_consumer *c)
 {
@@ -218,6 +219,8 @@ void amqp_consumer_deliver(struct amqp_consumer *c, const struct queue_delivery 
     size_t before = conn_output_pending(conn);
 
     amqp_consumer_put(c, d);
+    if (amqp_may_trace(c->channel->session))
+        amqp_trace_delivery(c->channel, c->channel->sources[c->source].queue_id, d);
     amqp_count(&c->aw->count.delivered, 1);
     amqp_stats_delivered(conn_output_pending(conn) - before);
 }

@@ -6,6 +6,7 @@
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/deliver.h"
 #include "protocols/amqp/remote.h"
+#include "protocols/amqp/trace.h"
 
 #define ENTER_CONSUMERS_MAX 32 /* served in one acquisition of a partition */
 #define ROUNDS_MAX 64          /* acquisitions a turn; the rest waits for the next */
@@ -53,6 +54,16 @@ static bool deliver_one(void *arg, const struct queue_delivery *d)
         return false;
     }
     amqp_consumer_put(c, d);
+    return true;
+}
+
+static bool deliver_and_trace(void *arg, const struct queue_delivery *d)
+{
+    struct amqp_consumer *c = arg;
+
+    if (!deliver_one(c, d))
+        return false;
+    amqp_trace_delivery(c->channel, c->qc.queue_id, d);
     return true;
 }
 
@@ -109,7 +120,7 @@ static bool serve(struct amqp_consumer *c, int64_t now_ms)
 {
     struct amqp_channel *ch = c->channel;
     struct amqp_session *s = ch->session;
-    struct queue_take take = {.deliver = deliver_one,
+    struct queue_take take = {.deliver = amqp_may_trace(s) ? deliver_and_trace : deliver_one,
                               .arg = c,
                               .commit = c->committing ? NULL : &c->commit,
                               .read_cold = c->read_cold,

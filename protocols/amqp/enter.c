@@ -56,6 +56,24 @@ void amqp_warm(const struct amqp_front *f, struct worker *reply_to, const struct
     bg_submit(f->o.workers, BG_DISK, &w->job);
 }
 
+static void disk_was_read(void *arg, struct queue_copy *copy)
+{
+    struct amqp_session *s = arg;
+
+    queue_copy_unref(s->wait->copy);
+    s->wait->copy = copy;
+    s->wait->warming = false;
+    s->wait->read_cold = true;
+    amqp_session_continue(s);
+}
+
+int amqp_session_await_disk(struct amqp_session *s, const struct log_span *span)
+{
+    amqp_session_wait(s)->warming = true;
+    amqp_warm(s->front, s->aw->worker, span, disk_was_read, s);
+    return AMQP_AGAIN;
+}
+
 static void rested(struct worker *w, struct mail *m)
 {
     struct amqp_session *s = CONTAINER_OF(m, struct amqp_session, rest);

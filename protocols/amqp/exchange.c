@@ -1,6 +1,7 @@
 /* Class exchange: declare, delete, bind, unbind. */
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/methods.h"
+#include "protocols/amqp/plugins.h"
 #include "protocols/amqp/queues.h"
 
 static bool is_reserved(struct slice name)
@@ -63,11 +64,15 @@ static int declare(struct amqp_channel *ch, const struct amqp_exchange_declare *
     struct amqp_value alternate;
     char text[AMQP_RS_MAX];
     enum topo_exchange_type type;
+    struct buf why = {0};
 
     if (m->passive)
         return declare_passive(ch, m);
     if (!topo_exchange_type_of(m->type, &type))
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "unknown exchange type '%.*s'", SLICE_FMT(m->type));
+    if (topo_exchange_type_since(type) > amqp_session_view(s)->level)
+        return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "exchange type '%.*s' needs all nodes to be upgraded",
+                         SLICE_FMT(m->type));
     if (m->exchange.len == 0)
         return default_exchange(ch);
     if (w != NULL && w->answered) {
@@ -85,6 +90,8 @@ static int declare(struct amqp_channel *ch, const struct amqp_exchange_declare *
     if (is_reserved(m->exchange))
         return amqp_fail(ch, AMQP_ACCESS_REFUSED, "exchange name '%.*s' contains reserved prefix 'amq.*'",
                          SLICE_FMT(m->exchange));
+    if (!amqp_exchange_args_check(type, m->arguments, &why))
+        return amqp_refuse(ch, &why);
     if (amqp_table_find(m->arguments, "alternate-exchange", &alternate)) {
         if (alternate.type != 'S')
             return amqp_fail(

@@ -15,9 +15,9 @@
  *     PUBLISH    uvarint n, n x uvarint index of a message that was refused; FORWARD_EXPECTED: i32 number
  *     DETACH     u32 consumers that are left
  *     GET        u8 found | u32 ready | u64 offset and flags | u32 size | u8 redelivered | content
- *     CONTROL    u64 ready, or purged | u32 consumers
+ *     CONTROL    u64 ready, or purged | u32 consumers; to FORWARD_PEEK: messages, to the end
  *
- *   message    u8 flags: 1 persistent, 2 expires, 4 has a priority | uvarint ms (2) | u8 priority (4) | content
+ *   message    u8 flags: 1 persistent, 2 expires, 4 has a priority, 128 has a filter | uvarint ms (2) | u8 priority (4) | uvarint exchange (128) | content
  *   content    lslice exchange | lslice routing key | lslice properties | lslice body
  *   handle     u64 offset and flags | u32 size */
 #ifndef GM_AMQP_FORWARD_H
@@ -49,7 +49,7 @@ enum forward_status {
     FORWARD_STATUSES,
 };
 
-enum forward_control { FORWARD_COUNTS, FORWARD_TOUCH /* counts, as a declaration asks for */, FORWARD_PURGE };
+enum forward_control { FORWARD_COUNTS, FORWARD_TOUCH /* counts, as a declaration asks for */, FORWARD_PURGE, FORWARD_PEEK /* of a history, so from level 3 on */ };
 enum forward_gone { FORWARD_DELETED, FORWARD_ATTACH_ANEW };
 
 struct forward_head {
@@ -66,6 +66,7 @@ struct forward_message {
     bool persistent;
     uint8_t priority;
     int64_t expiration_ms; /* -1: none */
+    uint64_t filter;       /* as in amqp_target; such exchanges exist from level 3 on */
 };
 void forward_put_message(struct buf *out, const struct forward_message *m);
 void forward_get_message(struct reader *r, struct forward_message *ret); /* r->bad when malformed */

@@ -6,6 +6,7 @@
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/serve.h"
+#include "protocols/amqp/trace.h"
 
 /* The version of RabbitMQ whose behaviour this is: clients parse it (kombu decides about qos by it). */
 #define COMPATIBLE_VERSION "3.12.14"
@@ -116,6 +117,7 @@ void amqp_front_free(struct amqp_front *f)
     amqp_serve_free(f->serve);
     amqp_claims_free(f->claims);
     for (unsigned i = 0; i < workers_count(f->o.workers); i++) {
+        amqp_trace_fini(&f->workers[i]);
         amqp_remote_fini(&f->workers[i]);
         amqp_batch_free(f->workers[i].spare);
         access_cache_fini(&f->workers[i].rights);

@@ -6,6 +6,7 @@
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
+#include "protocols/amqp/trace.h"
 
 #define SCRATCH_KEPT (1u << 20) /* of a large message nothing stays with the worker */
 
@@ -49,25 +50,9 @@ static bool deliver_get(void *arg, const struct queue_delivery *d)
         amqp_put_content(out, ch->number, s->frame_max, d->properties, d->body);
     }
     amqp_count(&s->aw->count.redelivered, d->redelivered);
+    if (amqp_may_trace(s))
+        amqp_trace_delivery(ch, get->queue->id, d);
     return true;
-}
-
-static void warm_done(void *arg, struct queue_copy *copy)
-{
-    struct amqp_session *s = arg;
-
-    queue_copy_unref(s->wait->copy);
-    s->wait->copy = copy;
-    s->wait->warming = false;
-    s->wait->read_cold = true;
-    amqp_session_continue(s);
-}
-
-static int wait_for_disk(struct amqp_session *s, const struct log_span *span)
-{
-    amqp_session_wait(s)->warming = true;
-    amqp_warm(s->front, s->aw->worker, span, warm_done, s);
-    return AMQP_AGAIN;
 }
 
 static void reserved(struct log_commit *commit, int err)
@@ -136,6 +121,8 @@ static int get_remote(struct amqp_channel *ch, const struct amqp_basic_get *m, c
     amqp_put_basic_get_ok(conn_out(s->conn), ch->number, &ok);
     amqp_put_content(conn_out(s->conn), ch->number, s->frame_max, d.properties, d.body);
     amqp_count(&s->aw->count.redelivered, d.redelivered);
+    if (amqp_may_trace(s))
+        amqp_trace_delivery(ch, tq->id, &d);
     amqp_count(&s->aw->count.got, 1);
     return 0;
 }
@@ -189,7 +176,7 @@ int amqp_on_basic_get(struct amqp_channel *ch, const struct amqp_basic_get *m)
         return 0;
     }
     if (err == ERR_AGAIN)
-        return wait_for_disk(s, &take.cold);
+        return amqp_session_await_disk(s, &take.cold);
     if (err < 0)
         return amqp_queue_unavailable(ch, name, err);
     if (take.stalled) {

@@ -5,6 +5,7 @@
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/reply.h"
+#include "protocols/amqp/trace.h"
 #include "protocols/amqp/tx.h"
 
 /* ---- routes -------------------------------------------------------------------------------------------- */
@@ -34,8 +35,9 @@ static inline uint32_t route_slot(struct slice exchange, struct slice key)
 /* The route of a message, from the channel's cache or made anew; NULL: the channel was failed.
  * *ret_temporary: free it after use. */
 static const struct amqp_route *route_find(struct amqp_channel *ch, const struct amqp_content *c,
-                                           struct slice headers, struct amqp_route **ret_temporary)
+                                           const struct amqp_properties *p, struct amqp_route **ret_temporary)
 {
+    struct slice headers = p->headers;
     const struct topology *v = amqp_session_view(ch->session);
     struct amqp_route **cached = &ch->routes[route_slot(c->exchange, c->routing_key)];
     struct amqp_route *route = *cached;
@@ -50,10 +52,19 @@ static const struct amqp_route *route_find(struct amqp_channel *ch, const struct
     if (GM_LIKELY(route != NULL && route->index == v->index && !special &&
                   slice_eq_short(route->routing_key, c->routing_key) && slice_eq(route->exchange, c->exchange)))
         return route;
+    route = ch->routes[route_slot(c->exchange, SLICE_NONE)];
+    if (route != NULL && route->any_key && route->index == v->index && !special && slice_eq(route->exchange, c->exchange))
+        return route;
     if (!amqp_permitted(ch, AMQP_WRITE, AMQP_EXCHANGE, c->exchange) ||
         !amqp_topic_permitted(ch, AMQP_WRITE, c->exchange, c->routing_key, headers))
         return NULL;
-    err = amqp_route_make(v, ch->session->vhost, c->exchange, c->routing_key, headers, &route);
+    err = amqp_route_message(v,
+                             &(struct amqp_routed){.vhost = ch->session->vhost,
+                                                   .exchange = c->exchange,
+                                                   .routing_key = c->routing_key,
+                                                   .properties = p,
+                                                   .node = topology_node_id(ch->session->front->o.topology)},
+                             &route);
     if (err == ERR_NOT_FOUND) {
         amqp_fail(ch, AMQP_NOT_FOUND, "no %s", amqp_rs(text, AMQP_EXCHANGE, c->exchange, ch->session->vhost));
         return NULL;
@@ -66,6 +77,8 @@ static const struct amqp_route *route_find(struct amqp_channel *ch, const struct
     if (route->by_headers) {
         *ret_temporary = route;
     } else {
+        if (route->any_key)
+            cached = &ch->routes[route_slot(c->exchange, SLICE_NONE)];
         amqp_route_free(*cached);
         *cached = route;
     }
@@ -191,7 +204,7 @@ static const struct amqp_route *content_look(struct amqp_channel *ch, struct amq
     if ((ret_properties->flags & (AMQP_HAS_user_id | AMQP_HAS_expiration | AMQP_HAS_headers | AMQP_HAS_reply_to)) &&
         !check_properties(ch, ret_properties, ret_expiration))
         return NULL;
-    return route_find(ch, c, ret_properties->headers, ret_temporary);
+    return route_find(ch, c, ret_properties, ret_temporary);
 }
 
 const struct amqp_route *amqp_content_route(struct amqp_channel *ch, struct amqp_content *c, bool *ret_persistent,
@@ -219,6 +232,8 @@ static void gather(struct amqp_channel *ch, struct amqp_publish *p, const struct
         p->properties = buf_slice(&rewritten);
         amqp_batch_keep(amqp_batch_get(s), &rewritten);
     }
+    if (GM_UNLIKELY(route->traced))
+        amqp_trace_publish(ch, route, properties->headers, p->properties, p->body);
     if (held != NULL)
         s->content_bytes -= held->len;
     amqp_batch_publish(s, p, route, held);
@@ -239,12 +254,12 @@ int amqp_content_publish(struct amqp_channel *ch)
     s->published = true;
     if (ch->confirming)
         ch->published++;
-    if (route->count == 0 && !(c->exchange.len == 0 && amqp_reply_is_name(c->routing_key) && amqp_reply_send(s, c))) {
+    if (route->unroutable && !(c->exchange.len == 0 && amqp_reply_is_name(c->routing_key) && amqp_reply_send(s, c))) {
         amqp_count(&s->aw->count.unroutable, 1);
         if (c->mandatory)
             return_message(ch, c);
     }
-    if (route->count != 0 || ch->confirming) {
+    if (route->count != 0 || ch->confirming || route->traced) {
         struct amqp_publish p = {.channel = ch,
                                  .confirm = ch->confirming ? ch->published : 0,
                                  .exchange = c->exchange,
@@ -300,7 +315,7 @@ static int complete(struct amqp_channel *ch)
         return amqp_content_publish(ch);
     if (!c->borrowed)
         amqp_content_resolve(c);
-    if (route_find(ch, c, SLICE_NONE, &temporary) == NULL)
+    if (route_find(ch, c, &(struct amqp_properties){0}, &temporary) == NULL)
         return 0;
     amqp_route_free(temporary);
     return amqp_tx_publish(ch);

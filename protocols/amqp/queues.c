@@ -2,6 +2,8 @@
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/commands.h"
+#include "protocols/amqp/history.h"
+#include "protocols/amqp/plugins.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/route.h"
@@ -90,6 +92,13 @@ int amqp_proposal_failed(struct amqp_channel *ch, int err)
                      topology_answer_text(err));
 }
 
+int amqp_refuse(struct amqp_channel *ch, struct buf *why)
+{
+    amqp_fail(ch, AMQP_PRECONDITION_FAILED, "%.*s", SLICE_FMT(buf_slice(why)));
+    buf_fini(why);
+    return 0;
+}
+
 /* What queue.bind, queue.unbind, exchange.bind and exchange.unbind have in common. */
 int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct slice destination,
               struct slice source, struct slice routing_key, struct slice args, bool *ret_done)
@@ -104,7 +113,8 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     enum amqp_kind missing_kind = AMQP_EXCHANGE;
     char text[AMQP_RS_MAX], clean[2][256];
     enum topo_binding_kind to = kind == AMQP_QUEUE ? TOPO_TO_QUEUE : TOPO_TO_EXCHANGE;
-    uint64_t destination_id;
+    struct topo_binding binding;
+    struct buf why = {0};
 
     *ret_done = false;
     destination = amqp_clean_name(s, kind, destination, clean[0]);
@@ -112,8 +122,10 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     if (w != NULL && w->answered) {
         int err = w->proposal.err;
 
+        if (err == 0 && add && w->proposal.id != 0 && amqp_history_replay(ch, source, kind, destination) == AMQP_AGAIN)
+            return AMQP_AGAIN;
         w->answered = w->proposed = false;
-        *ret_done = err == 0;
+        *ret_done = err == 0 && ch->state == AMQP_CHANNEL_OPEN;
         if (err == 0)
             return 0;
         if (err != ERR_NOT_FOUND)
@@ -166,10 +178,11 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
         buf_fini(&value);
         return 0;
     }
-    destination_id = q != NULL ? q->id : dx->id;
+    binding = (struct topo_binding){x->id, to, q != NULL ? q->id : dx->id, routing_key, args};
+    if (add && !amqp_binding_check(x, &binding, &why))
+        return amqp_refuse(ch, &why);
     w = amqp_session_wait(s);
     buf_clear(&w->proposal.command);
-    (add ? topo_cmd_bind : topo_cmd_unbind)(
-        &w->proposal.command, &(struct topo_binding){x->id, to, destination_id, routing_key, args});
+    (add ? topo_cmd_bind : topo_cmd_unbind)(&w->proposal.command, &binding);
     return amqp_propose(s);
 }

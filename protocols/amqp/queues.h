@@ -15,6 +15,7 @@ const struct topo_queue *amqp_queue_usable(struct amqp_channel *ch, struct slice
 bool amqp_queue_locked(struct amqp_channel *ch, struct slice name); /* fails the channel (405); false */
 bool amqp_queue_is_mine(struct amqp_channel *ch, const struct topo_queue *q); /* or no exclusive one */
 /* The topology could not take a change, for no reason that a handler explains. Fails the channel. Returns 0. */
+int amqp_refuse(struct amqp_channel *ch, struct buf *why); /* 406 with these words, which it frees; returns 0 */
 int amqp_proposal_failed(struct amqp_channel *ch, int err);
 /* Fails the channel because a queue's partition or log has failed, or the queue vanished. Returns 0. */
 int amqp_queue_unavailable(struct amqp_channel *ch, struct slice name, int err);

@@ -86,7 +86,7 @@ void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, c
     }
     b->confirms[b->count] = p->confirm;
     add_part(b, s, p, round);
-    forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms});
+    forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms, t->filter});
     b->count++;
     b->commit |= round != NULL && p->persistent && t->durable;
     s->aw->remotes->bytes += b->messages.len - before;
@@ -271,6 +271,7 @@ void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const s
         if (op->kind == kind) {
             const struct topo_queue *q = topo_queue_by_id(amqp_session_view(s), op->queue_id);
             const struct amqp_publish *p = &b->publishes[op->item];
+            struct amqp_target target;
 
             if (q == NULL && kind == AMQP_OP_FORWARD)
                 op->kind = AMQP_OP_DONE;
@@ -278,8 +279,8 @@ void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const s
                 continue; /* deleted meanwhile; or ours, whoever leads */
             if ((p->confirm != 0 || b->transaction) && b->round == NULL)
                 b->round = amqp_round_new(s);
-            amqp_remote_publish(s, p, &(struct amqp_target){q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive},
-                                p->confirm != 0 || b->transaction ? b->round : NULL);
+            target = amqp_target_of(q, op->filter);
+            amqp_remote_publish(s, p, &target, p->confirm != 0 || b->transaction ? b->round : NULL);
             op->kind = AMQP_OP_DONE;
         }
         /* Settlements stay: without a lease the engine still has what they are of, and where it has not, run_settle finds out. */

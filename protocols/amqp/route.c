@@ -4,20 +4,91 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "protocols/amqp/plugins.h"
 
-#define EXCHANGES_MAX 256 /* one message may pass; bindings may form loops */
+#define VISITS_ON_STACK 8
+
+/* An exchange that the message reaches, and through which x-message-deduplication exchange (0: none). */
+struct visit {
+    uint64_t id, filter;
+};
+
+/* A set, since bindings may form loops; and in order, since it is also the work list. */
+struct visits {
+    struct visit *all; /* `few`, or owned */
+    uint32_t count, cap;
+    uint32_t *slots; /* owned: 2 x cap places in `all`, from 1; NULL while there are few */
+    struct visit few[VISITS_ON_STACK];
+};
 
 struct routing {
     const struct topology *view;
+    const struct amqp_routed *message;
     struct slice vhost, key, headers;
     struct amqp_target *targets;
     uint32_t count, cap;
-    uint64_t seen[EXCHANGES_MAX]; /* exchanges visited, in order: also the work list */
-    uint32_t seen_count;
-    uint32_t before; /* targets before the exchange being walked */
-    bool passed_on;  /* the exchange being walked led to another one */
-    bool match_headers, by_headers;
+    struct visits seen;   /* with this key */
+    struct visits chosen; /* exchanges that choose do so once a message, whatever CC says */
+    uint64_t filter;      /* of the exchange being walked */
+    bool passed_on;       /* that one led to a queue or to another exchange */
+    bool match_headers, by_headers, by_chance, by_key, routed;
 };
+
+static uint32_t *slot_of(const struct visits *s, struct visit v)
+{
+    uint32_t at = (uint32_t)((v.id + (v.filter << 20)) * 0x9e3779b97f4a7c15ull >> 32);
+
+    for (;; at++) {
+        uint32_t *slot = &s->slots[at & (2 * s->cap - 1)];
+
+        if (*slot == 0 || (s->all[*slot - 1].id == v.id && s->all[*slot - 1].filter == v.filter))
+            return slot;
+    }
+}
+
+static void visits_clear(struct visits *s)
+{
+    if (s->slots != NULL) {
+        mem_free(s->all);
+        mem_free(s->slots);
+    }
+    s->all = s->few;
+    s->slots = NULL;
+    s->count = 0;
+    s->cap = VISITS_ON_STACK;
+}
+
+static void visits_grow(struct visits *s)
+{
+    struct visits more = {.count = s->count, .cap = s->cap * 4};
+
+    more.all = memcpy(mem_alloc(more.cap * sizeof(*s->all)), s->all, s->count * sizeof(*s->all));
+    more.slots = mem_calloc(2 * (size_t)more.cap, sizeof(*more.slots));
+    for (uint32_t i = 0; i < more.count; i++)
+        *slot_of(&more, more.all[i]) = i + 1;
+    visits_clear(s);
+    *s = more;
+}
+
+/* False: it was there. */
+static bool visits_add(struct visits *s, struct visit v)
+{
+    if (s->count == s->cap)
+        visits_grow(s);
+    if (s->slots != NULL) {
+        uint32_t *slot = slot_of(s, v);
+
+        if (*slot != 0)
+            return false;
+        *slot = s->count + 1;
+    }
+    for (uint32_t i = 0; s->slots == NULL && i < s->count; i++) {
+        if (s->all[i].id == v.id && s->all[i].filter == v.filter)
+            return false;
+    }
+    s->all[s->count++] = v;
+    return true;
+}
 
 static void add_target(struct routing *r, const struct topo_queue *q)
 {
@@ -25,17 +96,14 @@ static void add_target(struct routing *r, const struct topo_queue *q)
         r->cap = r->cap == 0 ? 8 : r->cap * 2;
         r->targets = mem_realloc(r->targets, r->cap * sizeof(*r->targets));
     }
-    r->targets[r->count++] = (struct amqp_target){q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive};
+    r->targets[r->count++] = amqp_target_of(q, r->filter);
+    if (!topo_queue_is_history(q))
+        r->routed = r->passed_on = true;
 }
 
 static void add_exchange(struct routing *r, uint64_t id)
 {
-    for (uint32_t i = 0; i < r->seen_count; i++) {
-        if (r->seen[i] == id)
-            return;
-    }
-    if (r->seen_count < EXCHANGES_MAX)
-        r->seen[r->seen_count++] = id;
+    (void)visits_add(&r->seen, (struct visit){id, r->filter});
 }
 
 static bool on_binding(const struct topo_binding *b, void *arg)
@@ -69,12 +137,37 @@ static void alternate(struct routing *r, const struct topo_exchange *x)
         add_exchange(r, other->id);
 }
 
+static void choose(struct routing *r, const struct topo_exchange *x)
+{
+    const struct topo_binding *b;
+    bool once;
+
+    if (!visits_add(&r->chosen, (struct visit){x->id, 0})) {
+        r->passed_on = true;
+        return;
+    }
+    b = amqp_choose(r->view, x, r->message, &once);
+    r->by_headers |= once;
+    r->by_chance |= x->type == TOPO_RANDOM || x->type == TOPO_LOCAL_RANDOM;
+    if (b != NULL)
+        on_binding(b, r);
+}
+
+static void keep_history(struct routing *r, const struct topo_exchange *x)
+{
+    const struct topo_queue *history = topo_history_of(r->view, x);
+    struct amqp_value v;
+
+    r->by_headers = true;
+    if (history != NULL && !(amqp_table_find(r->headers, "x-recent-history-no-store", &v) && v.type == 't' && v.i))
+        add_target(r, history);
+}
+
 static void walk(struct routing *r, const struct topo_exchange *x)
 {
-    uint32_t before = r->count;
-
     r->passed_on = false;
     r->match_headers = false;
+    r->by_key |= x->type != TOPO_FANOUT && x->type != TOPO_DEDUPLICATION;
     if (x->name.len == 0) {
         const struct topo_queue *q = topo_queue_find(r->view, r->vhost, r->key);
 
@@ -94,18 +187,38 @@ static void walk(struct routing *r, const struct topo_exchange *x)
         break;
     case TOPO_HEADERS:
         r->by_headers = r->match_headers = true;
+        topo_match_headers(r->view, x, r->headers, on_binding, r);
+        break;
+    case TOPO_CONSISTENT_HASH:
+    case TOPO_MODULUS_HASH:
+    case TOPO_RANDOM:
+    case TOPO_LOCAL_RANDOM:
+        choose(r, x);
+        break;
+    case TOPO_RECENT_HISTORY:
+        keep_history(r, x);
+        topo_match_all(r->view, x->id, on_binding, r);
+        break;
+    case TOPO_DEDUPLICATION:
+        if (r->filter == 0)
+            r->filter = x->id;
         topo_match_all(r->view, x->id, on_binding, r);
         break;
     }
-    if (r->count == before && !r->passed_on)
+    if (!r->passed_on)
         alternate(r, x);
 }
 
+/* By partition, as a batch gathers them; of the ways to a queue, one without a filter comes first. */
 static int compare_targets(const void *a, const void *b)
 {
-    uint64_t x = ((const struct amqp_target *)a)->queue_id, y = ((const struct amqp_target *)b)->queue_id;
+    const struct amqp_target *x = a, *y = b;
 
-    return x < y ? -1 : x > y;
+    if (x->partition != y->partition)
+        return x->partition < y->partition ? -1 : 1;
+    if (x->queue_id != y->queue_id)
+        return x->queue_id < y->queue_id ? -1 : 1;
+    return x->filter < y->filter ? -1 : x->filter > y->filter;
 }
 
 /* One copy a queue, however many bindings led to it. */
@@ -126,14 +239,16 @@ static void unique(struct routing *r)
 static void walk_from(struct routing *r, const struct topo_exchange *x, struct slice key)
 {
     r->key = key;
-    r->seen_count = 0;
+    r->filter = 0;
     add_exchange(r, x->id);
-    for (uint32_t i = 0; i < r->seen_count; i++) {
-        const struct topo_exchange *at = topo_exchange_by_id(r->view, r->seen[i]);
+    for (uint32_t i = 0; i < r->seen.count; i++) {
+        const struct topo_exchange *at = i == 0 ? x : topo_exchange_by_id(r->view, r->seen.all[i].id);
 
+        r->filter = r->seen.all[i].filter;
         if (at != NULL)
             walk(r, at);
     }
+    visits_clear(&r->seen);
 }
 
 static void walk_copies(struct routing *r, const struct topo_exchange *x, const char *name)
@@ -152,23 +267,26 @@ static void walk_copies(struct routing *r, const struct topo_exchange *x, const 
     }
 }
 
-int amqp_route_make(const struct topology *v, struct slice vhost, struct slice exchange,
-                    struct slice routing_key, struct slice headers, struct amqp_route **ret)
+int amqp_route_message(const struct topology *v, const struct amqp_routed *m, struct amqp_route **ret)
 {
-    const struct topo_exchange *x = topo_exchange_find(v, vhost, exchange);
-    struct routing r = {.view = v, .vhost = vhost, .headers = headers};
+    struct slice exchange = m->exchange, routing_key = m->routing_key, headers = m->properties->headers;
+    const struct topo_exchange *x = topo_exchange_find(v, m->vhost, exchange);
+    struct routing r = {.view = v, .message = m, .vhost = m->vhost, .headers = headers};
     struct amqp_route *route;
     uint8_t *text;
 
     if (x == NULL)
         return ERR_NOT_FOUND;
-    if (x->internal)
+    if (x->internal && !m->inside)
         return ERR_ACCESS;
+    visits_clear(&r.seen);
+    visits_clear(&r.chosen);
     walk_from(&r, x, routing_key);
     if (headers.len != 0) {
         walk_copies(&r, x, "CC");
         walk_copies(&r, x, "BCC");
     }
+    visits_clear(&r.chosen);
     unique(&r);
     route = mem_zalloc(sizeof(*route) + exchange.len + routing_key.len);
     text = (uint8_t *)(route + 1);
@@ -180,6 +298,10 @@ int amqp_route_make(const struct topology *v, struct slice vhost, struct slice e
     if (routing_key.len != 0)
         memcpy(text + exchange.len, routing_key.data, routing_key.len);
     route->by_headers = r.by_headers;
+    route->by_chance = r.by_chance;
+    route->traced = topo_is_traced(v, m->vhost);
+    route->any_key = !r.by_key && !route->traced; /* the firehose tells the route's key */
+    route->unroutable = !r.routed;
     route->targets = r.targets;
     route->count = r.count;
     for (uint32_t i = 0; i < r.count; i++)

@@ -2,7 +2,7 @@
  *
  * What an exchange and a routing key lead to is remembered per channel with the topology's index, so that a
  * publish costs one comparison; a route that depends on a message's headers (headers exchanges, CC and BCC)
- * is computed each time. */
+ * or on chance is computed each time. */
 #ifndef GM_AMQP_ROUTE_H
 #define GM_AMQP_ROUTE_H
 
@@ -14,21 +14,38 @@ struct amqp_target {
     uint32_t partition;
     uint32_t home; /* the node of an exclusive queue; 0: none */
     bool durable;
+    uint64_t filter; /* the x-message-deduplication exchange on the way to it; 0: none */
 };
+
+static inline struct amqp_target amqp_target_of(const struct topo_queue *q, uint64_t filter)
+{
+    return (struct amqp_target){q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive, filter};
+}
 
 struct amqp_route {
     uint64_t index;                     /* of the topology it was made from */
     struct slice exchange, routing_key; /* owned by the route */
-    bool by_headers;                    /* looked at the headers: good for one message only */
+    bool by_headers;                    /* looked at the headers, or by chance: good for one message only */
+    bool any_key;                       /* fanout exchanges alone: good for every routing key */
+    bool by_chance;                     /* the same message may go elsewhere next time */
+    bool traced;                        /* the firehose of its virtual host is on */
+    bool unroutable;                    /* to no queue but the history of an exchange */
     bool durable;                       /* some target is durable */
     uint32_t count;
     struct amqp_target *targets;
 };
 
-/* 0; ERR_NOT_FOUND: no such exchange; ERR_ACCESS: the exchange is internal. CC and BCC in `headers` count.
+/* A message, as far as routing looks at it; all borrowed. */
+struct amqp_routed {
+    struct slice vhost, exchange, routing_key;
+    const struct amqp_properties *properties;
+    uint32_t node; /* where it is published */
+    bool inside;   /* the server's own: it may enter an internal exchange */
+};
+
+/* 0; ERR_NOT_FOUND: no such exchange; ERR_ACCESS: the exchange is internal. CC and BCC in the headers count.
  * *ret is freed with amqp_route_free. */
-int amqp_route_make(const struct topology *v, struct slice vhost, struct slice exchange,
-                    struct slice routing_key, struct slice headers, struct amqp_route **ret);
+int amqp_route_message(const struct topology *v, const struct amqp_routed *m, struct amqp_route **ret);
 void amqp_route_free(struct amqp_route *r);
 /* ERR_WRONG_TYPE when CC or BCC is not an array of long strings: *ret_name says which, *ret_type what it is.
  */

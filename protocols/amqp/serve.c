@@ -13,6 +13,8 @@
 
 #include "base/diag.h"
 #include "base/mem.h"
+#include "protocols/amqp/history.h"
+#include "protocols/amqp/plugins.h"
 #include "protocols/amqp/remote.h"
 
 /* One request in hand. */
@@ -102,6 +104,7 @@ static int publish_new(struct ask *a, int64_t producer, int16_t incarnation, int
     for (uint64_t i = 0; i < n; i++) {
         struct forward_message m;
         struct queue_message qm;
+        struct queue_filter filter;
 
         forward_get_message(&a->r, &m);
         qm = (struct queue_message){.exchange = m.exchange,
@@ -112,6 +115,8 @@ static int publish_new(struct ask *a, int64_t producer, int16_t incarnation, int
                                     .persistent = m.persistent,
                                     .priority = m.priority,
                                     .expiration_ms = m.expiration_ms};
+        if (m.filter != 0)
+            qm.filter = amqp_filter_of(topology_view(a->v->front->o.topology), m.filter, m.properties, &filter);
         /* What is taken are the first ones, so that the log tells a later leader which these were. */
         if (refused_count != 0 || queue_publish(a->q, &qm, worker_wall_ms(a->v->worker), NULL) != 0) {
             buf_put_uvarint(&refused, i);
@@ -498,19 +503,35 @@ static int on_get(struct ask *a)
     return 0;
 }
 
+/* What is cold is read here, as for a get. */
+static int answer_peek(struct ask *a)
+{
+    struct log_span cold;
+    int err;
+
+    say(a, FORWARD_OK);
+    err = amqp_history_read(a->q, true, &cold, &a->v->answer);
+    if (err == 0)
+        return 0;
+    buf_clear(&a->v->answer);
+    return refuse(a, err);
+}
+
 static int on_control(struct ask *a)
 {
     uint8_t what = reader_u8(&a->r);
     uint64_t n;
     int err;
 
-    if (!forward_is_whole(&a->r) || what > FORWARD_PURGE)
+    if (!forward_is_whole(&a->r) || what > FORWARD_PEEK)
         return ERR_MALFORMED;
     a->q = amqp_queue_open(a->v->front, a->v->worker, partition_queues(a->g.p), a->head.queue_id, &err);
     if (a->q == NULL)
         return refuse(a, err);
     if (queue_awaits_claims(a->q))
         return ERR_AGAIN;
+    if (what == FORWARD_PEEK)
+        return answer_peek(a);
     n = queue_ready(a->q);
     if (what == FORWARD_TOUCH)
         queue_touch(a->q, worker_wall_ms(a->v->worker));

@@ -11,6 +11,7 @@
 #include "protocols/amqp/ending.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
+#include "protocols/amqp/trace.h"
 
 #define CLOSE_WAIT_US 5000000 /* for close-ok */
 #define ANSWERS_MAX (16u << 20)
@@ -108,6 +109,11 @@ static void session_teardown(struct amqp_session *s)
 
 void amqp_session_go_on(struct amqp_session *s)
 {
+    if (s->aw->tracer != NULL && s == &s->aw->tracer->session) {
+        s->parked = false;
+        amqp_trace_send(s->aw);
+        return;
+    }
     if (s->conn == NULL) {
         session_teardown(s);
         return;

@@ -16,9 +16,9 @@
  * This header has the data and what every file may call. The files form layers; each calls only those that
  * stand before it here (tests/docs/layers_test.py):
  *
- *     bytes      table spec codec stats forward ids route unacked
- *     session    enter name fail access channels exclusive content tx hint
- *     delivery   round consumer source remote_queue attach remote claims aside batch deliver
+ *     bytes      table codec plugins spec stats forward ids choose route unacked
+ *     session    enter name fail access channels exclusive content tx hint trace
+ *     delivery   round consumer source remote_queue attach remote claims aside batch deliver trace_send history
  *     methods    reply ending queues queue_args publish ack queue exchange consume get commit channel connection
  *     node       session turn served serve front */
 #ifndef GM_AMQP_SESSION_H
@@ -99,6 +99,7 @@ struct amqp_worker {
     uint64_t serial; /* of channels */
     bool left_cluster;            /* nothing is sent to other nodes any more */
     struct amqp_remotes *remotes; /* queues that other nodes lead; NULL until there is one */
+    struct amqp_tracer *tracer;   /* owned; NULL until the firehose has something */
     struct list failing;          /* sessions whose failures are to be carried out: amqp_session.failing */
     struct list tellings;         /* leaders that ask what its clients hold: claims.c */
     struct amqp_counters count;
@@ -367,6 +368,7 @@ struct amqp_wait *amqp_session_wait(struct amqp_session *s); /* made on demand *
  * takes the copy of long ones (NULL: there is none). */
 void amqp_warm(const struct amqp_front *f, struct worker *reply_to, const struct log_span *span,
                void (*done)(void *arg, struct queue_copy *copy), void *arg);
+int amqp_session_await_disk(struct amqp_session *s, const struct log_span *span); /* so for a handler: AMQP_AGAIN, then wait->read_cold is set */
 void amqp_session_wait_drop(struct amqp_session *s);
 /* Enters a partition with the session's park. ERR_PARKED: the session was parked. */
 int amqp_session_enter(struct amqp_session *s, uint32_t partition, struct partition_guard *g);

@@ -1,5 +1,6 @@
 /* What a queue's arguments mean to the engine. */
 #include "protocols/amqp/amqp.h"
+#include "protocols/amqp/plugins.h"
 #include "protocols/amqp/table.h"
 #include "queue/queue.h"
 
@@ -29,4 +30,5 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
     ret->expires_ms = integer_arg(q->args, "x-expires");
     ret->max_length = integer_arg(q->args, "x-max-length");
     ret->max_length_bytes = integer_arg(q->args, "x-max-length-bytes");
+    amqp_plugins_queue_spec(q, ret);
 }

@@ -4,6 +4,7 @@
 #include "protocols/amqp/ending.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
+#include "protocols/amqp/trace.h"
 
 static void hook_run(struct worker *w, struct worker_hook *h)
 {
@@ -13,6 +14,8 @@ static void hook_run(struct worker *w, struct worker_hook *h)
     while (!list_empty(&aw->failing))
         amqp_failures_end(LIST_ENTRY(aw->failing.next, struct amqp_session, failing));
     amqp_deliver_turn(aw);
+    if (aw->tracer != NULL)
+        amqp_trace_send(aw);
     if (aw->remotes != NULL)
         amqp_remote_turn(aw);
 }

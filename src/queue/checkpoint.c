@@ -21,6 +21,7 @@
  *           form 1: 256 bytes, bit i of byte i/8 set: live
  *           form 2: uvarint k, k x (uvarint gap, uvarint count) of live offsets, from the chunk's start
  *       uvarint n, n x producer: 8 id; 2 incarnation; 4 number of its last batch (rule 16). Version 1 ends before this
+ *       the keys of filters, if there are any (duplicates.c)
  *
  * Deleting goes by what was live at S, never by what was settled since: those acknowledgements may yet be
  * lost. */
@@ -149,6 +150,7 @@ void queue_checkpoint_encode(struct queue *q, struct buf *out)
         buf_put_be16(out, (uint16_t)q->producers[i].epoch);
         buf_put_be32(out, (uint32_t)q->producers[i].sequence);
     }
+    queue_keys_encode(q, out);
     be32_put(out->data + start + 4, crc32c(0, out->data + start + 8, out->len - start - 8));
 }
 
@@ -251,9 +253,12 @@ int queue_checkpoint_decode(struct queue *q, struct slice in)
     q->producer_count = 0;
     if (err == 0 && version >= 2)
         err = decode_producers(q, &r);
+    if (err == 0)
+        err = queue_keys_decode(q, &r, (int64_t)end);
     if (err == 0 && (r.bad || reader_left(&r) != 0 || m.live != live))
         err = ERR_CORRUPT;
     if (err != 0) {
+        queue_keys_free(q);
         ackmap_fini(&m);
         return err;
     }
@@ -364,6 +369,7 @@ static int shorten(const char *path, uint64_t queue_id, int64_t end)
         err = queue_checkpoint_decode(&q, buf_slice(&bytes));
     if (err == 0) {
         ackmap_cut(&q.acks, end);
+        queue_keys_cut(&q, end);
         q.bytes_inexact = true;
         buf_clear(&bytes);
         queue_checkpoint_encode(&q, &bytes);
@@ -371,6 +377,7 @@ static int shorten(const char *path, uint64_t queue_id, int64_t end)
     }
     ackmap_fini(&q.acks);
     mem_free(q.producers);
+    queue_keys_free(&q);
     buf_fini(&bytes);
     return err;
 }
@@ -446,6 +453,7 @@ unsigned queue_checkpoint_drop_dead(struct log *log, const char *data_dir, uint3
     }
     ackmap_fini(&q.acks);
     mem_free(q.producers);
+    queue_keys_free(&q);
     buf_fini(&bytes);
     mem_free(path);
     return dropped;
@@ -600,6 +608,8 @@ bool queue_checkpoint_due(const struct queue *q)
 
     if (!q->on_disk || q->bytes_since == 0)
         return false;
+    if (GM_UNLIKELY(q->duplicates != NULL)) /* each checkpoint has all keys: they are to be the lesser part of what is written */
+        limit = MAX_OF(limit, queue_keys_count(q) * 128);
     return q->bytes_since >= limit || q->settled_since * q->average_size >= limit ||
            (q->acks.live == 0 && log_bytes(q->log) >= limit / 2);
 }

@@ -137,6 +137,7 @@ struct queue {
     struct buf own_window; /* of one that is `apart`: the table's is not its own */
     struct queue_frozen *frozen; /* owned; of one that is followed: a checkpoint that waits until the log is durable */
     uint64_t opened; /* which opening of a queue of this process it is */
+    struct queue_duplicates *duplicates; /* owned; NULL: it knows no keys */
     struct queue_producer *producers; /* owned; those who forward to it, rule 16 */
     uint32_t producer_count, producer_cap;
     int64_t began_at;   /* in memory, and begun empty: its first offset (open.c) */
@@ -249,6 +250,17 @@ int64_t queue_expiry_of(const struct queue *q, const struct queue_entry *e, cons
 void queue_expire_head(struct queue *q, int64_t now_ms);
 /* Rebuilds what is ready from the live offsets, all of which are ready: after recovery. */
 int queue_rebuild_ready(struct queue *q);
+
+/* duplicates.c */
+bool queue_drops_duplicate(struct queue *q, const struct queue_message *m); /* true: it is one, and counts as taken */
+void queue_note_keys(struct queue *q, const struct queue_message *m, int64_t offset); /* it was added last */
+void queue_note_live_key(struct queue *q, struct slice properties, int64_t offset); /* in order of offsets */
+int queue_keys_apply(struct queue *q, const struct record *record, struct slice value);
+void queue_keys_cut(struct queue *q, int64_t end); /* with ackmap_cut */
+uint64_t queue_keys_count(const struct queue *q);  /* of those that a checkpoint holds */
+void queue_keys_encode(const struct queue *q, struct buf *out);
+int queue_keys_decode(struct queue *q, struct reader *r, int64_t end);
+void queue_keys_free(struct queue *q);
 
 /* forward.c */
 struct queue_producer *queue_producer_find(const struct queue *q, int64_t id);

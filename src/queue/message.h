@@ -26,6 +26,19 @@ enum {
     QUEUE_MESSAGE_FLAGS = 7,
 };
 
+/* What tells duplicates: a hash of what the publisher named. */
+struct queue_key {
+    uint8_t bytes[16];
+};
+
+/* A message came through something that lets each key pass once; the queue keeps the keys for it. */
+struct queue_filter {
+    uint64_t id;    /* not 0 */
+    uint32_t size;  /* keys that it keeps; not 0 */
+    int64_t ttl_ms; /* of this key; -1: no end */
+    struct queue_key key;
+};
+
 /* What a publisher hands over; everything is borrowed for the call. */
 struct queue_message {
     struct slice exchange;    /* at most 255 bytes, as all short strings of AMQP */
@@ -33,6 +46,7 @@ struct queue_message {
     struct slice properties;  /* AMQP: property flags and list, as they came */
     const struct slice *body; /* in pieces, as the frames came */
     size_t body_count;
+    const struct queue_filter *filter; /* NULL: none */
     bool persistent;
     uint8_t priority;      /* 0: none */
     int64_t expiration_ms; /* relative, from the property `expiration`; -1: none. 0: expires unless it can be

@@ -122,6 +122,7 @@ static void take_back(struct queue *q, struct queue_pending *p)
 
     CHECK(q->ready >= gone);
     q->ready -= gone;
+    queue_keys_cut(q, p->base);
     if (q->rings != NULL)
         for (unsigned i = 0; i <= q->spec.max_priority; i++) {
             struct queue_ring *r = &q->rings[i];

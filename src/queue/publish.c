@@ -113,6 +113,7 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     uint8_t head[QUEUE_MESSAGE_HEAD_MAX];
     struct queue_pending *p;
     bool lives = (q->spec.message_ttl_ms != 0 && m->expiration_ms != 0) || is_awaited(q);
+    bool keyed = m->filter != NULL || q->spec.key_of != NULL;
     int64_t offset;
     size_t n, size = 0;
     int err;
@@ -122,6 +123,8 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
         return q->failed;
     if (!q->forwarding && (err = queue_lacks_room(q)) != 0)
         return err;
+    if (GM_UNLIKELY(keyed) && queue_drops_duplicate(q, m))
+        return 0;
     if (q->spec.overflow == QUEUE_REJECT_PUBLISH && !q->unclaimed && is_full(q))
         return ERR_LIMIT;
     if (q->pending != NULL && !q->forwarding && q->pending->batch.bytes.len > PENDING_BYTES_MAX) {
@@ -141,6 +144,8 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     offset = p->base + p->batch.count - 1;
     p->messages++;
     ackmap_add_live(&q->acks, offset);
+    if (GM_UNLIKELY(keyed))
+        queue_note_keys(q, m, offset);
     q->published++;
     if (ret_offset != NULL)
         *ret_offset = offset;

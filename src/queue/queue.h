@@ -176,6 +176,8 @@ enum queue_overflow { QUEUE_DROP_HEAD, QUEUE_REJECT_PUBLISH };
 
 struct queue_spec {
     uint64_t id; /* the topology's, never reused */
+    /* x-message-deduplication: no two live messages have one key. False: it has none. Any thread. NULL: off */
+    bool (*key_of)(struct slice properties, struct queue_key *ret);
     bool durable, exclusive,
         auto_delete;      /* exclusive queues live in memory whatever `durable` says (rule 18) */
     bool single_active;   /* x-single-active-consumer */
@@ -228,7 +230,8 @@ struct log *queue_log(const struct queue *q);
 /* ---- publishing ------------------------------------------------------------------------------ */
 /* Adds a message. ERR_LIMIT: full, overflow is reject-publish (nack, or silence without confirms).
  * ERR_NOSPACE: the disk is nearly full. ERR_IO, ERR_CORRUPT: the queue has failed. On error nothing was
- * added. *ret_offset (may be NULL) is its offset; it is committed with the next queue_table_flush. */
+ * added. *ret_offset (may be NULL) is its offset; it is committed with the next queue_table_flush. A duplicate
+ * (duplicates.c) counts as taken, and has no offset. */
 int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms, int64_t *ret_offset);
 /* Whether it would take n more messages now, whose bodies but the last have `bytes` in all: 0, or what queue_publish would say of one of them. Changes nothing. */
 int queue_would_take(const struct queue *q, uint64_t n, uint64_t bytes);
@@ -354,6 +357,8 @@ int queue_take(struct queue_consumer *c, struct queue_take *take, int64_t now_ms
  * is not empty). ERR_LOCKED: x-single-active-consumer. ERR_NOSPACE: the disk is full, even for the
  * reservation. */
 int queue_get(struct queue *q, bool no_ack, struct queue_take *take, int64_t now_ms);
+/* Shows the live messages, the oldest first, until fn returns false; takes nothing. ERR_AGAIN: as with queue_take, *cold is to be warmed; then from the start again. */
+int queue_peek(struct queue *q, bool read_cold, struct log_span *cold, bool (*fn)(const struct queue_message_view *m, void *arg), void *arg);
 /* Reads through a cold span. Any thread, no lock. */
 int queue_warm(const struct log_span *span);
 

@@ -256,7 +256,7 @@ void queue_expire_head(struct queue *q, int64_t now_ms)
 
 int queue_rebuild_ready(struct queue *q)
 {
-    bool scan = q->rings != NULL || q->spec.max_length_bytes >= 0;
+    bool scan = q->rings != NULL || q->spec.max_length_bytes >= 0 || q->spec.key_of != NULL;
     struct queue_reader r;
     int err = 0;
 
@@ -273,7 +273,7 @@ int queue_rebuild_ready(struct queue *q)
         q->head = q->acks.end;
     if (!scan || q->ready == 0)
         return 0;
-    /* Priorities and sizes are in the messages alone. */
+    /* Priorities, sizes and keys are in the messages alone. */
     q->ready_bytes = 0;
     q->bytes_inexact = false;
     queue_reader_init(&r);
@@ -292,6 +292,7 @@ int queue_rebuild_ready(struct queue *q)
             (err = effect_read(&record, &e)) != 0 || (err = queue_message_decode(e.value, &m)) != 0)
             break;
         q->ready_bytes += m.body.len;
+        queue_note_live_key(q, m.properties, o);
         if (q->rings != NULL) {
             uint8_t p = MIN_OF(m.priority, q->spec.max_priority);
 

@@ -50,7 +50,11 @@ static int apply(struct queue *q, const struct record *record, int32_t *messages
             return ERR_CORRUPT;
         q->reserve_logged = (int64_t)reserve; /* the latest counts: a leader that hands over draws it back */
         break;
+    case EFFECT_QUEUE_KEY:
+        err = queue_keys_apply(q, record, e.value);
+        break;
     case EFFECT_NOOP:
+        *messages += e.value.len != 0; /* a duplicate was taken, too */
         break;
     default:
         return ERR_CORRUPT;
@@ -158,6 +162,8 @@ static bool take_followed(struct queue *q)
         q->producer_count = f->producer_count;
         q->producer_cap = f->producer_cap;
         f->producers = NULL;
+        q->duplicates = f->duplicates;
+        f->duplicates = NULL;
         q->reserve_logged = f->reserve_logged;
         q->average_size = f->average_size;
         q->checkpoint_end = f->checkpoint_end;
@@ -185,6 +191,7 @@ int queue_recover(struct queue *q)
         diag_warn("a queue's log ends before its checkpoint: the tail was lost",
                   "dir=%s end=%lld checkpoint=%lld", log_dir(q->log), (long long)end, (long long)q->acks.end);
         ackmap_cut(&q->acks, end);
+        queue_keys_cut(q, end);
         q->bytes_inexact = true;
         /* What is appended next is not what the checkpoint knows by these offsets: after another crash it would be believed. */
         err = queue_checkpoint_write(q, true);

@@ -199,6 +199,7 @@ void queue_free(struct queue *q)
             queue_ring_fini(&q->rings[p]);
     mem_free(q->rings);
     mem_free(q->producers);
+    queue_keys_free(q);
     buf_fini(&q->own_window);
     queue_frozen_free(q->frozen);
     mem_free(q);

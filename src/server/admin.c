@@ -63,6 +63,7 @@ static const struct verb {
     {{"config", "set"}, 2, 2, true, true, admin_config_set},
     {{"vhost", "list"}, 0, 0, false, true, admin_vhost_list},
     {{"vhost", "add"}, 1, 64, true, false, admin_vhost_add},
+    {{"vhost", "trace"}, 1, 2, true, false, admin_vhost_trace},
     {{"vhost", "delete"}, 1, 1, true, false, admin_vhost_delete},
     {{"user", "list"}, 0, 0, false, true, admin_user_list},
     {{"user", "add"}, 2, 3, true, false, admin_user_add},

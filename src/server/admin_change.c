@@ -110,8 +110,8 @@ static bool add_vhost_row(const struct topo_vhost *v, void *arg)
 
     topo_each_exchange(a->view, v->name, count_exchange, &exchanges);
     topo_each_queue(a->view, v->name, count_queue, &queues);
-    json_array_append_new(a->rows, json_pack("{s:o, s:i, s:i}", "name", admin_json_slice(v->name), "exchanges", exchanges,
-                                             "queues", queues));
+    json_array_append_new(a->rows, json_pack("{s:o, s:i, s:i, s:s}", "name", admin_json_slice(v->name), "exchanges", exchanges,
+                                             "queues", queues, "trace", v->traced ? "on" : "off"));
     return true;
 }
 
@@ -155,6 +155,24 @@ json_t *admin_vhost_add(struct server *s, unsigned argc, const struct slice *arg
             buf_put_str(why, topology_answer_text(err));
             return NULL;
         }
+    }
+    return done();
+}
+
+json_t *admin_vhost_trace(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    struct topology_proposal p = {0};
+    int err;
+
+    if (!slice_ieq(argv[0], "on") && !slice_ieq(argv[0], "off")) {
+        buf_put_str(why, "say on or off");
+        return NULL;
+    }
+    topo_cmd_vhost_trace(&p.command, argc > 1 ? argv[1] : SLICE_LIT("/"), slice_ieq(argv[0], "on"));
+    err = propose(s, &p);
+    if (err < 0) {
+        buf_put_str(why, err == ERR_NOT_FOUND ? "no such virtual host" : topology_answer_text(err));
+        return NULL;
     }
     return done();
 }

@@ -176,6 +176,7 @@ json_t *admin_config_get(struct server *s, unsigned argc, const struct slice *ar
 json_t *admin_config_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_vhost_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_vhost_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_vhost_trace(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_vhost_delete(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);

@@ -3,12 +3,13 @@
  * thread.
  *
  *   amqp_load HOST PORT [size=16] [write=1] [ack=1] [window=5000] [persistent=0] [confirm=0] [prefetch=500]
- * [rate=0] [seconds=5]
+ * [rate=0] [seconds=5] [queues=1]
  *
  * write: messages in one send; ack: deliveries acknowledged by one basic.ack (multiple when above 1), each
  * ack a send of its own; window: most messages published and not yet delivered; confirm: publish so many,
  * then wait for all their confirms; rate: messages a second, latencies then count from the intended time of
- * sending; 0 is as fast as it goes. Prints one line of JSON. A client library needs several sends a message
+ * sending; 0 is as fast as it goes; queues: a fan-out to so many, of which all but one keep ten messages and
+ * have no consumer. Prints one line of JSON. A client library needs several sends a message
  * and would be what is measured.
  */
 #include "tests/bench/load.h"
@@ -17,7 +18,7 @@
 #define BURST 64 /* sends before the sockets are read again */
 
 static double size_o = 16, write_o = 1, ack_o = 1, window_o = 5000, persistent_o = 0, confirm_o = 0,
-              prefetch_o = 500, rate_o = 0, seconds_o = 5;
+              prefetch_o = 500, rate_o = 0, seconds_o = 5, queues_o = 1;
 static const struct option_row rows[] = {
     {"size", &size_o},
     {"write", &write_o},
@@ -28,6 +29,7 @@ static const struct option_row rows[] = {
     {"prefetch", &prefetch_o},
     {"rate", &rate_o},
     {"seconds", &seconds_o},
+    {"queues", &queues_o},
 };
 
 static char queue[64];
@@ -189,6 +191,41 @@ static void open_connection(struct in *in, const char *host, int port)
     expect(in, 20, 11);
 }
 
+/* The queue that was declared last. */
+static void bind_to_fanout(struct in *in)
+{
+    struct out o;
+
+    begin_method(&o, 1, 50, 20);
+    put16(&o, 0);
+    put_short(&o, "");
+    put_short(&o, "amq.fanout");
+    put_short(&o, "");
+    put8(&o, 0);
+    put32(&o, 0);
+    end_frame(&o);
+    send_all(in->fd, o.b, o.n);
+    expect(in, 50, 21);
+}
+
+/* Exclusive, so that it goes with the connection. */
+static void declare_bystander(struct in *in)
+{
+    struct out o;
+
+    begin_method(&o, 1, 50, 10);
+    put16(&o, 0);
+    put_short(&o, "");
+    put8(&o, 4);
+    put32(&o, sizeof("x-max-length") + 5);
+    put_short(&o, "x-max-length");
+    put8(&o, 'I');
+    put32(&o, 10);
+    end_frame(&o);
+    send_all(in->fd, o.b, o.n);
+    expect(in, 50, 11);
+}
+
 static void declare_queue(struct in *in)
 {
     struct out o;
@@ -201,6 +238,11 @@ static void declare_queue(struct in *in)
     end_frame(&o);
     send_all(in->fd, o.b, o.n);
     expect(in, 50, 11);
+    for (unsigned i = 0; queues_o > 1 && i < queues_o; i++) {
+        if (i > 0)
+            declare_bystander(in);
+        bind_to_fanout(in);
+    }
 }
 
 static void start_consumer(struct in *in)
@@ -250,7 +292,7 @@ static void build_unit(void)
 
     begin_method(&o, 1, 60, 40);
     put16(&o, 0);
-    put_short(&o, "");
+    put_short(&o, queues_o > 1 ? "amq.fanout" : "");
     put_short(&o, queue);
     put8(&o, 0);
     end_frame(&o);

@@ -18,7 +18,7 @@ bench_queue_LDADD = libqueue.a liblog.a libio.a libbase.a $(LOG_LIBS) $(EV_LIBS)
 EXTRA_DIST += %D%/run %D%/peers %D%/kafka-jars.txt %D%/queue_failover.py %D%/stalls.py
 
 .PHONY: bench
-bench: gomsgd gomsgctl bench-amqp-load bench-kafka-load bench-resp-load bench-hiccups
+bench: gomsgd gomsgctl bench-amqp-load bench-exchanges bench-kafka-load bench-resp-load bench-hiccups
 	$(srcdir)/%D%/run --build $(abs_builddir) $(BENCH_FLAGS)
 
 # The keyspace by itself: bench-kv-engine [elements].
@@ -37,6 +37,11 @@ check_PROGRAMS += bench-partition-engine
 bench_partition_engine_SOURCES = %D%/partition_engine.c tests/unit/partition/rig.c tests/unit/partition/rig.h
 bench_partition_engine_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit/partition
 bench_partition_engine_LDADD = libpartition.a libqueue.a libkv.a liblog.a libio.a libbase.a $(LOG_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS)
+
+# AMQP's routing by itself: bench-exchanges [bindings].
+check_PROGRAMS += bench-exchanges
+bench_exchanges_SOURCES = %D%/exchanges.c
+bench_exchanges_LDADD = libamqp.a $(bench_routing_LDADD)
 
 # The routing look-up by itself: bench-routing [partitions].
 check_PROGRAMS += bench-routing

@@ -41,6 +41,7 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_NODE_DRAIN: topo_cmd_node_drain(b, 1, TOPO_DRAIN_NONE); break;
     case TOPO_CMD_NODE_TLS_ENDPOINTS: topo_cmd_node_tls_endpoints(b, 1, 1, n.endpoints); break;
     case TOPO_CMD_VHOST_ADD: topo_cmd_vhost_add(b, s); break;
+    case TOPO_CMD_VHOST_TRACE: topo_cmd_vhost_trace(b, slash, true); break;
     case TOPO_CMD_VHOST_DELETE: topo_cmd_vhost_delete(b, slash); break;
     case TOPO_CMD_USER_PUT: topo_cmd_user_put(b, &user); break;
     case TOPO_CMD_USER_DELETE: topo_cmd_user_delete(b, SLICE_LIT("guest")); break;
@@ -164,6 +165,7 @@ static const struct {
     {TOPO_CMD_NODE_TLS_ENDPOINTS, 0x7a171b8c},
     {TOPO_CMD_VHOST_ADD, 0xd59031c6},
     {TOPO_CMD_VHOST_DELETE, 0xdf177741},
+    {TOPO_CMD_VHOST_TRACE, 0xc57d5d9f},
     {TOPO_CMD_USER_PUT, 0x60c78b09},
     {TOPO_CMD_USER_DELETE, 0xf238604b},
     {TOPO_CMD_USER_RULES, 0xf86e73cc},

@@ -1,0 +1,262 @@
+/* The index of the bindings of headers exchanges, so that a message looks at those alone that it may
+ * match. It is derived from the bindings on each node, and never stored.
+ *
+ * A *term* is the hash of a header's name and value, or of the name alone. A message has both for
+ * each header. A binding that wants all of its headers has one key with its terms in ascending
+ * order; one that wants any has a key for each term:
+ *
+ *   be64 source | n x (01 | be64 term) | 00 | kind | be64 destination | be64 hash of the binding
+ *
+ * The map read by prefixes is a trie, and a message enters only the branches of its own terms.
+ * What it finds are candidates: the caller compares the arguments. So a term may stand for values
+ * that differ, but values that are equal for an exchange (1 and 1.0) must have one term. */
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "cluster/topology/state_private.h"
+
+#define ALL_TERMS_MAX 32  /* further ones are left to the comparison */
+#define ANY_TERMS_MAX 256 /* a binding with more is a candidate for every message */
+#define KEY_MAX (8 + 9 * ALL_TERMS_MAX + 18)
+
+struct header {
+    struct slice name, text;
+    bool has_value; /* `value` tells it from others of its name */
+    uint64_t value;
+};
+
+static uint64_t value_of_real(double f)
+{
+    return f >= -0x1p63 && f < 0x1p63 ? (uint64_t)(int64_t)f : 0;
+}
+
+/* AMQP's field table with RabbitMQ's types (protocols/amqp/table.h). False at its end. */
+static bool next_header(struct reader *r, struct header *h)
+{
+    uint64_t bits64;
+    uint32_t bits32;
+    double real;
+    float single;
+
+    if (reader_left(r) == 0)
+        return false;
+    *h = (struct header){.name = reader_slice(r, reader_u8(r)), .has_value = true};
+    switch (reader_u8(r)) {
+    case 'S':
+    case 'x':
+    case 'F':
+    case 'A':
+        h->text = reader_slice(r, reader_be32(r));
+        h->value = hash_bytes(h->text.data, h->text.len);
+        break;
+    case 't':
+        h->value = reader_u8(r) != 0;
+        break;
+    case 'b':
+        h->value = (uint64_t)(int8_t)reader_u8(r);
+        break;
+    case 'B':
+        h->value = reader_u8(r);
+        break;
+    case 's':
+        h->value = (uint64_t)(int16_t)reader_be16(r);
+        break;
+    case 'u':
+        h->value = reader_be16(r);
+        break;
+    case 'I':
+        h->value = (uint64_t)(int32_t)reader_be32(r);
+        break;
+    case 'D':
+        reader_u8(r);
+        /* fall through */
+    case 'i':
+        h->value = reader_be32(r);
+        break;
+    case 'l':
+    case 'L':
+    case 'T':
+        h->value = reader_be64(r);
+        break;
+    case 'f':
+        bits32 = reader_be32(r);
+        memcpy(&single, &bits32, sizeof(single));
+        h->value = value_of_real(single);
+        break;
+    case 'd':
+        bits64 = reader_be64(r);
+        memcpy(&real, &bits64, sizeof(real));
+        h->value = value_of_real(real);
+        break;
+    case 'V':
+        h->has_value = false;
+        break;
+    default:
+        r->bad = 1;
+    }
+    return !r->bad;
+}
+
+static void add_term(struct buf *terms, const struct header *h, bool with_value)
+{
+    uint64_t term = hash_bytes(h->name.data, h->name.len);
+
+    if (with_value)
+        term = hash_bytes((uint64_t[]){term, h->value}, 2 * sizeof(term));
+    buf_put(terms, &term, sizeof(term));
+}
+
+static int compare_terms(const void *a, const void *b)
+{
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+    return x < y ? -1 : x > y;
+}
+
+/* Ascending and without repeats; returns how many there are. */
+static size_t sort_terms(struct buf *terms)
+{
+    uint64_t *t = (uint64_t *)terms->data;
+    size_t count = terms->len / sizeof(*t), kept = 0;
+
+    if (count > 1)
+        qsort(t, count, sizeof(*t), compare_terms);
+    for (size_t i = 0; i < count; i++) {
+        if (kept == 0 || t[kept - 1] != t[i])
+            t[kept++] = t[i];
+    }
+    return kept;
+}
+
+/* ---- bindings ---- */
+
+static struct slice mode_of(struct slice args)
+{
+    struct reader r = reader_of(args);
+
+    for (struct header h; next_header(&r, &h);) {
+        if (slice_eq(h.name, SLICE_LIT("x-match")))
+            return h.text;
+    }
+    return SLICE_NONE;
+}
+
+static void index_under(struct topo_state *s, const struct topo_binding *b, const uint64_t *terms,
+                        size_t count, bool add)
+{
+    uint8_t space[KEY_MAX];
+    struct buf key = {space, 0, sizeof(space)};
+
+    buf_put_be64(&key, b->source_id);
+    for (size_t i = 0; i < count; i++) {
+        buf_put_u8(&key, 1);
+        buf_put_be64(&key, terms[i]);
+    }
+    buf_put_u8(&key, 0);
+    buf_put_u8(&key, (uint8_t)b->kind);
+    buf_put_be64(&key, b->destination_id);
+    buf_put_be64(&key, siphash13(b->args.data, b->args.len,
+                                 hash_bytes(b->routing_key.data, b->routing_key.len), 0));
+    if (add)
+        pmap_put(&s->v.bindings_by_terms, buf_slice(&key), (void *)b, &s->retired.nodes);
+    else
+        topo_map_remove(s, &s->v.bindings_by_terms, buf_slice(&key));
+}
+
+void topo_index_terms(struct topo_state *s, const struct topo_binding *b, bool add)
+{
+    struct slice mode = mode_of(b->args);
+    bool any = mode.len >= 3 && memcmp(mode.data, "any", 3) == 0, with_x = mode.len > 3;
+    struct reader r = reader_of(b->args);
+    struct buf terms = {0};
+    size_t count;
+
+    for (struct header h; next_header(&r, &h);) {
+        bool is_x = h.name.len >= 2 && memcmp(h.name.data, "x-", 2) == 0;
+
+        if (!is_x || (with_x && !slice_eq(h.name, SLICE_LIT("x-match"))))
+            add_term(&terms, &h, h.has_value);
+    }
+    count = sort_terms(&terms);
+    if (!any || count > ANY_TERMS_MAX) {
+        index_under(s, b, (uint64_t *)terms.data, any ? 0 : MIN_OF(count, ALL_TERMS_MAX), add);
+    } else {
+        for (size_t i = 0; i < count; i++)
+            index_under(s, b, (uint64_t *)terms.data + i, 1, add);
+    }
+    buf_fini(&terms);
+}
+
+/* ---- messages ---- */
+
+struct walk {
+    const uint64_t *terms;
+    size_t count;
+    uint8_t key[KEY_MAX];
+    bool (*fn)(const struct topo_binding *, void *);
+    void *arg;
+};
+
+static bool emit(struct slice key, void *value, void *arg)
+{
+    const struct walk *w = arg;
+
+    (void)key;
+    return w->fn(value, w->arg);
+}
+
+/* Below the first `len` bytes of the key, with the terms from `next` on. The node's branches and the
+ * message's terms leap over each other, so that the fewer of the two bound the work. */
+static bool walk_node(struct walk *w, const struct pmap *above, size_t len, size_t next)
+{
+    struct pmap below = pmap_below(above, slice_of(w->key, len));
+    struct slice found;
+    void *value;
+
+    w->key[len] = 0;
+    if (!pmap_each_prefix(&below, slice_of(w->key, len + 1), emit, w))
+        return false;
+    w->key[len] = 1;
+    while (next < w->count) {
+        uint64_t branch;
+
+        be64_put(w->key + len + 1, w->terms[next]);
+        if (!pmap_seek(&below, slice_of(w->key, len + 9), &found, &value) || found.len < len + 9 ||
+            memcmp(found.data, w->key, len + 1) != 0)
+            break;
+        branch = be64_get(found.data + len + 1);
+        while (next < w->count && w->terms[next] < branch)
+            next++;
+        if (next == w->count || w->terms[next] != branch)
+            continue;
+        be64_put(w->key + len + 1, branch);
+        if (!walk_node(w, &below, len + 9, ++next))
+            return false;
+    }
+    return true;
+}
+
+void topo_match_headers(const struct topology *v, const struct topo_exchange *x,
+                        struct slice headers, bool (*fn)(const struct topo_binding *, void *),
+                        void *arg)
+{
+    struct reader r = reader_of(headers);
+    struct walk w = {.fn = fn, .arg = arg};
+    struct buf terms = {0};
+
+    if (x->type != TOPO_HEADERS) {
+        topo_match_all(v, x->id, fn, arg);
+        return;
+    }
+    for (struct header h; next_header(&r, &h);) {
+        add_term(&terms, &h, false);
+        if (h.has_value)
+            add_term(&terms, &h, true);
+    }
+    w.count = sort_terms(&terms);
+    w.terms = (const uint64_t *)terms.data;
+    be64_put(w.key, x->id);
+    walk_node(&w, &v->bindings_by_terms, 8, 0);
+    buf_fini(&terms);
+}

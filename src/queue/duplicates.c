@@ -1,0 +1,326 @@
+/* Duplicates: messages that a queue takes without keeping them, since it knows their key.
+ *
+ * A queue that deduplicates (spec.key_of) knows the keys of its live messages, and finds them again
+ * in the messages when it is opened. A *filter* knows the last so many keys that came through it,
+ * each for some time, whatever became of their messages. Those keys are QUEUE_KEY records and a
+ * part of checkpoints.
+ *
+ * A key lies in the same batch as its message, and goes with it when the log is cut. So a key is
+ * known only where its message is, or was: a message whose first try failed is no duplicate. A
+ * duplicate leaves a NOOP, so that its publisher waits for a commit that covers the first one.
+ *
+ * In a checkpoint, when there are filters:
+ *
+ *   1   'K'
+ *       uvarint n, n x filter: uvarint id; uvarint k, k x key, the oldest first:
+ *           16 the key; uvarint offset, minus the one before; uvarint until when, 0: no end */
+#include "base/hash.h"
+#include "queue/internal.h"
+
+#define FILTERS_MAX 256 /* of a queue; beyond, the one that was silent for longest is forgotten */
+#define RING_MIN 16
+#define SECTION 'K'
+
+struct known {
+    struct queue_key key;
+    int64_t offset; /* of its message; of a filter's key, of its own record */
+    int64_t until_ms;
+    uint64_t older; /* the number of the one before it in its bucket */
+};
+
+/* Keys in the order they came, numbered from 1. A bucket's chain leads from newer to older ones and
+ * ends at the first number that has left the ring, so the oldest goes without being unlinked. */
+struct keys {
+    uint64_t filter;    /* 0: those of live messages */
+    struct known *ring; /* owned; `cap` of them, a power of two */
+    uint64_t *newest;   /* owned; a number for each of `cap` buckets */
+    uint64_t cap, first, end;
+};
+
+struct queue_duplicates {
+    uint32_t count;
+    struct keys all[];
+};
+
+static struct known *known_at(const struct keys *k, uint64_t number)
+{
+    return &k->ring[number & (k->cap - 1)];
+}
+
+static uint64_t *bucket_of(const struct keys *k, const struct queue_key *key)
+{
+    return &k->newest[hash_bytes(key, sizeof(*key)) & (k->cap - 1)];
+}
+
+static bool holds(const struct queue *q, const struct keys *k, const struct known *e, int64_t now_ms)
+{
+    if (k->filter == 0)
+        return ackmap_is_live(&q->acks, e->offset);
+    return e->until_ms == 0 || e->until_ms > now_ms;
+}
+
+static void keys_push(struct keys *k, struct known e)
+{
+    uint64_t *bucket = bucket_of(k, &e.key);
+
+    e.older = *bucket;
+    *bucket = k->end;
+    *known_at(k, k->end++) = e;
+}
+
+static void keys_fini(struct keys *k)
+{
+    mem_free(k->ring);
+    mem_free(k->newest);
+}
+
+/* A ring with room for half as many again as still hold. */
+static void keys_rebuild(const struct queue *q, struct keys *k, int64_t now_ms)
+{
+    struct keys fresh = {.filter = k->filter, .cap = RING_MIN, .first = 1, .end = 1};
+    uint64_t kept = 0;
+
+    for (uint64_t n = k->first; n < k->end; n++)
+        kept += holds(q, k, known_at(k, n), now_ms);
+    while (fresh.cap < kept + kept / 2)
+        fresh.cap *= 2;
+    fresh.ring = mem_alloc(fresh.cap * sizeof(*fresh.ring));
+    fresh.newest = mem_calloc(fresh.cap, sizeof(*fresh.newest));
+    for (uint64_t n = k->first; n < k->end; n++) {
+        if (holds(q, k, known_at(k, n), now_ms))
+            keys_push(&fresh, *known_at(k, n));
+    }
+    keys_fini(k);
+    *k = fresh;
+}
+
+static struct keys *keys_find(const struct queue *q, uint64_t filter)
+{
+    for (uint32_t i = 0; q->duplicates != NULL && i < q->duplicates->count; i++) {
+        if (q->duplicates->all[i].filter == filter)
+            return &q->duplicates->all[i];
+    }
+    return NULL;
+}
+
+static int64_t last_heard(const struct keys *k)
+{
+    if (k->filter == 0)
+        return INT64_MAX;
+    return k->first == k->end ? -1 : known_at(k, k->end - 1)->offset;
+}
+
+static struct keys *keys_get(struct queue *q, uint64_t filter)
+{
+    uint32_t count = q->duplicates == NULL ? 0 : q->duplicates->count;
+    struct keys *k = keys_find(q, filter);
+
+    if (k != NULL)
+        return k;
+    if (count < FILTERS_MAX) {
+        q->duplicates = mem_realloc(q->duplicates, sizeof(*q->duplicates) + (count + 1) * sizeof(*k));
+        q->duplicates->count = count + 1;
+        k = &q->duplicates->all[count];
+    } else {
+        k = &q->duplicates->all[0];
+        for (uint32_t i = 1; i < count; i++) {
+            if (last_heard(&q->duplicates->all[i]) < last_heard(k))
+                k = &q->duplicates->all[i];
+        }
+        keys_fini(k);
+    }
+    *k = (struct keys){.filter = filter};
+    return k;
+}
+
+static void remember(struct queue *q, uint64_t filter, uint64_t size, struct known e, int64_t now_ms)
+{
+    struct keys *k = keys_get(q, filter);
+
+    while (k->first < k->end &&
+           (k->end - k->first >= size || !holds(q, k, known_at(k, k->first), now_ms)))
+        k->first++;
+    if (k->end - k->first == k->cap || (k->cap > RING_MIN && k->end - k->first < k->cap / 16))
+        keys_rebuild(q, k, now_ms);
+    keys_push(k, e);
+}
+
+static bool knows(const struct queue *q, uint64_t filter, const struct queue_key *key)
+{
+    const struct keys *k = keys_find(q, filter);
+
+    if (k == NULL)
+        return false;
+    for (uint64_t n = *bucket_of(k, key); n >= k->first; n = known_at(k, n)->older) {
+        if (memcmp(&known_at(k, n)->key, key, sizeof(*key)) == 0)
+            return holds(q, k, known_at(k, n), q->table->now_ms);
+    }
+    return false;
+}
+
+/* ---- publishing ---- */
+
+static void log_key(struct queue *q, const struct queue_filter *f)
+{
+    struct queue_pending *p = queue_pending_open(q);
+    struct buf *value = &q->table->scratch;
+    struct known e = {.key = f->key,
+                      .offset = p->base + p->batch.count,
+                      .until_ms = f->ttl_ms < 0 ? 0 : q->table->now_ms + f->ttl_ms};
+
+    buf_clear(value);
+    buf_put_uvarint(value, f->id);
+    buf_put_uvarint(value, f->size);
+    buf_put_uvarint(value, (uint64_t)e.until_ms);
+    buf_put(value, &f->key, sizeof(f->key));
+    effect_add(&p->fx, EFFECT_QUEUE_KEY, QUEUE_LOG_DB, SLICE_NONE, buf_slice(value));
+    ackmap_add_settled(&q->acks, e.offset);
+    remember(q, f->id, f->size, e, p->fx.now_ms);
+}
+
+bool queue_drops_duplicate(struct queue *q, const struct queue_message *m)
+{
+    bool filtered = m->filter != NULL && knows(q, m->filter->id, &m->filter->key);
+    struct queue_pending *p;
+    struct queue_key key;
+
+    if (!filtered &&
+        (q->spec.key_of == NULL || !q->spec.key_of(m->properties, &key) || !knows(q, 0, &key)))
+        return false;
+    p = queue_pending_open(q);
+    effect_add(&p->fx, EFFECT_NOOP, QUEUE_LOG_DB, SLICE_NONE, SLICE_LIT("d"));
+    ackmap_add_settled(&q->acks, p->base + p->batch.count - 1);
+    p->messages++;
+    q->published++;
+    if (!filtered && m->filter != NULL)
+        log_key(q, m->filter);
+    return true;
+}
+
+void queue_note_live_key(struct queue *q, struct slice properties, int64_t offset)
+{
+    struct known e = {.offset = offset};
+
+    if (q->spec.key_of != NULL && q->spec.key_of(properties, &e.key))
+        remember(q, 0, UINT64_MAX, e, 0);
+}
+
+void queue_note_keys(struct queue *q, const struct queue_message *m, int64_t offset)
+{
+    queue_note_live_key(q, m->properties, offset);
+    if (m->filter != NULL)
+        log_key(q, m->filter);
+}
+
+/* ---- logs and checkpoints ---- */
+
+int queue_keys_apply(struct queue *q, const struct record *record, struct slice value)
+{
+    struct reader r = reader_of(value);
+    uint64_t filter = reader_uvarint(&r), size = reader_uvarint(&r), until = reader_uvarint(&r);
+    struct known e = {.offset = record->offset, .until_ms = (int64_t)until};
+
+    if (r.bad || reader_left(&r) != sizeof(e.key) || filter == 0 || size == 0 || until > INT64_MAX)
+        return ERR_CORRUPT;
+    memcpy(&e.key, r.p, sizeof(e.key));
+    remember(q, filter, size, e, record->timestamp);
+    return 0;
+}
+
+void queue_keys_cut(struct queue *q, int64_t end)
+{
+    for (uint32_t i = 0; q->duplicates != NULL && i < q->duplicates->count; i++) {
+        struct keys *k = &q->duplicates->all[i];
+
+        while (k->first < k->end && known_at(k, k->end - 1)->offset >= end) {
+            const struct known *e = known_at(k, --k->end);
+
+            *bucket_of(k, &e->key) = e->older;
+        }
+    }
+}
+
+void queue_keys_free(struct queue *q)
+{
+    for (uint32_t i = 0; q->duplicates != NULL && i < q->duplicates->count; i++)
+        keys_fini(&q->duplicates->all[i]);
+    mem_free(q->duplicates);
+    q->duplicates = NULL;
+}
+
+static void encode_filter(const struct keys *k, struct buf *out)
+{
+    int64_t before = 0;
+
+    buf_put_uvarint(out, k->filter);
+    buf_put_uvarint(out, k->end - k->first);
+    for (uint64_t n = k->first; n < k->end; n++) {
+        const struct known *e = known_at(k, n);
+
+        buf_put(out, &e->key, sizeof(e->key));
+        buf_put_uvarint(out, (uint64_t)(e->offset - before));
+        buf_put_uvarint(out, (uint64_t)e->until_ms);
+        before = e->offset;
+    }
+}
+
+uint64_t queue_keys_count(const struct queue *q)
+{
+    uint64_t count = 0;
+
+    for (uint32_t i = 0; q->duplicates != NULL && i < q->duplicates->count; i++) {
+        const struct keys *k = &q->duplicates->all[i];
+
+        count += k->filter == 0 ? 0 : k->end - k->first;
+    }
+    return count;
+}
+
+void queue_keys_encode(const struct queue *q, struct buf *out)
+{
+    if (queue_keys_count(q) == 0)
+        return;
+    buf_put_u8(out, SECTION);
+    buf_put_uvarint(out, q->duplicates->count - (keys_find(q, 0) != NULL));
+    for (uint32_t i = 0; i < q->duplicates->count; i++) {
+        if (q->duplicates->all[i].filter != 0)
+            encode_filter(&q->duplicates->all[i], out);
+    }
+}
+
+static int decode_filter(struct queue *q, struct reader *r, int64_t end)
+{
+    uint64_t filter = reader_uvarint(r), count = reader_uvarint(r);
+    struct known e = {0};
+
+    if (r->bad || filter == 0 || keys_find(q, filter) != NULL)
+        return ERR_CORRUPT;
+    while (count-- > 0) {
+        const uint8_t *key = reader_take(r, sizeof(e.key));
+        uint64_t gap = reader_uvarint(r), until = reader_uvarint(r);
+
+        if (r->bad || gap >= (uint64_t)(end - e.offset) || until > INT64_MAX)
+            return ERR_CORRUPT;
+        memcpy(&e.key, key, sizeof(e.key));
+        e.offset += (int64_t)gap;
+        e.until_ms = (int64_t)until;
+        remember(q, filter, UINT64_MAX, e, 0);
+    }
+    return 0;
+}
+
+int queue_keys_decode(struct queue *q, struct reader *r, int64_t end)
+{
+    uint64_t count;
+    int err;
+
+    queue_keys_free(q);
+    if (reader_left(r) == 0 || *r->p != SECTION)
+        return 0;
+    reader_u8(r);
+    count = reader_uvarint(r);
+    err = r->bad || count > FILTERS_MAX ? ERR_CORRUPT : 0;
+    while (err == 0 && count-- > 0)
+        err = decode_filter(q, r, end);
+    return err;
+}

@@ -1,0 +1,127 @@
+/* Keys of filters and of live messages: through checkpoints, crashes and appends that fail. */
+#include <criterion/criterion.h>
+
+#include "base/rand.h"
+#include "fixture.h"
+#include "queue/internal.h"
+
+static struct fixture f;
+
+static void set_up(void)
+{
+    fixture_init(&f);
+    f.segment_bytes = f.checkpoint_bytes = 4096;
+    fixture_open(&f);
+}
+
+static void tear_down(void)
+{
+    fixture_fini(&f);
+}
+
+TestSuite(duplicates, .init = set_up, .fini = tear_down);
+
+static bool key_of(struct slice properties, struct queue_key *ret)
+{
+    *ret = (struct queue_key){0};
+    memcpy(ret->bytes, properties.data, MIN_OF(properties.len, sizeof(*ret)));
+    return true;
+}
+
+static struct queue *open_queue(bool deduplicating)
+{
+    struct queue_spec s;
+    struct queue *q;
+
+    queue_spec_init(&s, 7);
+    s.durable = true;
+    s.key_of = deduplicating ? key_of : NULL;
+    cr_assert_eq(queue_open(f.table, &s, f.now_ms, &q), 0);
+    return q;
+}
+
+/* Through a filter of this size, 0: none. Whether it was kept. */
+static bool kept(struct queue *q, uint32_t key, uint32_t size, int64_t ttl_ms)
+{
+    struct queue_filter filter = {.id = 9, .size = size, .ttl_ms = ttl_ms};
+    struct queue_message m = {.properties = slice_of(&key, sizeof(key)),
+                              .filter = size == 0 ? NULL : &filter,
+                              .expiration_ms = -1};
+    uint64_t before = queue_ready(q);
+
+    key_of(m.properties, &filter.key);
+    cr_assert_eq(queue_publish(q, &m, f.now_ms, NULL), 0);
+    return queue_ready(q) > before;
+}
+
+Test(duplicates, a_filter_knows_its_last_keys_through_checkpoints_and_crashes)
+{
+    enum { KEYS = 90, SIZE = 40 };
+    uint32_t came_as[KEYS] = {0}, count = SIZE;
+    struct queue *q = open_queue(false);
+    struct rand r;
+
+    rand_seed(&r, 1);
+    for (unsigned i = 1; i <= 3000; i++) {
+        uint32_t key = (uint32_t)rand_below(&r, KEYS);
+        bool known = count - came_as[key] < SIZE;
+
+        cr_assert_eq(kept(q, key, SIZE, -1), !known, "step %u", i);
+        if (!known)
+            came_as[key] = ++count;
+        if (i % 20 == 0) {
+            queue_purge(q);
+            queue_table_flush(f.table, NULL);
+            queue_table_tick(f.table, f.now_ms += 1000);
+        }
+        if (i % 500 == 0) {
+            fixture_crash(&f);
+            q = open_queue(false);
+        }
+    }
+    cr_assert_gt(q->checkpoint_end, 0, "it was opened from a checkpoint");
+}
+
+Test(duplicates, a_key_ends_with_its_time)
+{
+    struct queue *q = open_queue(false);
+
+    cr_assert(kept(q, 1, 10, -1) && kept(q, 2, 10, 100));
+    f.now_ms += 99;
+    cr_assert_not(kept(q, 2, 10, 100));
+    f.now_ms += 1;
+    cr_assert(kept(q, 2, 10, 100));
+    cr_assert_not(kept(q, 2, 10, 100) || kept(q, 1, 10, 100));
+}
+
+Test(duplicates, a_message_that_did_not_reach_the_log_leaves_no_key)
+{
+    for (uint32_t size = 0; size < 2; size++) {
+        struct queue *q = open_queue(size == 0);
+
+        cr_assert(kept(q, 1, size, -1));
+        q->failed = ERR_NOSPACE; /* what the append would say */
+        cr_assert_eq(queue_table_flush(f.table, NULL), ERR_NOSPACE);
+        q->failed = 0;
+        cr_assert(kept(q, 2, 0, -1), "another message has its offset");
+        cr_assert(kept(q, 1, size, -1));
+        queue_purge(q);
+        fixture_close(&f);
+        fixture_open(&f);
+    }
+}
+
+Test(duplicates, a_duplicate_counts_as_taken_in_a_forwarded_batch)
+{
+    struct queue *q = open_queue(true);
+    int32_t expected;
+
+    cr_assert_eq(queue_forward_begin(q, 100, 0, 0, &expected), 0);
+    cr_assert(kept(q, 1, 0, -1) && !kept(q, 1, 0, -1) && kept(q, 2, 0, -1));
+    cr_assert_eq(queue_forward_end(q, 100, 0, 0), 0);
+    cr_assert_eq(queue_forward_taken(q, 100, 0), 3);
+    fixture_crash(&f);
+    q = open_queue(true);
+    cr_assert_eq(queue_forward_taken(q, 100, 0), 3);
+    cr_assert_not(kept(q, 2, 0, -1));
+}
