@@ -7,6 +7,7 @@
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/serve.h"
+#include "protocols/amqp/trace.h"
 
 /* The version of RabbitMQ whose behaviour this is: clients parse it (kombu decides about qos by it). */
 #define COMPATIBLE_VERSION "3.12.14"
@@ -119,6 +120,7 @@ void amqp_front_free(struct amqp_front *f)
     amqp_claims_free(f->claims);
     amqp_couriers_free(f->couriers);
     for (unsigned i = 0; i < workers_count(f->o.workers); i++) {
+        amqp_trace_fini(&f->workers[i]);
         amqp_remote_fini(&f->workers[i]);
         amqp_batch_free(f->workers[i].spare);
         access_cache_fini(&f->workers[i].rights);

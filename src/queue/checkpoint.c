@@ -22,6 +22,7 @@
  *           form 2: uvarint k, k x (uvarint gap, uvarint count) of live offsets, from the chunk's start
  *       uvarint n, n x producer: 8 id; 2 incarnation; 4 number of its last batch (rule 16). Version 1 ends before this
  *       dead letters, counts of returns, times of expiry: extra.c
+ *       the keys of filters, if there are any (duplicates.c)
  *
  * Deleting goes by what was live at S, never by what was settled since: those acknowledgements may yet be
  * lost. */
@@ -158,6 +159,7 @@ void queue_checkpoint_encode(struct queue *q, struct buf *out)
     }
     if (q->extra != NULL)
         queue_extra_encode(q, out);
+    queue_keys_encode(q, out);
     be32_put(out->data + start + 4, crc32c(0, out->data + start + 8, out->len - start - 8));
 }
 
@@ -275,10 +277,13 @@ int queue_checkpoint_decode(struct queue *q, struct slice in)
     queue_extra_free(q);
     if (err == 0 && version >= 3)
         err = queue_extra_decode(q, &r, (int64_t)end);
+    if (err == 0)
+        err = queue_keys_decode(q, &r, (int64_t)end);
     if (err == 0 && (r.bad || reader_left(&r) != 0 || m.live != live))
         err = ERR_CORRUPT;
     if (err != 0) {
         q->acks = was;
+        queue_keys_free(q);
         ackmap_fini(&m);
         queue_extra_free(q);
         return err;
@@ -389,6 +394,7 @@ static int shorten(const char *path, uint64_t queue_id, int64_t end)
     if (err == 0) {
         ackmap_cut(&q.acks, end);
         queue_extra_trim(&q, 0, end);
+        queue_keys_cut(&q, end);
         q.bytes_inexact = true;
         buf_clear(&bytes);
         queue_checkpoint_encode(&q, &bytes);
@@ -397,6 +403,7 @@ static int shorten(const char *path, uint64_t queue_id, int64_t end)
     ackmap_fini(&q.acks);
     mem_free(q.producers);
     queue_extra_free(&q);
+    queue_keys_free(&q);
     buf_fini(&bytes);
     return err;
 }
@@ -474,6 +481,7 @@ unsigned queue_checkpoint_drop_dead(struct log *log, const char *data_dir, uint3
     ackmap_fini(&q.acks);
     mem_free(q.producers);
     queue_extra_free(&q);
+    queue_keys_free(&q);
     buf_fini(&bytes);
     mem_free(path);
     return dropped;
@@ -629,6 +637,8 @@ bool queue_checkpoint_due(const struct queue *q)
 
     if (!q->on_disk || q->bytes_since == 0)
         return false;
+    if (GM_UNLIKELY(q->duplicates != NULL)) /* each checkpoint has all keys: they are to be the lesser part of what is written */
+        limit = MAX_OF(limit, queue_keys_count(q) * 128);
     return q->bytes_since >= limit || q->settled_since * q->average_size >= limit ||
            (q->acks.live == 0 && log_bytes(q->log) >= limit / 2 && !queue_has_letters(q));
 }

@@ -124,6 +124,7 @@ static void take_back(struct queue *q, struct queue_pending *p)
     q->ready -= gone;
     if (q->extra != NULL)
         queue_dead_trim(q->extra, 0, p->base);
+    queue_keys_cut(q, p->base);
     if (q->rings != NULL)
         for (unsigned i = 0; i <= q->spec.max_priority; i++) {
             struct queue_ring *r = &q->rings[i];

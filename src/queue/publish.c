@@ -122,6 +122,7 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     bool lives = (q->spec.message_ttl_ms != 0 && m->expiration_ms != 0) || is_awaited(q);
     struct queue_message delayed;
     bool refused = false;
+    bool keyed = m->filter != NULL || q->spec.key_of != NULL;
     int64_t offset;
     size_t n, size = 0;
     int err;
@@ -131,6 +132,8 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
         return q->failed;
     if (!q->forwarding && (err = queue_lacks_room(q)) != 0)
         return err;
+    if (GM_UNLIKELY(keyed) && queue_drops_duplicate(q, m))
+        return 0;
     if (q->spec.overflow == QUEUE_REJECT_PUBLISH && !q->unclaimed && is_full(q)) {
         if (!queue_refuses_into_letters(q))
             return ERR_LIMIT;
@@ -164,6 +167,8 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     }
     p->messages++;
     ackmap_add_live(&q->acks, offset);
+    if (GM_UNLIKELY(keyed))
+        queue_note_keys(q, m, offset);
     q->published++;
     if (ret_offset != NULL)
         *ret_offset = offset;

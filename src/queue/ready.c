@@ -271,7 +271,7 @@ void queue_expiry_stopped(struct queue *q, int err, const struct log_span *cold)
 
 int queue_rebuild_ready(struct queue *q)
 {
-    bool scan = q->rings != NULL || q->spec.max_length_bytes >= 0;
+    bool scan = q->rings != NULL || q->spec.max_length_bytes >= 0 || q->spec.key_of != NULL;
     struct queue_reader r;
     int err = 0;
 
@@ -288,7 +288,7 @@ int queue_rebuild_ready(struct queue *q)
         q->head = q->acks.end;
     if (!scan || q->ready == 0)
         return 0;
-    /* Priorities and sizes are in the messages alone. */
+    /* Priorities, sizes and keys are in the messages alone. */
     q->ready_bytes = 0;
     q->bytes_inexact = false;
     queue_reader_init(&r);
@@ -307,6 +307,7 @@ int queue_rebuild_ready(struct queue *q)
             (err = effect_read(&record, &e)) != 0 || (err = queue_message_decode(e.value, &m)) != 0)
             break;
         q->ready_bytes += m.body.len;
+        queue_note_live_key(q, m.properties, o);
         if (q->rings != NULL) {
             uint8_t p = MIN_OF(m.priority, q->spec.max_priority);
 

@@ -200,6 +200,7 @@ void queue_free(struct queue *q)
     mem_free(q->rings);
     mem_free(q->producers);
     queue_extra_free(q);
+    queue_keys_free(q);
     buf_fini(&q->own_window);
     queue_frozen_free(q->frozen);
     mem_free(q);
