@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/object.h"
+#include "cluster/topology/stream_queue.h"
 
 enum { CACHED_USERS_MAX = 4096 };
 
@@ -325,7 +326,7 @@ static struct access_verdict usual(const struct access_rights *r, const struct t
     return q->kind == RULE_VERB ? usual_of_verbs(r, q) : because(false, "no rule allows it");
 }
 
-struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
+static struct access_verdict decide(const struct access_rights *r, const struct topology *v,
                                     const struct access_question *q)
 {
     const struct entries *denied = &r->denied[q->kind], *allowed = &r->allowed[q->kind];
@@ -351,6 +352,45 @@ struct access_verdict access_decide(const struct access_rights *r, const struct 
             return (struct access_verdict){.allowed = true, .rule = e->rule};
     }
     return usual(r, v, q);
+}
+
+static bool queue_allows(const struct access_rights *r, const struct topo_queue *queue, uint32_t operation,
+                         const uint8_t *host)
+{
+    struct access_question entry = {.kind = RULE_VHOST, .operations = MAY_USE, .name = queue->vhost, .host = host};
+    struct access_question q = {
+        .kind = RULE_QUEUE, .operations = operation, .name = queue->name, .vhost = queue->vhost, .host = host};
+
+    return decide(r, NULL, &entry).allowed && decide(r, NULL, &q).allowed;
+}
+
+/* A topic that was made for a stream queue is no way around that queue's rules. Those who may alter the
+ * cluster without a rule are not asked: they could give themselves one. */
+static bool stream_queue_allows(const struct access_rights *r, const struct topology *v,
+                                const struct access_question *q)
+{
+    const struct topo_queue *queue = topo_stream_queue(v, q->name);
+    uint32_t looking = MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS;
+
+    if (queue == NULL || !queue->owns_topic || r->tagged == TOPO_ADMINISTERS ||
+        (q->local && slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA)))
+        return true;
+    if ((q->operations & ~looking) == 0)
+        return queue_allows(r, queue, MAY_READ, q->host) || queue_allows(r, queue, MAY_WRITE, q->host) ||
+               queue_allows(r, queue, MAY_CONFIGURE, q->host);
+    return (!(q->operations & MAY_READ) || queue_allows(r, queue, MAY_READ, q->host)) &&
+           (!(q->operations & MAY_WRITE) || queue_allows(r, queue, MAY_WRITE, q->host)) &&
+           (!(q->operations & ~(looking | MAY_READ | MAY_WRITE)) || queue_allows(r, queue, MAY_CONFIGURE, q->host));
+}
+
+struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
+                                    const struct access_question *q)
+{
+    struct access_verdict d = decide(r, v, q);
+
+    if (q->kind == RULE_TOPIC && d.allowed && !q->by_queue && !stream_queue_allows(r, v, q))
+        return because(false, "the topic is a stream queue's, whose rules do not allow this");
+    return d;
 }
 
 void access_digest_of_keys(const struct access_rights *r, uint32_t selector, struct access_digest *ret)

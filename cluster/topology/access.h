@@ -32,6 +32,7 @@ struct access_question {
     struct slice name, vhost, exchange;
     const uint8_t *host;   /* 16 bytes */
     bool local;            /* the client is on this machine, and that counts (login_is_local) */
+    bool by_queue;         /* a topic is used as a stream queue, whose own rules were asked */
     uint32_t selector;     /* of keys and channels */
     bool is_pattern;       /* the name is a glob, and all that it matches is meant */
     enum access_verb verb; /* of verbs */

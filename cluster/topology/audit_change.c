@@ -69,7 +69,7 @@ static void put_resource(struct buf *out, const struct topology *v, unsigned com
         put_binding(out, v, r);
     else if (command == TOPO_CMD_QUEUE_DELETE)
         put_queue(out, topo_queue_by_id(v, reader_be64(r)));
-    else if (command == TOPO_CMD_QUEUE_DECLARE)
+    else if (command == TOPO_CMD_QUEUE_DECLARE || command == TOPO_CMD_STREAM_DECLARE)
         put_scoped(out, "queue:", r);
     else if (command == TOPO_CMD_USER_RULES)
         put_user_rules(out, r);

@@ -112,6 +112,7 @@ void topo_insert_queue(struct topo_state *s, const struct topo_queue *from)
     uint8_t id[8];
 
     topo_key_scoped(&b, o->vhost, o->name);
+    s->v.had_streams |= o->stream;
     map_put(s, &s->v.queues, buf_slice(&b), o);
     map_put(s, &s->v.queues_by_id, topo_key_id(id, o->id), o);
     buf_fini(&b);

@@ -22,6 +22,11 @@ int topo_add_vhost(struct topo_state *s, struct slice name, uint64_t *ret_id);
 /* Removes the queues, and of exchanges those, that `gone` names; with what hangs on them. */
 void topo_remove_queues(struct topo_state *s, bool (*gone)(const struct topo_queue *q, const void *arg), const void *arg);
 void topo_remove_transient_exchanges(struct topo_state *s);
+void topo_remove_queue(struct topo_state *s, const struct topo_queue *q);
+
+/* state_topic.c */
+void topo_add_topic(struct topo_state *s, struct topo_topic *o); /* gives it its id */
+void topo_remove_topic(struct topo_state *s, const struct topo_topic *o);
 
 /* state_rule.c */
 /* The rules that go with a user or, user.data NULL, with a virtual host. */

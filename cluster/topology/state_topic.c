@@ -1,6 +1,7 @@
 /* Topics, blocks of producer ids, and the cluster's settings by name. */
 #include "base/err.h"
 #include "cluster/topology/state_private.h"
+#include "cluster/topology/stream_queue.h"
 
 #define TOPIC_NAME_MAX 249 /* Kafka's limit */
 #define TOPIC_PARTITIONS_MAX 100000
@@ -11,6 +12,21 @@ static void tell(struct topo_state *s, enum topology_change_kind kind, const str
 
     c->id = o->id;
     c->partitions = o->partitions;
+}
+
+void topo_add_topic(struct topo_state *s, struct topo_topic *o)
+{
+    o->id = s->v.next_id++;
+    topo_insert_topic(s, o);
+    tell(s, TOPO_TOPIC_CREATED, o);
+}
+
+void topo_remove_topic(struct topo_state *s, const struct topo_topic *o)
+{
+    tell(s, TOPO_TOPIC_DELETED, o);
+    topo_map_remove(s, &s->v.topics, o->name);
+    topo_map_remove(s, &s->v.topics_by_id, slice_of(o->uuid, 16));
+    topo_retire_object(s, (void *)o);
 }
 
 int topo_apply_topic_create(struct topo_state *s, struct reader *r, struct topo_result *ret)
@@ -33,9 +49,8 @@ int topo_apply_topic_create(struct topo_state *s, struct reader *r, struct topo_
         return ERR_EXISTS;
     }
     memcpy(o.uuid, uuid, sizeof(o.uuid));
-    ret->id = o.id = s->v.next_id++;
-    topo_insert_topic(s, &o);
-    tell(s, TOPO_TOPIC_CREATED, &o);
+    topo_add_topic(s, &o);
+    ret->id = o.id;
     return 0;
 }
 
@@ -43,6 +58,7 @@ int topo_apply_topic_delete(struct topo_state *s, struct reader *r, struct topo_
 {
     struct slice name = reader_lslice(r);
     const struct topo_topic *o;
+    const struct topo_queue *q;
 
     (void)ret;
     if (r->bad)
@@ -50,10 +66,10 @@ int topo_apply_topic_delete(struct topo_state *s, struct reader *r, struct topo_
     o = topo_topic_find(&s->v, name);
     if (o == NULL)
         return ERR_NOT_FOUND;
-    tell(s, TOPO_TOPIC_DELETED, o);
-    topo_map_remove(s, &s->v.topics, o->name);
-    topo_map_remove(s, &s->v.topics_by_id, slice_of(o->uuid, 16));
-    topo_retire_object(s, (void *)o);
+    q = topo_stream_queue(&s->v, name);
+    topo_remove_topic(s, o);
+    if (q != NULL)
+        topo_remove_queue(s, q);
     return 0;
 }
 

@@ -5,6 +5,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/topology/state_private.h"
+#include "cluster/topology/stream_queue.h"
 
 #define NAME_MAX_BYTES 255 /* AMQP's short string */
 
@@ -109,7 +110,14 @@ static void remove_queue(struct topo_state *s, const struct topo_queue *q)
     topo_map_remove(s, &s->v.queues_by_id, topo_key_id(id, q->id));
     buf_fini(&b);
     remove_bindings_to(s, TOPO_TO_QUEUE, q->id);
+    if (q->owns_topic && topo_stream_topic(&s->v, q) != NULL)
+        topo_remove_topic(s, topo_stream_topic(&s->v, q));
     topo_retire_object(s, (void *)q);
+}
+
+void topo_remove_queue(struct topo_state *s, const struct topo_queue *q)
+{
+    remove_queue(s, q);
 }
 
 /* ---- virtual hosts

@@ -83,6 +83,7 @@ struct topo_queue {
     uint64_t owner_node_epoch;
     struct slice args;
     uint32_t partition;        /* placement, fixed when declared */
+    bool stream, owns_topic;   /* its messages are a topic's; which was made for it: stream_queue.h */
 };
 
 enum topo_binding_kind { TOPO_TO_QUEUE, TOPO_TO_EXCHANGE };
@@ -195,6 +196,7 @@ struct topology {
     uint64_t next_id;
     int64_t next_producer_id;
     uint32_t next_node_id;
+    bool had_streams; /* false: there is no stream queue; not stored */
     /* persistent maps; use the finders below */
     /* total_partitions records by index, replaced in chunks of eight; NULL before the first placement. Lock-free: topo_partition_at is two loads. */
     struct topo_partition_table *partitions;

@@ -2,6 +2,7 @@
  * error texts. */
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
+#include "cluster/topology/stream_queue.h"
 #include "protocols/amqp/session.h"
 
 /* ---- permissions --------------------------------------------------------------------------------------- */
@@ -78,6 +79,22 @@ bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct sli
     return false;
 }
 
+bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const struct topo_queue *queue)
+{
+    struct amqp_session *s = ch->session;
+    const struct topology *v = amqp_session_view(s);
+    char name[TOPO_STREAM_NAME_MAX], text[AMQP_RS_MAX];
+    struct access_question q = {.kind = RULE_TOPIC, .operations = operation, .host = s->host, .by_queue = true};
+
+    q.name = topo_stream_topic_name(queue->vhost, queue->name, name);
+    if (v->rules.count == 0 || access_decide(access_cache_get(&s->aw->rights, v, s->user), v, &q).allowed)
+        return true;
+    audit_refusal(s->conn, s->user, &q);
+    amqp_fail(ch, AMQP_ACCESS_REFUSED, "access to topic '%.*s' of %s refused for user '%.*s'", SLICE_FMT(q.name),
+              amqp_rs(text, AMQP_QUEUE, queue->name, queue->vhost), SLICE_FMT(s->user));
+    return false;
+}
+
 /* A consumer that merely lost its permission goes on, as in RabbitMQ. */
 static void end_if_denied(struct amqp_channel *ch, uint64_t queue_id)
 {
@@ -85,7 +102,7 @@ static void end_if_denied(struct amqp_channel *ch, uint64_t queue_id)
     struct access_question q;
     struct access_verdict d;
 
-    if (queue == NULL)
+    if (queue == NULL || (queue->stream && !amqp_stream_permitted(ch, MAY_READ, queue)))
         return;
     q = question(ch->session, AMQP_READ, AMQP_QUEUE, queue->name);
     d = decide(ch->session, &q);

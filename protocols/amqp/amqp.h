@@ -19,6 +19,7 @@
 
 struct amqp_front;
 struct bus;
+struct stream_table;
 
 /* What may change while the front runs. 0: the default. A connection keeps the frame size, the channels and the heartbeat that it agreed on; the rest holds at once. */
 struct amqp_limits {
@@ -35,6 +36,7 @@ struct amqp_front_options {
     struct topology_store *topology;
     struct logins *logins;
     struct log_store *store;
+    struct stream_table *streams;
     struct bus *bus;               /* a cluster; NULL: a node alone. The front is made before bus_start and freed after bus_close */
     struct worker *data;           /* with bus: the data worker */
     const char *cluster_name;      /* server-properties; default "gomsg" */
@@ -50,6 +52,14 @@ void amqp_front_leave_cluster(struct amqp_front *f);
 const struct conn_ops *amqp_front_ops(const struct amqp_front *f);
 /* A queue_table_options.ask_claims for queues of this partition. f NULL is fine. */
 bool amqp_front_ask_claims(struct amqp_front *f, uint32_t partition, uint64_t queue_id, uint64_t opened);
+
+/* Stream queues. The command that declares one that is not there, of whose `asked` vhost, name, flags and
+ * arguments count; or false, and why not. Any thread. */
+bool amqp_stream_command(const struct topology *v, const struct topo_queue *asked, struct buf *command, struct buf *why);
+int64_t amqp_stream_age_ms(struct slice text); /* of "7D", "12h"; -1: it is no such */
+/* Of what this node leads of it; false: that is not all. Reads the disk: not on a worker. */
+bool amqp_stream_size(const struct amqp_front *f, const struct topology *v, const struct topo_queue *q,
+                      uint64_t *ret_messages, uint64_t *ret_bytes);
 
 /* Numbers of the whole front, summed over workers; any thread. */
 struct amqp_front_stats {

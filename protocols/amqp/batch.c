@@ -2,6 +2,7 @@
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/remote.h"
+#include "protocols/amqp/stream.h"
 #include "protocols/amqp/tx.h"
 
 #include "base/clock.h"
@@ -132,12 +133,15 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
 
         s->fills_memory |= !t->durable;
         b->forwards |= remote && route->count > FORWARD_AT_ONCE;
-        if (remote && !b->forwards) {
+        if (t->stream || (remote && !b->forwards)) {
             bool wait = p->confirm != 0 || b->transaction;
 
             if (wait && b->round == NULL)
                 b->round = amqp_round_new(s);
-            amqp_remote_publish(s, p, t, wait ? b->round : NULL);
+            if (t->stream)
+                amqp_stream_publish(s, p, t->queue_id, wait ? b->round : NULL);
+            else
+                amqp_remote_publish(s, p, t, wait ? b->round : NULL);
             continue;
         }
         part = part_of(b, t->partition);
@@ -161,6 +165,10 @@ void amqp_batch_settle(struct amqp_channel *ch, enum queue_settle how, const str
 
     if (GM_UNLIKELY(source->attachment != NULL)) {
         amqp_remote_settle(ch, h->consumer, how, h);
+        return;
+    }
+    if (GM_UNLIKELY(source->stream)) {
+        amqp_stream_settle(ch, h->consumer);
         return;
     }
     b = amqp_batch_get(ch->session);

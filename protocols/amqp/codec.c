@@ -32,6 +32,11 @@ static bool is_utf8(struct slice s)
     return true;
 }
 
+bool amqp_is_utf8(struct slice s)
+{
+    return s.len == 0 || is_utf8(s);
+}
+
 static inline amqp_octet get_octet(struct decoder *d)
 {
     d->bits_left = 0;

@@ -67,7 +67,7 @@ static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_fa
             const struct amqp_target *t = &route->targets[k];
             struct tx_need need = {t->queue_id, tx->publishes[i].body.len, persistent && t->durable};
 
-            if (amqp_is_remote(ch->session->aw, t->partition, t->home, t->queue_id))
+            if (t->stream || amqp_is_remote(ch->session->aw, t->partition, t->home, t->queue_id))
                 *ret_far = true;
             else
                 buf_put(ret, &need, sizeof(need));

@@ -8,6 +8,7 @@
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
+#include "protocols/amqp/stream.h"
 
 #define CONSUMERS_PER_CHANNEL_MAX 16384
 
@@ -103,6 +104,21 @@ static int consume_remote(struct amqp_channel *ch, const struct amqp_basic_consu
     return AMQP_AGAIN;
 }
 
+static int consume_stream(struct amqp_channel *ch, const struct amqp_basic_consume *m, const struct topo_queue *tq)
+{
+    struct amqp_stream_consumer *sc;
+    struct amqp_consumer *c;
+    int r = amqp_stream_consume(ch, m, tq, &sc);
+
+    if (sc == NULL)
+        return r;
+    c = consumer_new(ch, tq, m, 0);
+    consumer_enlist(c, tq, 0);
+    amqp_stream_attach(sc, c);
+    consume_ok(ch, m, c);
+    return 0;
+}
+
 int amqp_on_basic_consume(struct amqp_channel *ch, const struct amqp_basic_consume *m)
 {
     struct amqp_session *s = ch->session;
@@ -131,6 +147,8 @@ int amqp_on_basic_consume(struct amqp_channel *ch, const struct amqp_basic_consu
     tq = amqp_queue_usable(ch, name);
     if (tq == NULL)
         return 0;
+    if (tq->stream)
+        return consume_stream(ch, m, tq);
     if (amqp_table_find(m->arguments, "x-priority", &priority) && !amqp_value_is_integer(&priority))
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED,
                          "invalid arg 'x-priority' for %s: \"expected integer, got %s\"",

@@ -6,6 +6,7 @@
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/deliver.h"
 #include "protocols/amqp/remote.h"
+#include "protocols/amqp/stream.h"
 
 #define ENTER_CONSUMERS_MAX 32 /* served in one acquisition of a partition */
 #define ROUNDS_MAX 64          /* acquisitions a turn; the rest waits for the next */
@@ -17,6 +18,9 @@ static void leave_channel(struct amqp_consumer *c)
     if (c->committing)
         log_commit_cancel(&c->commit);
     c->committing = false;
+    if (c->stream != NULL)
+        amqp_stream_consumer_free(c->stream);
+    c->stream = NULL;
     list_remove(&c->ready);
     list_remove(&c->node);
     ch->consumer_count--;
@@ -246,7 +250,7 @@ static void serve_partition(struct amqp_worker *aw, struct amqp_consumer *first)
     LIST_FOREACH_SAFE (p, &aw->ready) {
         struct amqp_consumer *c = LIST_ENTRY(p, struct amqp_consumer, ready);
 
-        if (c->partition != partition || c->home != home || c->remote != NULL)
+        if (c->partition != partition || c->home != home || c->remote != NULL || c->stream != NULL)
             continue;
         if (++served == ENTER_CONSUMERS_MAX)
             break;
@@ -283,6 +287,10 @@ void amqp_deliver_turn(struct amqp_worker *aw)
 
         if (GM_UNLIKELY(c->remote != NULL))
             amqp_remote_consumer_serve(c);
+        else if (GM_UNLIKELY(c->stream != NULL) && c->qc.cancelled)
+            cancelled(c, worker_wall_ms(aw->worker));
+        else if (GM_UNLIKELY(c->stream != NULL))
+            amqp_stream_serve(c);
         else
             serve_partition(aw, c);
     }

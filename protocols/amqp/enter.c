@@ -94,6 +94,8 @@ void amqp_session_wait_drop(struct amqp_session *s)
     if (w->committing)
         log_commit_cancel(&w->commit);
     CHECK(!w->asking);
+    if (w->look != NULL)
+        w->look_free(w->look);
     queue_copy_unref(w->copy);
     buf_fini(&w->ask_answer);
     buf_fini(&w->proposal.command);

@@ -6,6 +6,7 @@
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/serve.h"
+#include "protocols/amqp/stream.h"
 
 /* The version of RabbitMQ whose behaviour this is: clients parse it (kombu decides about qos by it). */
 #define COMPATIBLE_VERSION "3.12.14"
@@ -87,6 +88,7 @@ int amqp_front_new(const struct amqp_front_options *options, struct amqp_front *
         f->serve = amqp_serve_new(f);
         f->claims = amqp_claims_new(f);
     }
+    amqp_streams_init(f);
     *ret = f;
     return 0;
 }
@@ -96,6 +98,7 @@ static void leave_cluster(struct worker *w, void *arg)
     struct amqp_front *f = arg;
 
     amqp_remote_stop(&f->workers[worker_index(w)]);
+    amqp_streams_stop(&f->workers[worker_index(w)]);
     amqp_claims_leave(&f->workers[worker_index(w)]);
     if (w == f->o.data) {
         amqp_serve_stop(f->serve);
@@ -116,12 +119,14 @@ void amqp_front_free(struct amqp_front *f)
     amqp_serve_free(f->serve);
     amqp_claims_free(f->claims);
     for (unsigned i = 0; i < workers_count(f->o.workers); i++) {
+        amqp_streams_fini(&f->workers[i]);
         amqp_remote_fini(&f->workers[i]);
         amqp_batch_free(f->workers[i].spare);
         access_cache_fini(&f->workers[i].rights);
         buf_fini(&f->workers[i].scratch);
     }
     mem_free(f->workers);
+    mem_free(f->keeper);
     amqp_ids_fini(&f->exclusive);
     mutex_fini(&f->unowned.mutex);
     buf_fini(&f->unowned.seen);

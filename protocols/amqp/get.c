@@ -6,6 +6,7 @@
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
+#include "protocols/amqp/stream.h"
 
 #define SCRATCH_KEPT (1u << 20) /* of a large message nothing stays with the worker */
 
@@ -158,6 +159,8 @@ int amqp_on_basic_get(struct amqp_channel *ch, const struct amqp_basic_get *m)
     get.queue = amqp_queue_usable(ch, name);
     if (get.queue == NULL)
         return 0;
+    if (get.queue->stream)
+        return amqp_stream_refuse(ch, get.queue, "basic.get");
     if (wait->asked || amqp_queue_is_remote(s->aw, get.queue))
         return get_remote(ch, m, get.queue, name);
     err = amqp_session_enter_queue(s, get.queue, &g);

@@ -10,5 +10,8 @@ libamqp_a_SOURCES = \
 	%D%/queue_args.c %D%/queues.c %D%/queues.h %D%/remote.c %D%/remote.h %D%/remote_private.h \
 	%D%/remote_queue.c %D%/replies.def %D%/reply.c %D%/reply.h %D%/round.c %D%/route.c %D%/route.h \
 	%D%/serve.c %D%/serve.h %D%/served.c %D%/served.h %D%/session.c %D%/session.h %D%/source.c \
+	%D%/stream.h %D%/stream_call.c %D%/stream_keep.c %D%/stream_lead.c %D%/stream_methods.c \
+	%D%/stream_private.h %D%/stream_read.c %D%/stream_record.c %D%/stream_record.h \
+	%D%/stream_scan.c %D%/stream_write.c \
 	%D%/spec.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/turn.c %D%/tx.c %D%/tx.h \
 	%D%/unacked.c

@@ -9,6 +9,7 @@
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
+#include "protocols/amqp/stream.h"
 
 /* ---- declare ------------------------------------------------------------------------------------------- */
 
@@ -56,6 +57,21 @@ static int declare_ok_remote(struct amqp_channel *ch, const struct topo_queue *t
     return 0;
 }
 
+/* RabbitMQ counts no consumers of a stream: no node knows them all. */
+static int declare_ok_stream(struct amqp_channel *ch, const struct topo_queue *tq, bool nowait)
+{
+    int64_t count;
+    int r = amqp_stream_count(ch, tq, &count);
+
+    if (count < 0)
+        return r;
+    remember(ch, tq->name);
+    if (!nowait)
+        amqp_put_queue_declare_ok(conn_out(ch->session->conn), ch->number,
+                                  &(struct amqp_queue_declare_ok){tq->name, (uint32_t)MIN_OF(count, UINT32_MAX), 0});
+    return 0;
+}
+
 /* Answers for an existing queue, with its counts unless nobody waits for them. */
 static int declare_ok(struct amqp_channel *ch, const struct topo_queue *tq, bool nowait)
 {
@@ -65,6 +81,8 @@ static int declare_ok(struct amqp_channel *ch, const struct topo_queue *tq, bool
     struct queue *q;
     int err;
 
+    if (tq->stream)
+        return declare_ok_stream(ch, tq, nowait);
     if ((s->wait != NULL && s->wait->asked) || amqp_queue_is_remote(s->aw, tq))
         return declare_ok_remote(ch, tq, nowait);
     err = amqp_session_enter_queue(s, tq, &g);
@@ -118,6 +136,7 @@ static bool equivalent(struct amqp_channel *ch, const struct topo_queue *q,
     return amqp_bit_equivalent(ch, AMQP_QUEUE, q->name, "durable", q->durable, m->durable && !m->exclusive) &&
            amqp_bit_equivalent(ch, AMQP_QUEUE, q->name, "auto_delete", q->auto_delete, m->auto_delete) &&
            ((is_classic(q->args) && is_classic(m->arguments)) || amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, m->arguments, type)) &&
+           (!q->stream || amqp_stream_equivalent(ch, q, m->arguments)) &&
            amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, m->arguments, compared_args);
 }
 
@@ -174,6 +193,8 @@ static int declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
         return 0;
     if (q != NULL)
         return equivalent(ch, q, m) ? declare_ok(ch, q, m->nowait) : 0;
+    if (amqp_stream_is_asked_for(m->arguments))
+        return amqp_stream_declare(ch, m, name);
     if (!amqp_queue_args_check(ch, name, m))
         return 0;
     w = amqp_session_wait(s);
@@ -277,6 +298,8 @@ int amqp_on_queue_purge(struct amqp_channel *ch, const struct amqp_queue_purge *
     tq = amqp_queue_usable(ch, name);
     if (tq == NULL)
         return 0;
+    if (tq->stream)
+        return amqp_stream_refuse(ch, tq, "queue.purge");
     if ((s->wait != NULL && s->wait->asked) || amqp_queue_is_remote(s->aw, tq))
         return purge_remote(ch, m, tq);
     err = amqp_session_enter_queue(s, tq, &g);
@@ -363,6 +386,8 @@ int amqp_on_queue_delete(struct amqp_channel *ch, const struct amqp_queue_delete
         amqp_queue_locked(ch, name);
         return 0;
     }
+    if (tq->stream)
+        return amqp_stream_delete(ch, tq);
     remote = (w != NULL && w->asked) || amqp_queue_is_remote(s->aw, tq);
     err = remote ? ERR_NOT_LEADER : amqp_session_enter_queue(s, tq, &g);
     if (err == ERR_PARKED)

@@ -156,6 +156,8 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
         amqp_queue_locked(ch, destination);
         return 0;
     }
+    if (q != NULL && q->stream && !amqp_stream_permitted(ch, MAY_WRITE, q))
+        return 0;
     if (x->type == TOPO_HEADERS && !amqp_headers_args_check(args, &mode)) {
         struct buf value = {0};
 

@@ -74,20 +74,25 @@ static void add_part(struct remote_batch *b, struct amqp_session *s, const struc
     part->count++;
 }
 
-void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, const struct amqp_target *t, struct amqp_round *round)
+void remote_batch_note(struct remote_batch *b, struct amqp_session *s, const struct amqp_publish *p, struct amqp_round *round)
 {
-    struct amqp_remote *q = remote_get(s->aw, t->queue_id, t->partition, t->home, t->durable);
-    struct remote_batch *b = open_batch(q);
-    size_t before = b->messages.len;
-
     if (b->count == b->confirm_cap) {
         b->confirm_cap = b->confirm_cap == 0 ? 8 : b->confirm_cap * 2;
         b->confirms = mem_realloc(b->confirms, b->confirm_cap * sizeof(b->confirms[0]));
     }
     b->confirms[b->count] = p->confirm;
     add_part(b, s, p, round);
-    forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms});
     b->count++;
+}
+
+void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, const struct amqp_target *t, struct amqp_round *round)
+{
+    struct amqp_remote *q = remote_get(s->aw, t->queue_id, t->partition, t->home, t->durable);
+    struct remote_batch *b = open_batch(q);
+    size_t before = b->messages.len;
+
+    remote_batch_note(b, s, p, round);
+    forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms});
     b->commit |= round != NULL && p->persistent && t->durable;
     s->aw->remotes->bytes += b->messages.len - before;
     remote_mark_dirty(q);
@@ -133,9 +138,9 @@ static void note_nack(struct amqp_round *r, const struct remote_part *part, uint
 }
 
 /* Nobody waits for it, but the client is not to believe that its messages are kept. */
-static void fail_channel(struct amqp_remote *q, const struct remote_part *part, int err)
+static void fail_channel(struct amqp_worker *aw, const struct remote_part *part, int err)
 {
-    struct conn *conn = worker_find_conn(q->aw->worker, part->conn_id);
+    struct conn *conn = worker_find_conn(aw->worker, part->conn_id);
     struct amqp_session *s = conn == NULL ? NULL : conn->session;
     struct amqp_channel *ch;
 
@@ -149,7 +154,7 @@ static void fail_channel(struct amqp_remote *q, const struct remote_part *part, 
 }
 
 /* `refused`: indices in ascending order, taken as they are needed; err: all of them. */
-static void finish_part(struct amqp_remote *q, struct remote_batch *b, struct remote_part *part, int err, struct reader *refused, uint64_t *next_refused, uint64_t *left)
+static void finish_part(struct amqp_worker *aw, struct remote_batch *b, struct remote_part *part, int err, struct reader *refused, uint64_t *next_refused, uint64_t *left)
 {
     for (uint32_t i = part->first; i < part->first + part->count; i++) {
         bool is_refused = err != 0;
@@ -162,7 +167,7 @@ static void finish_part(struct amqp_remote *q, struct remote_batch *b, struct re
             note_nack(part->round, part, b->confirms[i], err != 0 ? err : ERR_LIMIT);
     }
     if (part->round == NULL && err != 0 && err != ERR_LIMIT)
-        fail_channel(q, part, err);
+        fail_channel(aw, part, err);
     if (part->round != NULL) {
         struct amqp_round *r = part->round;
 
@@ -172,26 +177,32 @@ static void finish_part(struct amqp_remote *q, struct remote_batch *b, struct re
     }
 }
 
-static void finish_batch(struct amqp_remote *q, int err, struct reader *refused)
+void remote_batch_answer(struct amqp_worker *aw, struct remote_batch *b, int err, struct reader *refused)
 {
-    struct remote_batch *b = LIST_ENTRY(q->batches.next, struct remote_batch, node);
     uint64_t left = refused == NULL ? 0 : reader_uvarint(refused), next = left > 0 ? (left--, reader_uvarint(refused)) : UINT64_MAX;
     struct list *n;
 
-    list_remove(&b->node);
-    q->aw->remotes->bytes -= b->messages.len;
     while ((n = list_pop_front(&b->parts)) != NULL) {
         struct remote_part *part = LIST_ENTRY(n, struct remote_part, node);
 
-        finish_part(q, b, part, err, refused, &next, &left);
+        finish_part(aw, b, part, err, refused, &next, &left);
         mem_free(part);
     }
-    buf_fini(&b->messages);
     mem_free(b->confirms);
+}
+
+static void finish_batch(struct amqp_remote *q, int err, struct reader *refused)
+{
+    struct remote_batch *b = LIST_ENTRY(q->batches.next, struct remote_batch, node);
+
+    list_remove(&b->node);
+    q->aw->remotes->bytes -= b->messages.len;
+    remote_batch_answer(q->aw, b, err, refused);
+    buf_fini(&b->messages);
     mem_free(b);
 }
 
-static void let_clients_go_on(struct amqp_worker *aw)
+void remote_let_clients_go_on(struct amqp_worker *aw)
 {
     struct list *n;
 
@@ -259,7 +270,7 @@ static void publish_done(struct bus_call *call, int err, struct slice payload)
     } else {
         take_answer(q, &r);
     }
-    let_clients_go_on(q->aw);
+    remote_let_clients_go_on(q->aw);
     remote_mark_dirty(q);
 }
 
@@ -278,7 +289,7 @@ void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const s
                 continue; /* deleted meanwhile; or ours, whoever leads */
             if ((p->confirm != 0 || b->transaction) && b->round == NULL)
                 b->round = amqp_round_new(s);
-            amqp_remote_publish(s, p, &(struct amqp_target){q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive},
+            amqp_remote_publish(s, p, &(struct amqp_target){q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive, false},
                                 p->confirm != 0 || b->transaction ? b->round : NULL);
             op->kind = AMQP_OP_DONE;
         }
@@ -341,7 +352,7 @@ static void tick(struct worker *w, struct io_timer *t)
         if (may_go(q, worker_now_us(w)))
             remote_free(q);
     }
-    let_clients_go_on(all->aw);
+    remote_let_clients_go_on(all->aw);
 }
 
 void amqp_remote_turn(struct amqp_worker *aw)

@@ -155,6 +155,7 @@ struct amqp_remotes {
 };
 
 /* remote_queue.c */
+struct amqp_remotes *remotes_of(struct amqp_worker *aw); /* made on demand */
 struct amqp_remote *remote_find(struct amqp_worker *aw, uint64_t queue_id); /* NULL: it has none */
 struct amqp_remote *remote_get(struct amqp_worker *aw, uint64_t queue_id, uint32_t partition, uint32_t home, bool durable);
 /* Node and epoch to ask now; 0: nobody leads. */
@@ -165,6 +166,11 @@ void remote_retry_later(struct amqp_remote *q, int err);
 bool remote_exists(const struct amqp_remote *q); /* in the topology */
 void remote_round_step(struct amqp_round *r); /* one less to wait for */
 /* remote.c */
+/* One more publish is in the batch: who is to hear of it. */
+void remote_batch_note(struct remote_batch *b, struct amqp_session *s, const struct amqp_publish *p, struct amqp_round *round);
+/* Tells them; `refused` (may be NULL) has the indices of single ones. Frees what noting made. */
+void remote_batch_answer(struct amqp_worker *aw, struct remote_batch *b, int err, struct reader *refused);
+void remote_let_clients_go_on(struct amqp_worker *aw); /* if little waits by now */
 /* What clients of this worker hold of that queue was claimed at this leader; if not, that is hurried up. */
 bool remote_is_attached(struct amqp_worker *aw, uint64_t queue_id, uint32_t node, int32_t epoch);
 /* attach.c */

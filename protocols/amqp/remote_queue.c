@@ -60,7 +60,7 @@ void remote_put_head(const struct amqp_remote *q, struct buf *out, int32_t epoch
                                                  (uint8_t)(flags | (q->home != 0 ? FORWARD_HOME : 0))});
 }
 
-static struct amqp_remotes *remotes_of(struct amqp_worker *aw)
+struct amqp_remotes *remotes_of(struct amqp_worker *aw)
 {
     struct amqp_remotes *all = aw->remotes;
 

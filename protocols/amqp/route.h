@@ -14,6 +14,7 @@ struct amqp_target {
     uint32_t partition;
     uint32_t home; /* the node of an exclusive queue; 0: none */
     bool durable;
+    bool stream;
 };
 
 struct amqp_route {

@@ -18,8 +18,10 @@
  *
  *     bytes      table spec codec stats forward ids route unacked
  *     session    enter name fail access channels exclusive content tx hint
- *     delivery   round consumer source remote_queue attach remote claims aside batch deliver
- *     methods    reply ending queues queue_args publish ack queue exchange consume get commit channel connection
+ *     delivery   round consumer source remote_queue attach remote claims aside
+ *     streams    stream_record stream_scan stream_lead stream_call stream_write stream_read stream_keep
+ *     batches    batch deliver
+ *     methods    reply ending queues queue_args stream_methods publish ack queue exchange consume get commit channel connection
  *     node       session turn served serve front */
 #ifndef GM_AMQP_SESSION_H
 #define GM_AMQP_SESSION_H
@@ -47,6 +49,8 @@ struct amqp_consumer;
 struct amqp_reply_consumer;
 struct amqp_route;
 struct amqp_session;
+struct amqp_stream_consumer;
+struct amqp_stream_look;
 struct amqp_tx;
 
 /* ---- the front and its workers ------------------------------------------------------------------------- */
@@ -99,6 +103,7 @@ struct amqp_worker {
     uint64_t serial; /* of channels */
     bool left_cluster;            /* nothing is sent to other nodes any more */
     struct amqp_remotes *remotes; /* queues that other nodes lead; NULL until there is one */
+    struct amqp_streams *streams; /* stream queues; the same */
     struct list failing;          /* sessions whose failures are to be carried out: amqp_session.failing */
     struct list tellings;         /* leaders that ask what its clients hold: claims.c */
     struct amqp_counters count;
@@ -133,6 +138,7 @@ struct amqp_front {
     struct amqp_ids replies;      /* direct reply-to */
     struct amqp_serve *serve;     /* for the gateways of other nodes; NULL: a node alone */
     struct amqp_claims *claims;   /* the same */
+    struct amqp_stream_keeper *keeper; /* owned; retention of stream queues */
     void (*go_on)(struct amqp_session *s); /* amqp_session_continue */
 };
 
@@ -184,6 +190,8 @@ struct amqp_wait {
     int ask_err;
     struct buf ask_answer;
     struct amqp_consumer *consumer; /* being attached there */
+    struct amqp_stream_look *look;  /* owned: a question about a stream queue */
+    void (*look_free)(struct amqp_stream_look *l);
 };
 
 enum amqp_secure { /* STARTING: what connection.secure has sent */
@@ -254,6 +262,7 @@ struct amqp_source {
     uint32_t outstanding;           /* unsettled deliveries */
     struct amqp_consumer *consumer; /* NULL: basic.get, or it was cancelled */
     bool used;
+    bool stream;  /* of a stream queue: settling is only credit */
     bool get;     /* of basic.get; kept for the next one */
     bool durable; /* the queue's log is on disk */
     bool dirty;   /* settled something since the last synchronous reply (rule 8) */
@@ -337,6 +346,7 @@ struct amqp_consumer {
     uint16_t source;
     bool home;                      /* of an exclusive queue */
     struct amqp_attachment *remote; /* of a queue led elsewhere: the engine's part is not used */
+    struct amqp_stream_consumer *stream; /* owned; of a stream queue: neither */
     struct queue_copy *copy; /* counted: of long messages that come next; NULL: none */
     struct slice tag;  /* owned */
     struct buf prefix; /* the deliver frame up to the delivery tag */
@@ -444,6 +454,8 @@ bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct sli
 /* The same for a routing key, and those of CC and BCC in `headers`; only topic exchanges ask. */
 bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
                           struct slice routing_key, struct slice headers);
+/* The same for Kafka's operation (MAY_*) on the topic of a stream queue. */
+bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const struct topo_queue *queue);
 /* Closes the channels of consumers that a rule denies their queue by now; once a second. */
 void amqp_end_denied_consumers(struct amqp_session *s);
 bool amqp_may_enter(struct amqp_session *s, struct slice vhost);

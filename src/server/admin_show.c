@@ -283,6 +283,12 @@ static json_t *queue_row(struct server *s, uint64_t id)
 
     if (q == NULL)
         goto gone;
+    if (q->stream) {
+        strcat(flags, "S");
+        if (!amqp_stream_size(s->amqp, topology_view(s->topology), q, &info.ready, &info.log_bytes))
+            snprintf(led, sizeof(led), "not all of it is led here");
+        goto counted;
+    }
     amqp_queue_spec(q, &spec);
     partition_enter_background(partitions_get(s->partitions, q->partition), 0, &g);
     engine = queue_find(partition_queues(g.p), id);
@@ -293,6 +299,7 @@ static json_t *queue_row(struct server *s, uint64_t id)
     if (engine != NULL)
         queue_info(engine, &info);
     partition_leave(&g);
+counted:
     if (q->durable)
         strcat(flags, "D");
     if (q->exclusive)

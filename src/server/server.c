@@ -581,6 +581,7 @@ static int open_fronts(struct server *s)
         .topology = s->topology,
         .logins = s->logins,
         .store = s->logs,
+        .streams = s->streams,
         .bus = s->bus,
         .data = s->bus != NULL ? workers_extra(s->workers, 1) : NULL,
         .limits = amqp_limits_of(s, s->config),

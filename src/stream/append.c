@@ -74,6 +74,8 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
         return fault(STREAM_FAULT_TRANSACTION, "transactions are not served by this version", why);
     if ((h->attributes & BATCH_ATTR_CODEC) > BATCH_ZSTD)
         return fault(STREAM_FAULT_INVALID, "the batch names an unknown codec", why);
+    if (h->producer_id >= STREAM_OWN_PRODUCERS)
+        return fault(STREAM_FAULT_INVALID, "the producer id is none that is given to clients", why);
     if (h->producer_id >= 0 && (h->base_sequence < 0 || h->producer_epoch < 0))
         return fault(STREAM_FAULT_INVALID, "a producer id comes with an epoch and a sequence", why);
     if ((h->attributes & BATCH_ATTR_CODEC) == BATCH_NONE && !records_ok(data, h))

@@ -81,6 +81,9 @@ int64_t stream_high_watermark(const struct stream *s);
 
 /* ---- appending: stream/append.c ----------------------------------------------------------------------- */
 
+/* Producer ids from here on are the server's own, for stream queues: stream_check refuses them. */
+#define STREAM_OWN_PRODUCERS ((int64_t)1 << 62)
+
 struct stream_rules {
     uint32_t max_batch_bytes;       /* max.message.bytes */
     bool log_append_time;           /* message.timestamp.type */

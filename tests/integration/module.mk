@@ -34,6 +34,7 @@ integration_tests = \
 	%D%/long_test.py \
 	%D%/ctl_test.py \
 	%D%/access_test.py \
+	%D%/stream_queue_test.py \
 	%D%/audit_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/redis_data_test.py \

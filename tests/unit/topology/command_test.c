@@ -11,6 +11,7 @@
 #include "cluster/raft/raft_log.h"
 #include "cluster/topology/rule.h"
 #include "cluster/topology/state.h"
+#include "cluster/topology/stream_queue.h"
 #include "log/effect.h"
 
 static const uint8_t uuid[16] = "0123456789abcde";
@@ -62,6 +63,9 @@ static void encode(enum topo_command kind, struct buf *b)
         break;
     case TOPO_CMD_QUEUE_DECLARE:
         topo_cmd_queue_declare(b, &(struct topo_queue){.vhost = slash, .name = s, .durable = true, .auto_delete = true, .owner_node = 7, .owner_node_epoch = 9, .args = s});
+        break;
+    case TOPO_CMD_STREAM_DECLARE:
+        topo_cmd_stream_declare(b, &(struct topo_queue){.vhost = slash, .name = s, .args = s, .owns_topic = true}, &topic);
         break;
     case TOPO_CMD_QUEUE_DELETE: topo_cmd_queue_delete(b, 1); break;
     case TOPO_CMD_BIND: topo_cmd_bind(b, &(struct topo_binding){.source_id = 1, .kind = TOPO_TO_QUEUE, .destination_id = 2, .routing_key = s, .args = s}); break;
@@ -175,6 +179,7 @@ static const struct {
     {TOPO_CMD_EXCHANGE_DECLARE, 0xb908e941},
     {TOPO_CMD_EXCHANGE_DELETE, 0x49383eaa},
     {TOPO_CMD_QUEUE_DECLARE, 0x42886600},
+    {TOPO_CMD_STREAM_DECLARE, 0x865ada89},
     {TOPO_CMD_QUEUE_DELETE, 0xfbe5b665},
     {TOPO_CMD_BIND, 0x0a1992f0},
     {TOPO_CMD_UNBIND, 0xa80c19c4},

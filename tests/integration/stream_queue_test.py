@@ -1,0 +1,204 @@
+#!/usr/bin/env python3
+"""Stream queues (docs/streams.md): rules of access on both sides, restarts, and a cluster with kills."""
+
+import os
+import struct
+import threading
+from pathlib import Path
+
+from access_wire import Admin, Client, Rabbit
+from amqp_cluster import amqp, confirmed_to, formed, healthy, node_id
+from node import Node, eventually, run_tests
+from wire import Amqp, AmqpClosed, Kafka, batch, crc32c, longstr, shortstr
+
+STREAM = shortstr("x-queue-type") + b"S" + longstr("stream")
+
+
+def consume(c, queue, prefetch=1000):
+    c.qos(prefetch)
+    first = shortstr("x-stream-offset") + b"S" + longstr("first")
+    c.method(1, 60, 20, b"\0\0" + shortstr(queue) + shortstr("") + b"\0" + longstr(first))
+    c.expect(60, 21)
+    return c
+
+
+def take(c, n):
+    out = []
+    for _ in range(n):
+        tag, _, body = c.delivery()
+        out.append(body)
+        if tag % 50 == 0:
+            c.ack(tag, multiple=True)
+    return out
+
+
+def delete(c, queue):
+    c.method(1, 50, 40, b"\0\0" + shortstr(queue) + b"\0")
+    c.expect(50, 41)
+
+
+def refusal(call, *args, **kwargs):
+    try:
+        call(*args, **kwargs)
+    except AmqpClosed as e:
+        return str(e)
+    return ""
+
+
+def a_queue_is_no_way_around_its_topics_rules():
+    with Node() as n:
+        admin = Admin(n.start())
+        admin.user("ada")
+        admin.user("bob")
+        ada = Rabbit(n, "ada")
+        ada.declare("pay", arguments=STREAM)
+        ada.bind("pay", "amq.fanout", "")
+        running, writing = consume(Rabbit(n, "bob"), "pay"), Rabbit(n, "bob")
+        writing.send_to("", "pay")
+        assert take(running, 1) == [b"x"]
+        admin("acl add ada all topic:pay*")
+        no = "403 ACCESS_REFUSED - access to topic 'pay' of queue 'pay' in vhost '/' refused for user 'bob'"
+        assert refusal(running.delivery) == no
+        assert refusal(writing.send_to, "", "pay") == no
+        assert refusal(Rabbit(n, "bob").send_to, "amq.fanout", "") == no
+        assert refusal(consume, Rabbit(n, "bob"), "pay") == no
+        assert refusal(Rabbit(n, "bob").bind, "pay", "amq.topic", "#") == no
+        assert refusal(Rabbit(n, "bob").declare, "pay", passive=True) == no
+        assert refusal(delete, Rabbit(n, "bob"), "pay") == no
+        assert refusal(Rabbit(n, "bob").declare, "pay2", arguments=STREAM).startswith("403")
+        assert ada.declare("pay", passive=True)[1] == 1
+        admin("acl add bob read topic:pay")
+        assert take(consume(Rabbit(n, "bob"), "pay"), 1) == [b"x"]
+        assert refusal(Rabbit(n, "bob").send_to, "", "pay") == no
+
+
+def a_topic_is_no_way_around_its_queues_rules():
+    with Node() as n:
+        admin = Admin(n.start())
+        admin.user("ada")
+        admin.user("bob")
+        admin("vhost add shop ada")
+        Rabbit(n, "ada", "shop").declare("pay", arguments=STREAM)
+        topic, ada, bob = "amq.shop.pay", Client(n, "ada"), Client(n, "bob")
+        assert ada.produce(topic, 0, batch([b"x"])) == (0, 0)
+        assert ada.produce(topic, 0, batch([b"x"], producer=(1 << 62, 0, 0)))[0] == 87
+        assert (bob.fetch(topic, 0, 0)[0], bob.produce(topic, 0, batch([b"x"]))[0]) == (29, 29)
+        assert topic not in bob.topics()[0]
+        admin("permission set bob shop ^$ ^$ ^pay$")
+        assert bob.read_all(topic, 0) == [(0, b"x")]
+        assert bob.produce(topic, 0, batch([b"x"]))[0] == 29
+        assert bob.code(20, 1, "iis", [topic], 5000) == 29
+        assert bob.create_topic("amq.shop.trap", 1) == 0
+        assert "is in the way" in refusal(Rabbit(n, "ada", "shop").declare, "trap", arguments=STREAM)
+        assert ada.code(20, 1, "iis", [topic], 5000) == 0
+        assert refusal(Rabbit(n, "ada", "shop").declare, "pay", passive=True).startswith("404")
+
+
+def confirmed_messages_survive_a_kill_and_are_read_from_disk():
+    bodies = [b"%d" % i + b"." * 2000 for i in range(1000)] + [b"." * 100_000]
+    with Node() as n:
+        c = Amqp(n.start().ports["amqp"])
+        c.declare("s", arguments=STREAM)
+        c.confirm_select()
+        c.send(b"".join(c.publish_bytes("s", body, persistent=False) for body in bodies))
+        assert confirmed_to(c, len(bodies)) == []
+        n.kill()
+        c = Amqp(n.start().ports["amqp"])
+        assert c.declare("s", arguments=STREAM)[1] == len(bodies)
+        for path in Path(n.data).glob("p-*/topic/s-0/*"):
+            with path.open("rb") as f:
+                os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        assert take(consume(c, "s"), len(bodies)) == bodies
+        assert [(q["ready"], q["flags"]) for q in Admin(n)("queues")] == [(len(bodies), "SD")]
+
+
+def a_batch_that_cannot_be_read_ends_the_channel():
+    with Node() as n:
+        c = Amqp(n.start().ports["amqp"])
+        c.declare("s", arguments=STREAM)
+        tail = b"\0\1" + batch([b"no gzip"])[23:]
+        k = Kafka(n.ports["kafka"])
+        assert k.produce("s", 0, batch([b"good"])) == (0, 0)
+        assert k.produce("s", 0, struct.pack(">qiibI", 0, len(tail) + 9, -1, 2, crc32c(tail)) + tail) == (0, 1)
+        assert take(consume(c, "s"), 1) == [b"good"]
+        assert "cannot be read at offset 1 of partition 0" in refusal(c.delivery)
+
+
+class Load(threading.Thread):
+    """Publishes numbers with confirms, a few windows ahead, and reads them on another connection."""
+
+    def __init__(self, node):
+        super().__init__(daemon=True)
+        self.writer, self.reader = amqp(node), consume(amqp(node), "s")
+        self.writer.confirm_select()
+        self.sent, self.refused, self.got, self.ending = 0, [], [], False
+
+    def run(self):
+        w = self.writer
+        while not self.ending:
+            w.send(b"".join(w.publish_bytes("s", b"%d" % (self.sent + i)) for i in range(1, 21)))
+            self.sent += 20
+            self.refused += confirmed_to(w, self.sent - 40)
+            self.got += take(self.reader, max(0, self.sent - 100 - len(self.refused) - len(self.got)))
+        self.refused += confirmed_to(w, self.sent)
+
+    def goes_on(self):
+        before = self.sent
+        eventually(lambda: self.sent > before + 200, 30)
+
+
+def nothing_is_lost_or_doubled_through_kills_and_handovers():
+    with formed() as cluster:
+        gateway, second, third = cluster.nodes.values()
+        amqp(second).declare("s", arguments=STREAM)
+        (partition,) = (q["partition"] for q in gateway.ctl("queues"))
+
+        def move(to):
+            def moved():
+                rows = gateway.ctl("cluster", "partitions")
+                if any(x["partition"] == partition and x["leader"] == wanted for x in rows):
+                    return True
+                gateway.ctl("cluster", "transfer-leader", str(partition), str(wanted), check=False)
+                return False
+
+            wanted = node_id(cluster, to)
+            eventually(moved, 30, every=0.2)
+            load.goes_on()
+
+        load = Load(gateway)
+        load.start()
+        for to in second, gateway, third:
+            move(to)
+        third.kill()
+        load.goes_on()
+        third.start()
+        eventually(lambda: healthy(cluster), 30)
+        move(second)
+        second.pause()
+        load.goes_on()
+        second.kill()
+        load.ending = True
+        load.join(30)
+        assert not load.is_alive()
+        count = amqp(third).declare("s", passive=True)[1]
+        stored = take(consume(amqp(third), "s"), count)
+        assert load.got + take(load.reader, count - len(load.got)) == stored
+        numbers = [int(body) for body in stored]
+        assert numbers == sorted(set(numbers)), "twice, or out of order"
+        assert set(range(1, load.sent + 1)) - set(numbers) <= set(load.refused)
+        assert len(load.refused) < load.sent / 2
+        delete(amqp(third), "s")
+        cluster.stop()
+        assert cluster.problems() == []
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            a_queue_is_no_way_around_its_topics_rules,
+            a_topic_is_no_way_around_its_queues_rules,
+            confirmed_messages_survive_a_kill_and_are_read_from_disk,
+            a_batch_that_cannot_be_read_ends_the_channel,
+            nothing_is_lost_or_doubled_through_kills_and_handovers,
+        ]
+    )
