@@ -2,7 +2,7 @@
  * repeated. When the topology names another leader, that one is asked without waiting for the last. */
 #include "protocols/amqp/stream_private.h"
 
-enum { TICK_MS = 20, IDLE_TICK_MS = 1000 };
+enum { RETRY_MS = 20, WATCH_MS = 100 /* for another leader */, ALONE_MS = 1000 };
 
 static const struct topo_topic *topic_of(const struct stream_call *c, const struct topology *v)
 {
@@ -28,7 +28,7 @@ static void finish(struct stream_call *c, int err, struct reader *answer)
 
 static void tick(struct worker *w, struct io_timer *t);
 
-/* One timer serves all calls of a worker. It is slow while none can be concerned by another node. */
+/* One timer serves all calls of a worker. */
 static void tick_soon(struct amqp_streams *all, uint64_t ms)
 {
     if (io_timer_active(&all->calls_timer) && all->calls_tick_ms <= ms)
@@ -49,7 +49,7 @@ static void answered(void *arg, int err, struct slice payload)
     if (err == ERR_TOO_LARGE)
         finish(c, err, NULL);
     else if (err != 0)
-        tick_soon(c->aw->streams, TICK_MS);
+        tick_soon(c->aw->streams, RETRY_MS);
     else
         finish(c, reader_u8(&r) == FORWARD_OK && !r.bad ? 0 : forward_get_refused(&r), &r);
 }
@@ -81,9 +81,11 @@ static void ask(struct stream_call *c)
     c->epoch = p == NULL ? -1 : p->epoch;
 }
 
-static bool is_waiting_here(const struct stream_call *c)
+static uint64_t next_look_ms(const struct stream_call *c)
 {
-    return c->job != NULL && c->aw->front->o.bus == NULL;
+    if (c->job == NULL && c->asked == 0)
+        return RETRY_MS;
+    return c->aw->front->o.bus == NULL ? ALONE_MS : WATCH_MS;
 }
 
 static void tick(struct worker *w, struct io_timer *t)
@@ -108,7 +110,7 @@ static void tick(struct worker *w, struct io_timer *t)
         } else {
             if (c->job == NULL && c->asked == 0)
                 ask(c);
-            tick_soon(all, is_waiting_here(c) ? IDLE_TICK_MS : TICK_MS);
+            tick_soon(all, next_look_ms(c));
         }
     }
 }
@@ -130,7 +132,7 @@ void stream_call_send(struct stream_call *c)
 
     list_push_back(&all->calls, &c->node);
     ask(c);
-    tick_soon(all, is_waiting_here(c) ? IDLE_TICK_MS : TICK_MS);
+    tick_soon(all, next_look_ms(c));
 }
 
 void stream_call_fini(struct stream_call *c)

@@ -12,6 +12,7 @@ from node import Node, eventually, run_tests
 from wire import Amqp, AmqpClosed, Kafka, batch, crc32c, longstr, shortstr
 
 STREAM = shortstr("x-queue-type") + b"S" + longstr("stream")
+TWIN = "S"  # its topic lies in the partition of "s"
 
 
 def consume(c, queue, prefetch=1000):
@@ -174,9 +175,22 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         third.start()
         eventually(lambda: healthy(cluster), 30)
         move(second)
+        # The next leader gets this batch, but this one stops before it can answer: it is sent again.
+        late = amqp(gateway)
+        late.declare(TWIN, arguments=STREAM)
+        late.confirm_select()
+        late.publish(TWIN, b"first")
+        assert confirmed_to(late, 1) == []
+        third.pause()
+        late.publish(TWIN, b"in doubt")
+        files = Path(gateway.data).glob
+        eventually(lambda: any(b"in doubt" in p.read_bytes() for p in files(f"p-*/topic/{TWIN}-0/*.log")))
         second.pause()
+        third.resume()
         load.goes_on()
         second.kill()
+        assert confirmed_to(late, 2) == []
+        assert late.declare(TWIN, passive=True)[1] == 2
         load.ending = True
         load.join(30)
         assert not load.is_alive()

@@ -12,7 +12,7 @@ static int apply(struct topo_state *s, struct buf *command)
 
     topo_state_clear_changes(s);
     buf_fini(command);
-    return err;
+    return err != 0 ? err : answer.err;
 }
 
 static void form(struct topo_state *s)
