@@ -14,12 +14,13 @@ struct amqp_target {
     uint32_t partition;
     uint32_t home; /* the node of an exclusive queue; 0: none */
     bool durable;
+    bool stream;
     uint64_t filter; /* the x-message-deduplication exchange on the way to it; 0: none */
 };
 
 static inline struct amqp_target amqp_target_of(const struct topo_queue *q, uint64_t filter)
 {
-    return (struct amqp_target){q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive, filter};
+    return (struct amqp_target){q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive, q->stream, filter};
 }
 
 struct amqp_route {
