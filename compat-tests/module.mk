@@ -29,6 +29,7 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/resp/own_server.py \
 	%D%/amqp/pika_client.py %D%/amqp/errors.py %D%/amqp/extensions.py %D%/amqp/tools.py \
 	%D%/amqp/administered.py %D%/amqp/corners.py \
+	%D%/amqp/plugins.py %D%/amqp/suite %D%/amqp/KNOWN.md \
 	%D%/kafka/kcat.py %D%/kafka/wire.py %D%/kafka/librdkafka_suite %D%/cross/one_node.py %D%/cross/cluster.py \
 	%D%/README.md \
 	%D%/apps/trial.py \
@@ -51,6 +52,8 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/cross/amqp_failover/run %D%/cross/amqp_failover/clients.txt %D%/cross/amqp_failover/package.json %D%/cross/amqp_failover/package-lock.json \
 	%D%/cross/amqp_failover/pom.xml %D%/cross/amqp_failover/go.mod %D%/cross/amqp_failover/go.sum %D%/cross/amqp_failover/pika_client.py \
 	%D%/cross/amqp_failover/amqplib_client.js %D%/cross/amqp_failover/JavaClient.java %D%/cross/amqp_failover/go_client.go
+
+EXTRA_DIST += %D%/amqp/streams.py %D%/cross/streams.py
 
 compat_run = $(srcdir)/%D%/run --build $(abs_builddir) $(COMPAT_FLAGS)
 

@@ -189,6 +189,7 @@ json_t *admin_config_get(struct server *s, unsigned argc, const struct slice *ar
 json_t *admin_config_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_vhost_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_vhost_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_vhost_trace(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_vhost_delete(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -212,6 +213,7 @@ void server_topology_changed(void *arg, const struct topology_change *change); /
 /* A partitions_options.queue_ended: proposes the queue's deletion. Under the partition's lock. */
 void server_queue_ended(void *arg, uint64_t queue_id, uint32_t partition);
 /* A partitions_options.queue_claims. */
+void server_queue_letters(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened, bool exclusive);
 bool server_ask_claims(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened);
 /* Before AMQP opens. On the main thread. */
 void server_open_expiring_queues(struct server *s);

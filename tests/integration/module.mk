@@ -26,6 +26,7 @@ integration_tests = \
 	%D%/dev_test.py \
 	%D%/crash_test.py \
 	%D%/amqp_crash_test.py \
+	%D%/amqp_routing_test.py \
 	%D%/alone_damage_test.py \
 	%D%/damage_test.py \
 	%D%/hostile_test.py \
@@ -34,6 +35,7 @@ integration_tests = \
 	%D%/long_test.py \
 	%D%/ctl_test.py \
 	%D%/access_test.py \
+	%D%/stream_queue_test.py \
 	%D%/audit_test.py \
 	%D%/policy_test.py \
 	%D%/kafka_producer_test.py \
