@@ -219,7 +219,8 @@ static bool consider(const struct topo_parameter *candidate, void *arg)
 static const struct topo_parameter *best_of(const struct topology *v, struct slice component,
                                             struct slice vhost, struct search s)
 {
-    topo_each_parameter(v, component, vhost, consider, &s);
+    if (vhost.len != 0) /* a hidden queue has none */
+        topo_each_parameter(v, component, vhost, consider, &s);
     return s.best;
 }
 

@@ -49,6 +49,13 @@ static bool scope_exists(const struct topology *v, const struct topo_parameter *
     return topo_vhost_find(v, p->scope) != NULL;
 }
 
+bool topo_vhost_is_full(const struct topology *v, const struct topo_vhost *vhost)
+{
+    int64_t limit = topo_limit(v, PARAMETER_VHOST_LIMITS, vhost->name, "max-queues");
+
+    return limit >= 0 && vhost->queue_count >= (uint64_t)limit;
+}
+
 static void tell(struct topo_state *s, const struct topo_parameter *p)
 {
     if (policy_is_component(p->component))

@@ -37,6 +37,7 @@ void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice 
 
 /* state_parameter.c */
 void topo_parameter_free(struct topo_parameter *p);
+bool topo_vhost_is_full(const struct topology *v, const struct topo_vhost *vhost); /* by max-queues */
 void topo_remove_parameters_of(struct topo_state *s, struct slice user, struct slice vhost); /* as of rules */
 
 /* state_verifier.c */

@@ -502,7 +502,7 @@ int topo_apply_queue_declare(struct topo_state *s, struct reader *r, struct topo
                    ? 0
                    : ERR_MISMATCH;
     }
-    if (vhost->queue_count >= (uint64_t)topo_limit(&s->v, PARAMETER_VHOST_LIMITS, o.vhost, "max-queues"))
+    if (topo_vhost_is_full(&s->v, vhost))
         return ERR_LIMIT;
     ret->id = o.id = s->v.next_id++;
     o.vhost_id = vhost->id;

@@ -161,6 +161,8 @@ int topo_apply_stream_declare(struct topo_state *s, struct reader *r, struct top
         return ERR_EXISTS;
     if ((topo_topic_find(&s->v, t.name) == NULL) != q.owns_topic)
         return ERR_MISMATCH;
+    if (topo_vhost_is_full(&s->v, vhost))
+        return ERR_LIMIT;
     if (q.owns_topic) {
         memcpy(t.uuid, uuid, sizeof(t.uuid));
         topo_add_topic(s, &t);

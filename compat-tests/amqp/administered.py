@@ -175,6 +175,24 @@ def a_policy_names_the_alternate_exchange(t):
 
 
 @test
+def a_policy_trims_a_stream(t):
+    with Place(t) as p, p.channel() as ch:
+        p.policy("small", "", {"max-length-bytes": 1 << 20, "stream-max-segment-size-bytes": 1 << 20})
+        ch.queue_declare("s", durable=True, arguments=args(x_queue_type="stream"))
+        for _ in range(12):
+            ch.basic_publish("", "s", bytes(1 << 19))
+        ch.basic_qos(prefetch_count=1)
+
+        def first_offset():
+            _, properties, _ = next(ch.consume("s", arguments=args(x_stream_offset="first")))
+            ch.cancel()
+            time.sleep(0.2)
+            return properties.headers["x-stream-offset"]
+
+        until("the oldest are gone", lambda: first_offset() >= 6)
+
+
+@test
 def a_consumer_that_keeps_a_delivery_loses_its_channel(t):
     with Place(t) as p, p.channel() as by_policy, p.channel() as by_argument, p.channel() as patient:
         p.policy("hurry", "^a", {"consumer-timeout": 300})
@@ -212,6 +230,8 @@ def a_vhost_has_so_many_queues_and_connections(t):
             ch.queue_declare("a")
             text = f"cannot declare queue 'b': queue limit in vhost '{p.name}' (1) is reached"
             p.refuses(406, "PRECONDITION_FAILED - " + text, lambda c: c.queue_declare("b"))
+            stream = {"durable": True, "arguments": args(x_queue_type="stream")}
+            p.refuses(406, "PRECONDITION_FAILED - " + text, lambda c: c.queue_declare("b", **stream))
             ch.queue_delete("a")
             ch.queue_declare("b")
 

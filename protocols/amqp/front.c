@@ -12,7 +12,7 @@
 #include "protocols/amqp/trace.h"
 
 /* The version of RabbitMQ whose behaviour this is: clients parse it (kombu decides about qos by it). */
-#define COMPATIBLE_VERSION "3.12.14"
+#define COMPATIBLE_VERSION "4.2.5"
 
 #define ASSEMBLY_SLACK 64
 enum { FRAME_MAX_MAX = 16 << 20 }; /* of amqp.frame_max_bytes */

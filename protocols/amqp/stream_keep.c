@@ -1,5 +1,6 @@
 /* What happens to stream queues without a client: retention, counts for people, start and stop. */
 #include "base/clock.h"
+#include "protocols/amqp/policy.h"
 #include "protocols/amqp/stream_private.h"
 
 enum { RETAIN_MS = 2000 };
@@ -64,6 +65,28 @@ struct kept {
     struct stream_retention retention;
 };
 
+/* A negative bound is none. */
+static int64_t lower(int64_t a, int64_t b)
+{
+    return (uint64_t)a < (uint64_t)b ? a : b;
+}
+
+/* Policies only shorten: the topic's own retention is applied for Kafka's sake, too. */
+static void bound_by_policies(const struct topology *v, const struct topo_queue *q,
+                              struct stream_retention *r)
+{
+    struct policies p = amqp_queue_policies(v, q);
+    struct buf space = {0};
+    struct slice args = amqp_effective_arguments(&p, SLICE_NONE, &space);
+    struct amqp_value value;
+
+    if (amqp_table_find(args, "x-max-age", &value))
+        r->max_age_ms = lower(r->max_age_ms, amqp_stream_age_ms(value.bytes));
+    if (amqp_table_find(args, "x-max-length-bytes", &value))
+        r->max_bytes = lower(r->max_bytes, value.i);
+    buf_fini(&space);
+}
+
 static bool note(const struct topo_topic *t, void *arg)
 {
     struct amqp_stream_keeper *k = arg;
@@ -75,6 +98,7 @@ static bool note(const struct topo_topic *t, void *arg)
         return true;
     one.retention.max_age_ms = stream_topic_number(t, "retention.ms", -1);
     one.retention.max_bytes = stream_topic_number(t, "retention.bytes", -1);
+    bound_by_policies(k->view, q, &one.retention);
     if (one.retention.max_age_ms < 0 && one.retention.max_bytes < 0)
         return true;
     memcpy(one.topic, t->name.data, t->name.len);

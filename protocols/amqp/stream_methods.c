@@ -3,6 +3,7 @@
 
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
+#include "protocols/amqp/policy.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/stream_private.h"
 
@@ -141,15 +142,18 @@ static void put_config(struct buf *out, const char *name, int64_t value)
 }
 
 /* In the order of their names. A stream keeps everything unless it is told otherwise. */
-static void put_configs(struct buf *out, struct slice args)
+static void put_configs(struct buf *out, const struct topology *view, const struct topo_queue *q)
 {
+    struct slice args = q->args;
+    struct buf space = {0};
     struct amqp_value v;
 
     put_config(out, "retention.bytes", amqp_table_find(args, "x-max-length-bytes", &v) ? v.i : -1);
     put_config(out, "retention.ms",
                amqp_table_find(args, "x-max-age", &v) ? amqp_stream_age_ms(v.bytes) : -1);
-    if (amqp_table_find(args, SEGMENT, &v))
+    if (amqp_table_find(amqp_queue_effective(view, q, &space).args, SEGMENT, &v))
         put_config(out, "segment.bytes", MIN_OF(MAX_OF(v.i, (int64_t)SEGMENT_MIN), (int64_t)INT32_MAX));
+    buf_fini(&space);
 }
 
 bool amqp_stream_command(const struct topology *v, const struct topo_queue *asked, struct buf *command,
@@ -173,7 +177,7 @@ bool amqp_stream_command(const struct topology *v, const struct topo_queue *aske
     if (!check_topic(v, &q, topic, queue, why))
         return false;
     q.owns_topic = topo_topic_find(v, topic) == NULL;
-    put_configs(&configs, q.args);
+    put_configs(&configs, v, &q);
     t.configs = buf_slice(&configs);
     rand_secure(t.uuid, sizeof(t.uuid));
     topo_cmd_stream_declare(command, &q, &t);
