@@ -84,6 +84,20 @@ def a_single_active_consumer_of_a_quorum_queue_gives_way_to_a_higher_priority(t)
 
 
 @test
+def a_quorum_queue_has_priorities_without_asking(t):
+    needs_version(t, 4, 0)
+    with Opened(t) as ch:
+        q = queue_of(ch, True, arguments=QUORUM)
+        ch.confirm_delivery()
+        for body, priority in ((b"first", 0), (b"a", 0), (b"b", 0), (b"urgent", 9)):
+            ch.basic_publish("", q, body, pika.BasicProperties(priority=priority))
+            if body == b"first":  # RabbitMQ before 4.3 lets every third go by
+                same(get(ch, q), body)
+        same(drain(ch, q), [b"urgent", b"a", b"b"])
+        ch.queue_delete(q)
+
+
+@test
 def a_single_active_consumer_is_not_exclusive(t):
     with Opened(t) as ch:
         q = queue_of(ch, True, arguments=args(x_single_active_consumer=True))

@@ -10,7 +10,7 @@
  *
  *   4   "GMQC"
  *   4   CRC32C of everything behind it
- *   1   version: 3 with the last section, else 2
+ *   1   version: 3 with the last section, else 2; from level 3 on plus 128 when a message had a priority (rank.c)
  *   8   queue id
  *       uvarint S: the offset the next record gets
  *       uvarint M: the last reservation (rule 8)
@@ -37,6 +37,7 @@
 #include "queue/extra.h"
 
 #define CHECKPOINT_VERSION 3
+#define HAD_PRIORITY 0x80
 #define PRODUCERS_MAX 65536
 #define CHECKPOINT_MAX (1u << 30)
 #define SEGMENTS_MAX 4096 /* dropped by one checkpoint */
@@ -144,7 +145,7 @@ void queue_checkpoint_encode(struct queue *q, struct buf *out)
     size_t start = out->len;
 
     buf_put(out, "GMQC\0\0\0\0", 8);
-    buf_put_u8(out, q->extra != NULL ? CHECKPOINT_VERSION : 2);
+    buf_put_u8(out, (q->extra != NULL ? CHECKPOINT_VERSION : 2) | (q->had_priority && (q->table == NULL || queue_may_extend(q)) ? HAD_PRIORITY : 0));
     buf_put_be64(out, q->spec.id);
     buf_put_uvarint(out, (uint64_t)m->end);
     buf_put_uvarint(out, (uint64_t)q->reserve_logged);
@@ -255,6 +256,8 @@ int queue_checkpoint_decode(struct queue *q, struct slice in)
     if (r.bad || memcmp(magic, "GMQC", 4) != 0 || crc32c(0, r.p, reader_left(&r)) != crc)
         return ERR_CORRUPT;
     version = reader_u8(&r);
+    q->had_priority = version & HAD_PRIORITY;
+    version &= HAD_PRIORITY - 1;
     if (version < 1 || version > CHECKPOINT_VERSION)
         return ERR_LEVEL;
     if (reader_be64(&r) != q->spec.id)

@@ -77,6 +77,7 @@ struct queue {
     bool has_ttl; /* some ready message may expire */
     bool ending;  /* `ended` was called, at ended_s */
     bool had_consumer;
+    bool had_priority;  /* some message had one; followers and checkpoints know it, too */
     bool adjusting;     /* to new limits, by ticks: respec.c */
     bool bytes_inexact; /* ready_bytes cannot be trusted */
     bool wrote;         /* appended since the last queue_table_flush */
@@ -279,6 +280,9 @@ void queue_requeue(struct queue *q, const struct queue_handle *h); /* it is read
 
 /* publish.c */
 void queue_bound_length(struct queue *q); /* drops what is over x-max-length */
+
+/* rank.c */
+void queue_rank(struct queue *q); /* gives it rings, if that is quick */
 
 /* respec.c */
 void queue_adjust(struct queue *q); /* one step towards its limits; ticks do the rest */

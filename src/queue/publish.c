@@ -182,6 +182,7 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     note_expiry(q, m, offset, size);
     q->ready++;
     q->ready_bytes += size;
+    q->had_priority |= m->priority != 0;
     q->average_size = q->average_size == 0
                           ? (uint32_t)MIN_OF(size, 1u << 20) + 64
                           : (uint32_t)((q->average_size * 15ull + MIN_OF(size, 1u << 20) + 64) / 16);

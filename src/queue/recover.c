@@ -38,6 +38,7 @@ static int apply(struct queue *q, const struct record *record, int32_t *messages
             return err;
         ackmap_add_live(&q->acks, record->offset);
         ++*messages;
+        q->had_priority |= m.priority != 0;
         if (m.expire_at_ms > record->timestamp)
             queue_note_expiry(q, record->offset, m.expire_at_ms, m.body.len);
         q->average_size = (uint32_t)MIN_OF(m.body.len, 1u << 20) + 64;
@@ -171,6 +172,7 @@ static bool take_followed(struct queue *q)
         f->duplicates = NULL;
         q->reserve_logged = f->reserve_logged;
         q->average_size = f->average_size;
+        q->had_priority = f->had_priority;
         q->checkpoint_end = f->checkpoint_end;
         q->bytes_since = f->bytes_since;
         q->bytes_inexact = true;
@@ -214,5 +216,7 @@ int queue_recover(struct queue *q)
     }
     q->redeliver_below = MIN_OF(q->reserve_logged, end);
     q->reserve_end = q->reserve_logged > 0 ? end : 0;
+    if (q->had_priority && q->spec.ranks_on_demand)
+        q->rings = mem_calloc((size_t)q->spec.max_priority + 1, sizeof(*q->rings));
     return queue_rebuild_ready(q);
 }

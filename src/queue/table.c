@@ -287,6 +287,8 @@ int queue_table_flush(struct queue_table *t, struct log_commit *commit)
 
         q->dirty = false;
         queue_flush(q);
+        if (GM_UNLIKELY(q->had_priority) && q->rings == NULL && q->spec.ranks_on_demand)
+            queue_rank(q);
         queue_grant(q); /* may want a reservation, which makes it dirty again */
         if (q->wrote && commit != NULL && q->on_disk)
             log_commit_add(commit, q->log, log_end(q->log));
@@ -419,7 +421,7 @@ struct queue *queue_new(struct queue_table *t, const struct queue_spec *spec)
     q->hw_watch.changed = hw_moved;
     list_init(&q->consumers);
     list_init(&q->turn);
-    if (spec->max_priority > 0)
+    if (spec->max_priority > 0 && !spec->ranks_on_demand)
         q->rings = mem_calloc((size_t)spec->max_priority + 1, sizeof(*q->rings));
     return q;
 }

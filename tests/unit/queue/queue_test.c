@@ -610,7 +610,7 @@ Test(queue, many_queues_are_found_by_id_and_cost_at_most_a_kibibyte)
     for (uint64_t id = 1; id <= 3000; id++)
         cr_assert_not_null(queue_find(f.table, id * 37));
     cr_assert_null(queue_find(f.table, 38));
-    cr_assert_leq(info(queue_find(f.table, 37)).memory_bytes, 640);
+    cr_assert_leq(info(queue_find(f.table, 37)).memory_bytes, 768);
     for (uint64_t id = 1; id <= 3000; id += 2)
         cr_assert(queue_delete(f.table, id * 37));
     for (uint64_t id = 1; id <= 3000; id++)

@@ -1,4 +1,4 @@
-/* Other limits for a queue that is open, and a single active consumer that gives way. */
+/* What changes in a queue that is open: its limits, its single active consumer, having priorities. */
 #include <criterion/criterion.h>
 
 #include "fixture.h"
@@ -108,4 +108,55 @@ Test(respec, the_active_consumer_gives_way_when_it_holds_nothing)
     cr_assert_eq(queue_table_flush(f.table, NULL), 0);
     cr_assert_eq(taster_drain(&a), 0);
     cr_assert_eq(taster_drain(&b), 2);
+}
+
+static struct queue *with_priorities_on_demand(void)
+{
+    struct queue_spec s;
+    struct queue *q;
+
+    queue_spec_init(&s, 1);
+    s.durable = s.ranks_on_demand = true;
+    s.max_priority = 31;
+    cr_assert_eq(queue_open(f.table, &s, f.now_ms, &q), 0);
+    return q;
+}
+
+static void expect_next(struct queue *q, uint64_t number)
+{
+    cr_assert_eq(taster_get(&a, q, false), 0);
+    cr_assert_eq(a.got[a.count - 1].number, number);
+}
+
+Test(respec, the_first_priority_sorts_what_is_ready)
+{
+    struct queue *q = with_priorities_on_demand();
+
+    publish_n(&f, q, 0, 4);
+    expect_next(q, 0);
+    expect_next(q, 1);
+    taster_settle(&a, QUEUE_REQUEUE, 1, 1);
+    cr_assert_null(q->rings);
+    cr_assert_eq(publish_with(&f, q, 4, 9, -1), 0);
+    cr_assert_eq(queue_table_flush(f.table, NULL), 0);
+    cr_assert_eq(publish_with(&f, q, 5, 200, -1), 0);
+    taster_settle(&a, QUEUE_REQUEUE, 0, 1);
+    for (const char *order = "540123"; *order != '\0'; order++)
+        expect_next(q, (uint64_t)(*order - '0'));
+    cr_assert_eq(queue_ready(q), 0);
+}
+
+Test(respec, a_long_backlog_is_sorted_at_its_next_opening_by_log_or_checkpoint)
+{
+    struct queue *q = with_priorities_on_demand();
+
+    publish_n(&f, q, 0, 17000);
+    cr_assert_eq(publish_with(&f, q, 17000, 9, -1), 0);
+    cr_assert_eq(queue_table_flush(f.table, NULL), 0);
+    expect_next(q, 0);
+    fixture_crash(&f);
+    expect_next(with_priorities_on_demand(), 17000);
+    fixture_close(&f);
+    fixture_open(&f);
+    expect_next(with_priorities_on_demand(), 17000);
 }
