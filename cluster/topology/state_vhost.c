@@ -84,13 +84,13 @@ static void remove_bindings_to(struct topo_state *s, enum topo_binding_kind kind
 
 static void remove_exchange(struct topo_state *s, const struct topo_exchange *x)
 {
-    const struct topo_queue *history = topo_history_of(&s->v, x);
+    const struct topo_queue *hidden = x->type == TOPO_DELAYED ? topo_delays_of(&s->v, x) : topo_history_of(&s->v, x);
     struct gather g = {0};
     struct buf b = {0};
     uint8_t id[8];
 
-    if (history != NULL)
-        remove_queue(s, history);
+    if (hidden != NULL)
+        remove_queue(s, hidden);
     topo_key_scoped(&b, x->vhost, x->name);
     topo_map_remove(s, &s->v.exchanges, buf_slice(&b));
     topo_map_remove(s, &s->v.exchanges_by_id, topo_key_id(id, x->id));
@@ -387,13 +387,13 @@ int topo_apply_permission_delete(struct topo_state *s, struct reader *r, struct 
 
 static uint32_t partition_of_queue(const struct topology *v, const struct topo_queue *q);
 
-static void add_history(struct topo_state *s, const struct topo_exchange *x)
+static void add_hidden_queue(struct topo_state *s, const struct topo_exchange *x)
 {
     char text[TOPO_HISTORY_NAME_MAX];
     struct topo_queue q = {.id = s->v.next_id++,
                            .vhost_id = x->vhost_id,
                            .vhost = SLICE_LIT(""),
-                           .name = topo_history_name(text, x->id),
+                           .name = (x->type == TOPO_DELAYED ? topo_delays_name : topo_history_name)(text, x->id),
                            .durable = x->durable,
                            .args = x->args};
 
@@ -436,8 +436,8 @@ int topo_apply_exchange_declare(struct topo_state *s, struct reader *r, struct t
     ret->id = o.id = s->v.next_id++;
     o.vhost_id = vhost->id;
     topo_insert_exchange(s, &o);
-    if (o.type == TOPO_RECENT_HISTORY)
-        add_history(s, &o);
+    if (o.type == TOPO_RECENT_HISTORY || o.type == TOPO_DELAYED)
+        add_hidden_queue(s, &o);
     return 0;
 }
 

@@ -102,6 +102,7 @@ static inline bool topo_queue_is_hidden(const struct topo_queue *q)
 }
 /* The last messages of an x-recent-history exchange: hidden, with the exchange's arguments, and there as long as that is. */
 bool topo_queue_is_history(const struct topo_queue *q);
+bool topo_queue_is_delays(const struct topo_queue *q); /* the same of an x-delayed-message exchange: what waits */
 
 enum topo_binding_kind { TOPO_TO_QUEUE, TOPO_TO_EXCHANGE };
 
@@ -249,6 +250,8 @@ const struct topo_exchange *topo_exchange_by_id(const struct topology *v, uint64
 const struct topo_queue *topo_queue_find(const struct topology *v, struct slice vhost, struct slice name);
 const struct topo_queue *topo_queue_by_id(const struct topology *v, uint64_t id);
 const struct topo_queue *topo_history_of(const struct topology *v, const struct topo_exchange *x); /* NULL: it has none */
+const struct topo_queue *topo_delays_of(const struct topology *v, const struct topo_exchange *x);  /* the same */
+const struct topo_exchange *topo_delaying_exchange(const struct topology *v, const struct topo_queue *q); /* the reverse */
 const struct topo_topic *topo_topic_find(const struct topology *v, struct slice name);
 const struct topo_topic *topo_topic_by_uuid(const struct topology *v, const uint8_t uuid[16]);
 const struct topo_node *topo_node_find(const struct topology *v, uint32_t id);

@@ -7,7 +7,7 @@ import pika
 from pika import exceptions
 
 from compat import Skip, contains, main, raises, same, test, unique, until
-from extensions import args
+from extensions import args, take
 from pika_client import Opened, counts, drain, queue_of
 
 
@@ -173,7 +173,7 @@ def copies_go_on_with_the_letter(t):
         publish(ch, "j", b"m", x, headers={"CC": ["cc"], "BCC": ["bcc"]})
         reject(ch, q)
         headers = next_of(ch, targets[0])[1].headers
-        print("CC with a new key:", headers)
+        assert t.real or "CC" not in headers  # RabbitMQ has kept it since 3.13, against its manual
         same(headers["x-death"][0]["routing-keys"], ["j", "cc"])
         same([drain(ch, target) for target in targets], [[], [], []])
 
@@ -194,6 +194,19 @@ def letters_are_routed_as_publishes(t):
         only = bound(ch, ring, "1")
         publish(ch, queue_of(ch, True, arguments=args(x_dead_letter_exchange=ring, x_message_ttl=0)), b"m")
         same(bodies(ch, only, 1), [b"m"])
+
+
+@test
+def a_stream_takes_letters(t):
+    with Opened(t) as ch:
+        stream = queue_of(ch, True, arguments=args(x_queue_type="stream"))
+        q = into(ch, stream, x_message_ttl=0)
+        for i in range(50):
+            publish(ch, q, b"%d" % i)
+        ch.basic_qos(prefetch_count=100)
+        got = take(ch, stream, 50, arguments=args(x_stream_offset="first"))
+        same([body for _, _, body in got], [b"%d" % i for i in range(50)])
+        same(got[0][1].headers["x-first-death-queue"], q)
 
 
 @test
@@ -245,7 +258,7 @@ def a_letter_outlives_its_queue(t):
 def wrong_arguments_are_named(t):
     cases = (
         (dict(x_dead_letter_routing_key="k"), "x-dead-letter-routing-key", "routing_key_but_no_dlx_defined"),
-        (dict(x_dead_letter_exchange=True), "x-dead-letter-exchange", "{unacceptable_type,bool}"),
+        (dict(x_dead_letter_routing_key=True), "x-dead-letter-routing-key", "{unacceptable_type,bool}"),
         (dict(x_queue_type="quorum", x_dead_letter_strategy="x"), "x-dead-letter-strategy", "invalid_dlx_strategy"),
     )
     for arguments, name, why in cases:
@@ -267,7 +280,7 @@ def returns_are_counted_up_to_the_limit(t):
         q = into(ch, dead, x_queue_type="quorum", x_delivery_limit=2)
         publish(ch, q, b"poison")
         method, p, _ = next_of(ch, q, False)
-        print("first:", p.headers)
+        same(p.headers, None)
         ch.basic_nack(method.delivery_tag)
         with Opened(t) as dies:
             method, p, _ = next(dies.consume(q))
@@ -276,7 +289,7 @@ def returns_are_counted_up_to_the_limit(t):
         same(p.headers["x-delivery-count"], 2)
         ch.basic_reject(method.delivery_tag)
         p = next_of(ch, dead)[1]
-        print("dead:", p.headers)
+        assert "x-delivery-count" not in p.headers
         same(deaths(p), [(q, "delivery_limit", 1)])
 
 

@@ -115,6 +115,7 @@ static void add(struct amqp_aside *a, const struct amqp_batch *b, uint32_t op)
                           .message = {.exchange = p->exchange,
                                       .routing_key = p->routing_key,
                                       .properties = p->properties,
+                                      .blind_keys = p->blind_keys,
                                       .body = &w->body,
                                       .body_count = 1,
                                       .persistent = p->persistent,

@@ -266,6 +266,7 @@ static void run_publish(struct amqp_session *s, struct amqp_batch *b, const stru
     struct queue_message m = {.exchange = p->exchange,
                               .routing_key = p->routing_key,
                               .properties = p->properties,
+                              .blind_keys = p->blind_keys,
                               .body = &p->body,
                               .body_count = 1,
                               .persistent = p->persistent,
@@ -333,7 +334,7 @@ static int begin_whole(struct amqp_session *s, const struct amqp_batch *b, const
             n++;
             bytes += last;
             last = p->body.len;
-            room += 128 + p->exchange.len + p->routing_key.len + p->properties.len + p->body.len;
+            room += 128 + p->blind_keys.len + p->exchange.len + p->routing_key.len + p->properties.len + p->body.len;
         } else {
             room += 32 * (size_t)op->count;
             if (s->front->o.bus != NULL && !op->channel->sources[op->source].home && op->channel->sources[op->source].opened != queue_opened(q))

@@ -36,6 +36,7 @@ struct amqp_publish {
     int64_t expiration_ms;
     int err; /* of its first queue that refused it */
     uint64_t err_queue;
+    struct slice blind_keys; /* the array of BCC; the batch's own bytes */
     bool held; /* its bytes are the batch's already, and not the input's */
 };
 

@@ -117,7 +117,7 @@ static int consume_stream(struct amqp_channel *ch, const struct amqp_basic_consu
     if (sc == NULL)
         return r;
     c = consumer_new(ch, tq, m, 0);
-    consumer_enlist(c, tq, 0);
+    consumer_enlist(c, tq, 0, m->arguments);
     amqp_stream_attach(sc, c);
     consume_ok(ch, m, c);
     return 0;

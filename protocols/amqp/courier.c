@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
 #include "protocols/amqp/letters.h"
+#include "protocols/amqp/stream_private.h"
 
 enum {
     TURN_US = 2000,
@@ -54,6 +55,7 @@ struct errand {
     struct log_commit commit;
     int64_t commit_end; /* becomes taken_end */
     struct bus_call call;
+    struct stream_call stream; /* instead, to a stream queue */
     uint32_t asked_node;
     int32_t asked_epoch;
 };
@@ -81,6 +83,7 @@ static void drop_request(struct errand *e)
     e->courier->carried -= e->carried;
     e->carried = 0;
     buf_fini(&e->request);
+    stream_call_fini(&e->stream);
 }
 
 static void errand_free(struct errand *e)
@@ -163,6 +166,28 @@ static void taken_there(struct bus_call *call, int err, struct slice payload)
     parcel_ended(e, err == 0 && end <= 0 ? ERR_MALFORMED : err, end);
 }
 
+static void taken_by_stream(struct stream_call *call, int err, struct reader *answer)
+{
+    struct errand *e = CONTAINER_OF(call, struct errand, stream);
+
+    (void)answer;
+    parcel_ended(e, err, e->commit_end);
+}
+
+static void send_to_stream(struct errand *e, const struct topo_queue *q)
+{
+    struct courier *c = e->courier;
+    struct slice letters = slice_of(e->request.data + AMQP_PARCEL_HEAD, e->request.len - AMQP_PARCEL_HEAD);
+
+    e->stream.done = taken_by_stream;
+    e->commit_end =
+        stream_letters_request(&e->stream, &c->front->workers[worker_index(c->worker)], q, e->source, letters);
+    if (e->commit_end == 0)
+        parcel_ended(e, ERR_MALFORMED, 0);
+    else
+        stream_call_send(&e->stream);
+}
+
 /* 0: nobody. */
 static uint32_t leader_of(const struct amqp_front *f, const struct topology *v, const struct topo_queue *q,
                           int32_t *ret_epoch)
@@ -208,6 +233,8 @@ static void send_parcel(struct log_commit *commit, int err)
         parcel_ended(e, err, 0);
     } else if (q == NULL) { /* deleted; or the last leader's view was ahead of this one */
         parcel_ended(e, e->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
+    } else if (q->stream) {
+        send_to_stream(e, q);
     } else if ((e->asked_node = leader_of(f, v, q, &e->asked_epoch)) == topology_node_id(f->o.topology)) {
         log_commit_init(&e->commit, c->worker, taken_here);
         err = amqp_parcel_take(f, c->worker, buf_slice(&e->request), &e->commit, &e->commit_end);
@@ -380,6 +407,7 @@ static void stop(struct worker *w, void *arg)
         io_timer_stop(w, &e->timer);
         log_commit_cancel(&e->commit);
         bus_call_cancel(&e->call);
+        stream_call_fini(&e->stream);
     }
     mutex_unlock(&c->lock);
 }

@@ -43,13 +43,16 @@ static void get_content(struct reader *r, struct slice *exchange, struct slice *
 void forward_put_message(struct buf *out, const struct forward_message *m)
 {
     buf_put_u8(out, (uint8_t)((m->persistent ? QUEUE_MESSAGE_PERSISTENT : 0) | (m->expiration_ms >= 0 ? QUEUE_MESSAGE_EXPIRES : 0) |
-                              (m->priority != 0 ? QUEUE_MESSAGE_PRIORITY : 0) | (m->filter != 0 ? MESSAGE_FILTER : 0)));
+                              (m->priority != 0 ? QUEUE_MESSAGE_PRIORITY : 0) | (m->filter != 0 ? MESSAGE_FILTER : 0) |
+                              (m->blind_keys.len != 0 ? QUEUE_MESSAGE_BLIND : 0)));
     if (m->expiration_ms >= 0)
         buf_put_uvarint(out, (uint64_t)m->expiration_ms);
     if (m->priority != 0)
         buf_put_u8(out, m->priority);
     if (m->filter != 0)
         buf_put_uvarint(out, m->filter);
+    if (m->blind_keys.len != 0)
+        buf_put_lslice(out, m->blind_keys);
     put_content(out, m->exchange, m->routing_key, m->properties, m->body);
 }
 
@@ -58,12 +61,13 @@ void forward_get_message(struct reader *r, struct forward_message *ret)
     uint8_t flags = reader_u8(r);
     uint64_t ms = flags & QUEUE_MESSAGE_EXPIRES ? reader_uvarint(r) : 0;
 
-    if ((flags & ~(QUEUE_MESSAGE_FLAGS | MESSAGE_FILTER)) != 0 || ms > INT64_MAX / 4)
+    if ((flags & ~(QUEUE_MESSAGE_FLAGS | QUEUE_MESSAGE_BLIND | MESSAGE_FILTER)) != 0 || ms > INT64_MAX / 4)
         r->bad = 1;
     ret->persistent = (flags & QUEUE_MESSAGE_PERSISTENT) != 0;
     ret->expiration_ms = flags & QUEUE_MESSAGE_EXPIRES ? (int64_t)ms : -1;
     ret->priority = flags & QUEUE_MESSAGE_PRIORITY ? reader_u8(r) : 0;
     ret->filter = flags & MESSAGE_FILTER ? reader_uvarint(r) : 0;
+    ret->blind_keys = flags & QUEUE_MESSAGE_BLIND ? reader_lslice(r) : SLICE_NONE;
     get_content(r, &ret->exchange, &ret->routing_key, &ret->properties, &ret->body);
 }
 

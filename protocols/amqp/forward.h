@@ -17,7 +17,7 @@
  *     GET        u8 found | u32 ready | u64 offset and flags | u32 size | u8 redelivered | content
  *     CONTROL    u64 ready, or purged | u32 consumers; to FORWARD_PEEK: messages, to the end
  *
- *   message    u8 flags: 1 persistent, 2 expires, 4 has a priority, 128 has a filter | uvarint ms (2) | u8 priority (4) | uvarint exchange (128) | content
+ *   message    u8 flags: 1 persistent, 2 expires, 4 has a priority, 32 blind keys, 128 has a filter | uvarint ms (2) | u8 priority (4) | uvarint exchange (128) | lslice (32) | content
  *   content    lslice exchange | lslice routing key | lslice properties | lslice body
  *   handle     u64 offset and flags | u32 size */
 #ifndef GM_AMQP_FORWARD_H
@@ -67,6 +67,7 @@ struct forward_message {
     uint8_t priority;
     int64_t expiration_ms; /* -1: none */
     uint64_t filter;       /* as in amqp_target; such exchanges exist from level 3 on */
+    struct slice blind_keys; /* from there on, too */
 };
 void forward_put_message(struct buf *out, const struct forward_message *m);
 void forward_get_message(struct reader *r, struct forward_message *ret); /* r->bad when malformed */

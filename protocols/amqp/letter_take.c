@@ -49,7 +49,7 @@ int amqp_parcel_take(const struct amqp_front *f, struct worker *w, struct slice 
     receipt.letters = slice_of(r.p, reader_left(&r));
     if (r.bad)
         return ERR_MALFORMED;
-    if (target == NULL)
+    if (target == NULL || target->stream)
         return ERR_NOT_FOUND;
     if (target->exclusive && target->owner_node != topology_node_id(f->o.topology))
         return ERR_NOT_LEADER;

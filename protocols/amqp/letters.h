@@ -25,6 +25,7 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
 /* ---- letter_take.c ---- */
 
 /* A request is u64 target | u64 source | u8 may drop | letters; its answer, u64 queue_receipt.end. */
+#define AMQP_PARCEL_HEAD 17
 void amqp_parcel_begin(struct buf *out, uint64_t target, uint64_t source, bool may_drop);
 /* Enters without waiting: ERR_BUSY and ERR_AGAIN soon pass. */
 int amqp_letters_enter(const struct amqp_front *f, uint32_t partition, bool exclusive,

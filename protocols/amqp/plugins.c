@@ -103,11 +103,22 @@ static void check_deduplication(struct slice args, struct buf *why)
         buf_put_str(why, "Invalid argument, 'x-cache-persistence' must be either 'disk' or 'memory'");
 }
 
+/* Not one that keeps something of its own. */
+bool amqp_delayed_type(struct slice args, enum topo_exchange_type *ret)
+{
+    struct amqp_value v;
+
+    return amqp_table_find(args, "x-delayed-type", &v) && v.type == 'S' && topo_exchange_type_of(v.bytes, ret) &&
+           *ret != TOPO_DELAYED && *ret != TOPO_RECENT_HISTORY && *ret != TOPO_DEDUPLICATION;
+}
+
 bool amqp_exchange_args_check(enum topo_exchange_type type, struct slice args, struct buf *why)
 {
     size_t before = why->len;
 
-    if (type == TOPO_CONSISTENT_HASH)
+    if (type == TOPO_DELAYED && !amqp_delayed_type(args, &type))
+        buf_put_str(why, "Invalid argument, 'x-delayed-type' must be an existing exchange type");
+    else if (type == TOPO_CONSISTENT_HASH)
         check_consistent_hash(args, why);
     else if (type == TOPO_RECENT_HISTORY)
         check_recent_history(args, why);

@@ -2,7 +2,8 @@
  *
  *   x-consistent-hash, x-modulus-hash, x-random, x-local-random   one binding takes it (choose.c)
  *   x-message-deduplication   as fanout; each queue behind it drops what it had (queue/duplicates.c)
- *   x-recent-history          as fanout, and into a hidden queue that new bindings read (history.c) */
+ *   x-recent-history          as fanout, and into a hidden queue that new bindings read (history.c)
+ *   x-delayed-message         into a hidden queue (letters.h); without a delay, as its x-delayed-type */
 #ifndef GM_AMQP_PLUGINS_H
 #define GM_AMQP_PLUGINS_H
 
@@ -15,6 +16,8 @@
 bool amqp_exchange_args_check(enum topo_exchange_type type, struct slice args, struct buf *why);
 bool amqp_binding_check(const struct topo_exchange *x, const struct topo_binding *b,
                         struct buf *why);
+/* Of x-delayed-message: how it routes. False: its arguments name no type that it can have. */
+bool amqp_delayed_type(struct slice args, enum topo_exchange_type *ret);
 /* Of a binding to x-consistent-hash. False: the key is no integer. */
 bool amqp_binding_weight(struct slice key, int64_t *ret);
 

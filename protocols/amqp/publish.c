@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/content.h"
+#include "protocols/amqp/death.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/trace.h"
@@ -242,9 +243,14 @@ static void gather(struct amqp_channel *ch, struct amqp_publish *p, const struct
 
     if (properties->flags & (AMQP_HAS_headers | AMQP_HAS_reply_to) && rewrite_properties(ch, properties)) {
         struct buf rewritten = {0};
+        struct amqp_value blind = {0};
 
+        if (amqp_session_view(s)->level >= AMQP_LETTERS_LEVEL)
+            amqp_table_find(properties->headers, "BCC", &blind);
         buf_put_slice(&rewritten, buf_slice(&s->aw->scratch));
-        p->properties = buf_slice(&rewritten);
+        buf_put_slice(&rewritten, blind.bytes);
+        p->properties = slice_of(rewritten.data, s->aw->scratch.len);
+        p->blind_keys = slice_of(rewritten.data + p->properties.len, blind.bytes.len);
         amqp_batch_keep(amqp_batch_get(s), &rewritten);
     }
     if (GM_UNLIKELY(route->traced))

@@ -2,6 +2,7 @@
  * rabbit_amqqueue's. */
 #include <inttypes.h>
 
+#include "protocols/amqp/death.h"
 #include "protocols/amqp/queues.h"
 
 #define EXPIRY_MAX_MS 315360000000 /* ten years */
@@ -15,31 +16,37 @@ enum arg_type {
     ARG_OVERFLOW,
     ARG_TYPE,
     ARG_TEXT,
-    ARG_REFUSED
+    ARG_NAME,
+    ARG_INTEGER,
+    ARG_STRATEGY,
+    ARG_RETRY
 };
 
 static const struct {
     const char *name;
     enum arg_type type;
+    uint32_t level; /* the feature level that brings it */
 } known_args[] = {
-    {"x-expires", ARG_EXPIRES},
-    {"x-message-ttl", ARG_TTL},
-    {"x-max-length", ARG_NON_NEGATIVE},
-    {"x-max-length-bytes", ARG_NON_NEGATIVE},
-    {"x-max-priority", ARG_PRIORITY},
-    {"x-single-active-consumer", ARG_BOOL},
-    {"x-overflow", ARG_OVERFLOW},
-    {"x-queue-type", ARG_TYPE},
-    {"x-queue-mode", ARG_TEXT},
-    {"x-queue-master-locator", ARG_TEXT},
-    {"x-queue-leader-locator", ARG_TEXT},
-    {"x-queue-version", ARG_NON_NEGATIVE},
-    {"x-quorum-initial-group-size", ARG_NON_NEGATIVE},
-    /* What would change what happens to messages but is not served is refused, not ignored. */
-    {"x-dead-letter-exchange", ARG_REFUSED},
-    {"x-dead-letter-routing-key", ARG_REFUSED},
-    {"x-dead-letter-strategy", ARG_REFUSED},
-    {"x-delivery-limit", ARG_REFUSED},
+    {"x-expires", ARG_EXPIRES, 1},
+    {"x-message-ttl", ARG_TTL, 1},
+    {"x-max-length", ARG_NON_NEGATIVE, 1},
+    {"x-max-length-bytes", ARG_NON_NEGATIVE, 1},
+    {"x-max-priority", ARG_PRIORITY, 1},
+    {"x-single-active-consumer", ARG_BOOL, 1},
+    {"x-overflow", ARG_OVERFLOW, 1},
+    {"x-queue-type", ARG_TYPE, 1},
+    {"x-queue-mode", ARG_TEXT, 1},
+    {"x-queue-master-locator", ARG_TEXT, 1},
+    {"x-queue-leader-locator", ARG_TEXT, 1},
+    {"x-queue-version", ARG_NON_NEGATIVE, 1},
+    {"x-quorum-initial-group-size", ARG_NON_NEGATIVE, 1},
+    {"x-dead-letter-exchange", ARG_NAME, AMQP_LETTERS_LEVEL},
+    {"x-dead-letter-routing-key", ARG_NAME, AMQP_LETTERS_LEVEL},
+    {"x-dead-letter-strategy", ARG_STRATEGY, AMQP_LETTERS_LEVEL},
+    {"x-delivery-limit", ARG_INTEGER, AMQP_LETTERS_LEVEL},
+    {"x-delayed-retry-type", ARG_RETRY, AMQP_LETTERS_LEVEL},
+    {"x-delayed-retry-min", ARG_TTL, AMQP_LETTERS_LEVEL},
+    {"x-delayed-retry-max", ARG_TTL, AMQP_LETTERS_LEVEL},
 };
 
 static bool is_word(const struct amqp_value *v, const char *word)
@@ -76,7 +83,7 @@ static void check_value(enum arg_type type, const struct amqp_value *v, char *wh
     case ARG_OVERFLOW:
         if (v->type != 'S')
             snprintf(why, size, "{unacceptable_type,%s}", amqp_value_type_name(v));
-        else if (!is_word(v, "drop-head") && !is_word(v, "reject-publish"))
+        else if (!is_word(v, "drop-head") && !is_word(v, "reject-publish") && !is_word(v, "reject-publish-dlx"))
             snprintf(why, size, "invalid_overflow");
         break;
     case ARG_TYPE:
@@ -90,8 +97,21 @@ static void check_value(enum arg_type type, const struct amqp_value *v, char *wh
         if (v->type != 'S')
             snprintf(why, size, "{unacceptable_type,%s}", amqp_value_type_name(v));
         break;
-    case ARG_REFUSED:
-        snprintf(why, size, "not supported by this server");
+    case ARG_INTEGER:
+        if (!integer)
+            snprintf(why, size, "\"expected integer, got %s\"", amqp_value_type_name(v));
+        break;
+    case ARG_NAME:
+    case ARG_STRATEGY:
+    case ARG_RETRY:
+        if (v->type != 'S')
+            snprintf(why, size, "{unacceptable_type,%s}", amqp_value_type_name(v));
+        else if (type == ARG_NAME && v->bytes.len > 255)
+            snprintf(why, size, "{value_too_long,%zu}", v->bytes.len);
+        else if (type == ARG_STRATEGY && !is_word(v, "at-most-once") && !is_word(v, "at-least-once"))
+            snprintf(why, size, "invalid_dlx_strategy");
+        else if (type == ARG_RETRY && !is_word(v, "disabled") && !is_word(v, "all") && !is_word(v, "failed") && !is_word(v, "returned"))
+            snprintf(why, size, "invalid_delayed_retry_type");
         break;
     }
 }
@@ -103,6 +123,25 @@ static bool is_quorum(struct slice args)
     return amqp_table_find(args, "x-queue-type", &v) && is_word(&v, "quorum");
 }
 
+/* Whoever has messages sent on must be allowed to take them out, and to publish them. False: the channel was failed. */
+static bool dead_letters_check(struct amqp_channel *ch, struct slice name, struct slice args, const char *text)
+{
+    struct amqp_value exchange, key;
+
+    amqp_table_find(args, "x-dead-letter-routing-key", &key);
+    if (!amqp_table_find(args, "x-dead-letter-exchange", &exchange)) {
+        if (key.type == 'S')
+            amqp_fail(ch, AMQP_PRECONDITION_FAILED, "invalid arg 'x-dead-letter-routing-key' for %s: routing_key_but_no_dlx_defined", text);
+        return key.type != 'S';
+    }
+    if (exchange.type != 'S') {
+        amqp_fail(ch, AMQP_PRECONDITION_FAILED, "invalid type '%s' for arg 'x-dead-letter-exchange' in %s", amqp_value_type_name(&exchange), text);
+        return false;
+    }
+    return exchange.bytes.len > 255 || /* it is refused as a value */
+           (amqp_permitted(ch, AMQP_READ, AMQP_QUEUE, name) && amqp_permitted(ch, AMQP_WRITE, AMQP_EXCHANGE, exchange.bytes));
+}
+
 bool amqp_queue_args_check(struct amqp_channel *ch, struct slice name, const struct amqp_queue_declare *m)
 {
     char text[AMQP_RS_MAX], why[160];
@@ -110,10 +149,14 @@ bool amqp_queue_args_check(struct amqp_channel *ch, struct slice name, const str
     struct amqp_value v;
 
     amqp_rs(text, AMQP_QUEUE, name, ch->session->vhost);
+    if (!dead_letters_check(ch, name, m->arguments, text))
+        return false;
     for (size_t i = 0; i < ARRAY_LEN(known_args); i++) {
         if (!amqp_table_find(m->arguments, known_args[i].name, &v))
             continue;
         check_value(known_args[i].type, &v, why, sizeof(why));
+        if (known_args[i].level > amqp_session_view(ch->session)->level)
+            snprintf(why, sizeof(why), "it needs all nodes to be upgraded");
         if (why[0] != '\0') {
             amqp_fail(ch, AMQP_PRECONDITION_FAILED, "invalid arg '%s' for %s: %s", known_args[i].name, text,
                       why);

@@ -107,6 +107,7 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     const struct topology *v = amqp_session_view(s);
     struct amqp_wait *w = s->wait;
     const struct topo_exchange *x, *dx = NULL;
+    struct topo_exchange inner;
     const struct topo_queue *q = NULL;
     struct amqp_value mode;
     struct slice missing = SLICE_NONE;
@@ -170,6 +171,11 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     }
     if (q != NULL && q->stream && !amqp_stream_permitted(ch, MAY_WRITE, q))
         return 0;
+    if (x->type == TOPO_DELAYED) { /* its bindings are those of the type that it routes as */
+        inner = *x;
+        (void)amqp_delayed_type(x->args, &inner.type);
+        x = &inner;
+    }
     if (x->type == TOPO_HEADERS && !amqp_headers_args_check(args, &mode)) {
         struct buf value = {0};
 

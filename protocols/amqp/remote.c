@@ -92,7 +92,7 @@ void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, c
     size_t before = b->messages.len;
 
     remote_batch_note(b, s, p, round);
-    forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms, t->filter});
+    forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms, t->filter, p->blind_keys});
     b->commit |= round != NULL && p->persistent && t->durable;
     s->aw->remotes->bytes += b->messages.len - before;
     remote_mark_dirty(q);

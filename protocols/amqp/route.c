@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "cluster/topology/policy.h"
+#include "protocols/amqp/death.h"
 #include "protocols/amqp/plugins.h"
 
 #define VISITS_ON_STACK 8
@@ -166,10 +167,32 @@ static void keep_history(struct routing *r, const struct topo_exchange *x)
         add_target(r, history);
 }
 
+/* True: the message waits in the exchange's queue. Else it is routed as by *ret_inner. */
+static bool delay(struct routing *r, const struct topo_exchange *x, struct topo_exchange *ret_inner)
+{
+    const struct topo_queue *q = amqp_delay_in(r->headers) > 0 ? topo_delays_of(r->view, x) : NULL;
+
+    r->by_headers = true;
+    if (q != NULL)
+        add_target(r, q);
+    *ret_inner = *x;
+    if (!amqp_delayed_type(x->args, &ret_inner->type))
+        ret_inner->type = TOPO_DIRECT;
+    return q != NULL;
+}
+
 static void walk(struct routing *r, const struct topo_exchange *x)
 {
+    const struct topo_exchange *declared = x;
+    struct topo_exchange inner;
+
     r->passed_on = false;
     r->match_headers = false;
+    if (x->type == TOPO_DELAYED) {
+        if (delay(r, x, &inner))
+            return;
+        x = &inner;
+    }
     r->by_key |= x->type != TOPO_FANOUT && x->type != TOPO_DEDUPLICATION;
     if (x->name.len == 0) {
         const struct topo_queue *q = topo_queue_find(r->view, r->vhost, r->key);
@@ -190,7 +213,7 @@ static void walk(struct routing *r, const struct topo_exchange *x)
         break;
     case TOPO_HEADERS:
         r->by_headers = r->match_headers = true;
-        topo_match_headers(r->view, x, r->headers, on_binding, r);
+        topo_match_headers(r->view, declared, r->headers, on_binding, r);
         break;
     case TOPO_CONSISTENT_HASH:
     case TOPO_MODULUS_HASH:
@@ -207,6 +230,8 @@ static void walk(struct routing *r, const struct topo_exchange *x)
             r->filter = x->id;
         topo_match_all(r->view, x->id, on_binding, r);
         break;
+    case TOPO_DELAYED:
+        UNREACHABLE();
     }
     if (!r->passed_on)
         alternate(r, x);

@@ -110,6 +110,7 @@ static int publish_new(struct ask *a, int64_t producer, int16_t incarnation, int
         qm = (struct queue_message){.exchange = m.exchange,
                                     .routing_key = m.routing_key,
                                     .properties = m.properties,
+                                    .blind_keys = m.blind_keys,
                                     .body = &m.body,
                                     .body_count = 1,
                                     .persistent = m.persistent,
@@ -117,6 +118,8 @@ static int publish_new(struct ask *a, int64_t producer, int16_t incarnation, int
                                     .expiration_ms = m.expiration_ms};
         if (m.filter != 0)
             qm.filter = amqp_filter_of(topology_view(a->v->front->o.topology), m.filter, m.properties, &filter);
+        if (refused_count != 0 && queue_refuses_into_letters(a->q))
+            (void)queue_publish(a->q, &qm, worker_wall_ms(a->v->worker), NULL); /* it is as full as before */
         /* What is taken are the first ones, so that the log tells a later leader which these were. */
         if (refused_count != 0 || queue_publish(a->q, &qm, worker_wall_ms(a->v->worker), NULL) != 0) {
             buf_put_uvarint(&refused, i);

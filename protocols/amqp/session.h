@@ -19,9 +19,10 @@
  *     bytes      table policy codec death plugins spec stats forward ids choose route unacked
  *     session    enter name fail access limits overdue queue_type channels exclusive content tx hint trace
  *     delivery   round consumer source remote_queue attach remote claims aside
- *     streams    stream_record stream_scan stream_lead stream_call stream_write stream_read stream_keep
+ *     streams    stream_record stream_scan stream_lead stream_call stream_write stream_letters stream_read stream_keep
  *     batches    batch deliver trace_send history
  *     methods    reply ending queues queue_args stream_methods publish ack queue exchange consume get commit channel connection
+ *     letters    letter_route letter_take courier
  *     node       session turn served serve front */
 #ifndef GM_AMQP_SESSION_H
 #define GM_AMQP_SESSION_H

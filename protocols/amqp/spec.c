@@ -1,14 +1,45 @@
 /* What a queue's arguments mean to the engine. */
 #include "protocols/amqp/amqp.h"
+#include "protocols/amqp/death.h"
 #include "protocols/amqp/plugins.h"
 #include "protocols/amqp/table.h"
 #include "queue/queue.h"
+
+#define QUORUM_DELIVERY_LIMIT 20 /* RabbitMQ's default since 4.0 */
 
 static int64_t integer_arg(struct slice args, const char *name)
 {
     struct amqp_value v;
 
     return amqp_table_find(args, name, &v) && amqp_value_is_integer(&v) ? v.i : -1;
+}
+
+static bool arg_is(struct slice args, const char *name, const char *word)
+{
+    struct amqp_value v;
+
+    return amqp_table_find(args, name, &v) && v.type == 'S' && slice_eq(v.bytes, slice_str(word));
+}
+
+/* As in RabbitMQ, delayed retries without a least delay are none. */
+static void add_returns(struct slice args, struct queue_spec *s)
+{
+    bool all = arg_is(args, "x-delayed-retry-type", "all");
+    struct amqp_value limit;
+
+    if (amqp_table_find(args, "x-delivery-limit", &limit) && amqp_value_is_integer(&limit))
+        s->delivery_limit = MAX_OF(limit.i, -1);
+    else if (arg_is(args, "x-queue-type", "quorum"))
+        s->delivery_limit = QUORUM_DELIVERY_LIMIT;
+    s->retry_min_ms = integer_arg(args, "x-delayed-retry-min");
+    s->retry_max_ms = integer_arg(args, "x-delayed-retry-max");
+    if (s->retry_max_ms <= 0)
+        s->retry_max_ms = s->retry_min_ms;
+    if (s->retry_min_ms > 0 && (all || arg_is(args, "x-delayed-retry-type", "failed")))
+        s->retry |= QUEUE_RETRY_FAILED;
+    if (s->retry_min_ms > 0 && (all || arg_is(args, "x-delayed-retry-type", "returned")))
+        s->retry |= QUEUE_RETRY_RETURNED;
+    s->counts_returns = limit.type != 0 || s->delivery_limit >= 0 || s->retry != 0;
 }
 
 void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
@@ -18,6 +49,11 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
 
     queue_spec_init(ret, q->id);
     ret->durable = q->durable;
+    if (topo_queue_is_delays(q)) { /* its arguments are its exchange's */
+        ret->dead_letters = true;
+        ret->delay_of = amqp_delay_of;
+        return;
+    }
     ret->exclusive = q->exclusive;
     ret->auto_delete = q->auto_delete;
     ret->single_active = amqp_table_find(q->args, "x-single-active-consumer", &v) && v.type == 't' && v.i;
@@ -31,5 +67,10 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
     ret->expires_ms = integer_arg(q->args, "x-expires");
     ret->max_length = integer_arg(q->args, "x-max-length");
     ret->max_length_bytes = integer_arg(q->args, "x-max-length-bytes");
+    ret->dead_letters = amqp_table_find(q->args, "x-dead-letter-exchange", &v) && v.type == 'S';
+    ret->dead_letters_refused = arg_is(q->args, "x-overflow", "reject-publish-dlx");
+    if (ret->dead_letters_refused)
+        ret->overflow = QUEUE_REJECT_PUBLISH;
+    add_returns(q->args, ret);
     amqp_plugins_queue_spec(q, ret);
 }

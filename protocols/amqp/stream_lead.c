@@ -146,16 +146,21 @@ static void append_run(struct bg_job *bg)
     struct stream_appended done;
     struct batch_header h;
 
-    if (batch_header_read(data, len, &h) != 0 || h.length != len ||
-        h.record_count != h.last_offset_delta + 1 || !batch_crc_ok(data, &h)) {
-        j->err = ERR_MALFORMED;
-        return;
-    }
-    j->err = stream_append(j->stream, data, &h, clock_wall_ms(), j->committing ? &j->commit : NULL, &done);
-    if (j->err == 0 && !done.duplicate) {
-        metrics_add(METRIC_STREAM_MESSAGES_IN, (uint64_t)h.record_count);
-        metrics_add(METRIC_STREAM_BYTES_IN, h.length);
-    }
+    do {
+        if (batch_header_read(data, len, &h) != 0 || h.length > len ||
+            h.record_count != h.last_offset_delta + 1 || !batch_crc_ok(data, &h)) {
+            j->err = ERR_MALFORMED;
+            return;
+        }
+        len -= h.length;
+        j->err = stream_append(j->stream, data, &h, clock_wall_ms(),
+                               j->committing && len == 0 ? &j->commit : NULL, &done);
+        if (j->err == 0 && !done.duplicate) {
+            metrics_add(METRIC_STREAM_MESSAGES_IN, (uint64_t)h.record_count);
+            metrics_add(METRIC_STREAM_BYTES_IN, h.length);
+        }
+        data += h.length;
+    } while (j->err == 0 && len != 0);
 }
 
 static void append_done(struct bg_job *bg)

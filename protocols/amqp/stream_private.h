@@ -1,7 +1,7 @@
 /* What the files of stream queues share. All of a worker's runs on that worker.
  *
  *   request   u64 queue id | u32 topic partition | then
- *     APPEND    u8 wait for the commit | a record batch with producer id and sequence
+ *     APPEND    u8 wait for the commit | record batches with producer id and sequence
  *     READ      u64 offset | a filter (stream_record.h); waits while there is nothing
  *     LOOK      u8 enum stream_from | u64 offset or time
  *   answer    u8 FORWARD_OK or FORWARD_REFUSED (forward.h) | then
@@ -86,6 +86,11 @@ void stream_call_begin(struct stream_call *c, struct amqp_worker *aw, enum bus_t
 void stream_call_send(struct stream_call *c);
 void stream_call_fini(struct stream_call *c); /* under way or not */
 void stream_calls_stop(struct amqp_streams *all);
+
+/* ---- stream_letters.c ---- */
+/* Makes the call's request of the first letters of a parcel; returns their end, for queue_parcel_done. */
+int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_queue *target,
+                               uint64_t source, struct slice letters);
 
 /* ---- stream_write.c, stream_read.c ---- */
 void stream_writers_fini(struct amqp_streams *all);

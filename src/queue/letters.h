@@ -66,6 +66,13 @@ bool queue_letters_move(const struct queue *q); /* in a lane whose last parcel h
 
 /* ---- receiving ---- */
 
+struct queue_letter {
+    int64_t offset, time_ms; /* of its intent */
+    uint64_t filter;
+    struct queue_message_view m;
+};
+bool queue_letter_next(struct reader *parcel, struct queue_letter *ret); /* false: the end, or `bad` */
+
 struct queue_receipt {
     uint64_t source;
     struct slice letters;

@@ -202,6 +202,11 @@ struct queue_spec {
     int64_t (*delay_of)(struct slice properties);
 };
 void queue_spec_init(struct queue_spec *s, uint64_t id); /* id, all limits none */
+/* Its leader has to open it, though nobody asks for it. */
+static inline bool queue_spec_acts_alone(const struct queue_spec *s)
+{
+    return s->expires_ms >= 0 || s->dead_letters;
+}
 
 struct queue *queue_find(const struct queue_table *t,
                          uint64_t id); /* NULL: not open (or does not exist: the topology knows) */

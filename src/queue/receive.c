@@ -7,12 +7,6 @@
 
 #define SWEEP_FROM 32 /* sources; then whenever they have doubled */
 
-struct letter {
-    int64_t offset, time_ms;
-    uint64_t filter;
-    struct queue_message_view m;
-};
-
 /* Where it is, or would be. */
 static uint32_t place_of(const struct queue_extra *x, uint64_t id)
 {
@@ -82,7 +76,7 @@ static void forget_gone(struct queue *q, const struct queue_receipt *r)
     x->sources_swept = x->source_count;
 }
 
-static bool next_letter(struct reader *r, struct letter *ret)
+bool queue_letter_next(struct reader *r, struct queue_letter *ret)
 {
     uint64_t offset, time_ms;
 
@@ -102,15 +96,15 @@ static bool next_letter(struct reader *r, struct letter *ret)
 static bool is_sound(struct slice letters)
 {
     struct reader r = reader_of(letters);
-    struct letter l;
+    struct queue_letter l;
 
-    while (next_letter(&r, &l))
+    while (queue_letter_next(&r, &l))
         ;
     return letters.len != 0 && !r.bad;
 }
 
 /* The first one opens the batch. */
-static int take_letter(struct queue *q, const struct queue_receipt *r, const struct letter *l, int64_t now_ms)
+static int take_letter(struct queue *q, const struct queue_receipt *r, const struct queue_letter *l, int64_t now_ms)
 {
     struct queue_message m = queue_message_of(&l->m);
     struct queue_filter filter;
@@ -149,7 +143,7 @@ int queue_parcel_take(struct queue *q, struct queue_receipt *r, int64_t now_ms)
     struct queue_extra *x = queue_extra(q);
     uint32_t i = place_of(x, r->source);
     bool taken = false;
-    struct letter l;
+    struct queue_letter l;
     int err = q->failed;
 
     if (!is_sound(r->letters))
@@ -157,7 +151,7 @@ int queue_parcel_take(struct queue *q, struct queue_receipt *r, int64_t now_ms)
     if (i < x->source_count && x->sources[i].id == r->source)
         last = x->sources[i];
     r->end = 0;
-    while (err == 0 && next_letter(&in, &l)) {
+    while (err == 0 && queue_letter_next(&in, &l)) {
         if (l.offset > last.offset || l.time_ms > last.time_ms) {
             err = take_letter(q, r, &l, now_ms);
             if (err != 0)

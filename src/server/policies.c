@@ -50,7 +50,7 @@ static int apply(struct server *s, const struct topology *v, const struct topo_q
         queue_respec(q, &spec, clock_wall_ms());
     else if (queue_is_opening(partition_queues(p), declared->id))
         err = ERR_AGAIN;
-    else if (spec.expires_ms >= 0 && !declared->exclusive)
+    else if (queue_spec_acts_alone(&spec) && !declared->exclusive)
         server_open_expiring(s, p, declared->id);
     (void)partition_leave(&g);
     buf_fini(&space);

@@ -1,5 +1,5 @@
 /* Queues open on first use. Those with x-expires are used when this node begins to lead them, at the start or later: their time runs from there, as in
- * RabbitMQ, though nobody asks for them. A follower leaves them alone: it does not know who uses them. */
+ * RabbitMQ, though nobody asks for them. So are those with dead letters, whose messages must expire and go on. A follower leaves them alone: it does not know who uses them. */
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
@@ -31,7 +31,7 @@ static bool note(const struct topo_queue *q, void *arg)
     effective = amqp_queue_effective(e->view, q, &space);
     amqp_queue_spec(&effective, &spec);
     buf_fini(&space);
-    if (spec.expires_ms < 0)
+    if (!queue_spec_acts_alone(&spec))
         return true;
     if (e->count == e->cap) {
         e->cap = e->cap == 0 ? 16 : e->cap * 2;
@@ -58,7 +58,7 @@ static void open_expiring(struct server *s, int64_t partition)
 {
     struct expiring e = {.partition = partition, .view = topology_pin(s->topology)};
 
-    topo_each_queue(e.view, SLICE_NONE, note, &e);
+    topo_each_queue_and_hidden(e.view, note, &e);
     topology_unpin(s->topology);
     for (size_t i = 0; i < e.count; i++) {
         struct partition *p = partitions_get(s->partitions, e.queues[i].partition);

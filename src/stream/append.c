@@ -106,7 +106,7 @@ static int append_locked(struct stream *s, uint8_t *data, const struct batch_hea
         err = producers_check(&s->producers, h, &repeated);
     if (err == ERR_DUPLICATE) {
         ret->base = repeated->base_offset;
-        ret->next = repeated->base_offset + h->record_count;
+        ret->next = repeated->base_offset + ((repeated->last_sequence - repeated->first_sequence) & INT32_MAX) + 1;
         if (ret->append_time >= 0)
             ret->append_time = repeated->timestamp;
         ret->duplicate = true;

@@ -85,6 +85,17 @@ int32_t producer_sequence_add(int32_t first, int32_t n)
     return (int32_t)(((uint32_t)first + (uint32_t)n) & 0x7fffffffu);
 }
 
+static int check_letters(const struct producer *p, const struct batch_header *h, const struct producer_batch **ret_repeated)
+{
+    const struct producer_batch *known = &p->batches[p->count - 1];
+    int64_t ahead = (int64_t)(h->producer_epoch - p->epoch) * (1ll << 31) + h->base_sequence - known->last_sequence;
+
+    if (ahead > 0 || h->max_timestamp > known->timestamp)
+        return 0;
+    *ret_repeated = known;
+    return ahead + h->last_offset_delta <= 0 ? ERR_DUPLICATE : ERR_OUT_OF_ORDER; /* in part: they come again one by one */
+}
+
 int producers_check(const struct producers *ps, const struct batch_header *h,
                     const struct producer_batch **ret_repeated)
 {
@@ -93,6 +104,8 @@ int producers_check(const struct producers *ps, const struct batch_header *h,
 
     if (p == NULL)
         return 0; /* retention or expiry may have taken what came before */
+    if (p->id == PRODUCER_OF_LETTERS(p->id) && p->count != 0)
+        return check_letters(p, h, ret_repeated);
     if (h->producer_epoch < p->epoch)
         return ERR_FENCED;
     if (h->producer_epoch > p->epoch)

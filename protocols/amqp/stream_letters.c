@@ -1,0 +1,51 @@
+/* Letters to a stream queue. Their source is one of the topic's producers, whose sequence numbers are the
+ * offsets of its intents (stream/producers.h): so the topic drops repeats as a queue does. */
+#include "protocols/amqp/stream_private.h"
+#include "queue/letters.h"
+#include "stream/producers.h"
+
+static void end_batch(struct batch_builder *b, struct buf *out)
+{
+    if (b->count != 0)
+        buf_put_slice(out, batch_finish(b));
+}
+
+/* A batch for each run of offsets. A request is for one topic partition, and ends where that changes. */
+int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_queue *target,
+                               uint64_t source, struct slice letters)
+{
+    const struct topo_topic *t = topo_stream_topic(topology_view(aw->front->o.topology), target);
+    struct reader r = reader_of(letters);
+    struct batch_builder batch = {0};
+    struct buf headers = {0}, scratch = {0};
+    struct queue_letter l;
+    uint32_t index = 0;
+    int64_t end = 0;
+
+    while (queue_letter_next(&r, &l)) {
+        struct stream_message m = {l.m.exchange, l.m.routing_key, l.m.properties, l.m.body};
+        struct slice key = stream_record_prepare(&m, &headers, &scratch);
+        uint32_t its = stream_record_partition(key, t == NULL ? 1 : t->partitions);
+
+        if (end == 0) {
+            index = its;
+            stream_call_begin(c, aw, BUS_STREAM_APPEND, target->id, index);
+            buf_put_u8(&c->request, true);
+        } else if (its != index) {
+            break;
+        }
+        if (end == 0 || l.offset != end || (l.offset & INT32_MAX) == 0) {
+            end_batch(&batch, &c->request);
+            batch_begin(&batch, l.time_ms);
+            batch_set_producer(&batch, PRODUCER_OF_LETTERS(source), (int16_t)(l.offset >> 31 & INT16_MAX),
+                               (int32_t)(l.offset & INT32_MAX));
+        }
+        stream_record_add(&batch, l.time_ms, key, l.m.body, buf_slice(&headers));
+        end = l.offset + 1;
+    }
+    end_batch(&batch, &c->request);
+    batch_builder_fini(&batch);
+    buf_fini(&headers);
+    buf_fini(&scratch);
+    return end;
+}
