@@ -175,6 +175,17 @@ def a_policy_names_the_alternate_exchange(t):
 
 
 @test
+def what_a_new_policy_drops_goes_to_its_dead_letter_exchange(t):
+    with Place(t) as p, p.channel() as ch:
+        for name in ("work", "dead"):
+            ch.queue_declare(name, durable=True)
+        fill(ch, "work", 3)
+        p.policy("dlx", "^work", {"max-length": 1, "dead-letter-exchange": "", "dead-letter-routing-key": "dead"})
+        holds(ch, "dead", 2)
+        same((drain(ch, "dead"), drain(ch, "work")), ([b"0", b"1"], [b"2"]))
+
+
+@test
 def a_policy_trims_a_stream(t):
     with Place(t) as p, p.channel() as ch:
         p.policy("small", "", {"max-length-bytes": 1 << 20, "stream-max-segment-size-bytes": 1 << 20})

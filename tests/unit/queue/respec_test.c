@@ -135,12 +135,12 @@ Test(respec, the_first_priority_sorts_what_is_ready)
     publish_n(&f, q, 0, 4);
     expect_next(q, 0);
     expect_next(q, 1);
-    taster_settle(&a, QUEUE_REQUEUE, 1, 1);
+    queue_settle(q, NULL, QUEUE_REQUEUE, &a.got[1].handle, 1);
     cr_assert_null(q->rings);
     cr_assert_eq(publish_with(&f, q, 4, 9, -1), 0);
     cr_assert_eq(queue_table_flush(f.table, NULL), 0);
     cr_assert_eq(publish_with(&f, q, 5, 200, -1), 0);
-    taster_settle(&a, QUEUE_REQUEUE, 0, 1);
+    queue_settle(q, NULL, QUEUE_REQUEUE, &a.got[0].handle, 1);
     for (const char *order = "540123"; *order != '\0'; order++)
         expect_next(q, (uint64_t)(*order - '0'));
     cr_assert_eq(queue_ready(q), 0);
