@@ -353,7 +353,7 @@ struct queue_take {
 /* Takes up to min(max, granted) messages for c; answers its news. 0, ERR_AGAIN (cold; count may still be
  * above 0), ERR_IO, ERR_CORRUPT. A consumer that is no longer attached takes nothing. */
 int queue_take(struct queue_consumer *c, struct queue_take *take, int64_t now_ms);
-/* basic.get: one message whatever was granted to whom. count 0: empty (or cold, or stalled: see take; then it
+/* basic.get: the next message, unless all are granted to consumers. count 0: empty (or cold, or stalled: see take; then it
  * is not empty). ERR_LOCKED: x-single-active-consumer. ERR_NOSPACE: the disk is full, even for the
  * reservation. */
 int queue_get(struct queue *q, bool no_ack, struct queue_take *take, int64_t now_ms);

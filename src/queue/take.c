@@ -230,5 +230,7 @@ int queue_get(struct queue *q, bool no_ack, struct queue_take *take, int64_t now
     queue_touch(q, now_ms);
     if (q->spec.single_active)
         return ERR_LOCKED;
+    if (q->granted != 0 && q->granted >= q->ready) /* a consumer with room was there first */
+        return 0;
     return take_some(q, NULL, no_ack, 1, take, now_ms);
 }

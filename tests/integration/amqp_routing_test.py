@@ -123,6 +123,17 @@ def a_fan_out_writes_each_log_once_for_many_messages():
         assert drain(c, "q29") == bodies
 
 
+def a_get_does_not_overtake_a_waiting_consumer():
+    with Node().start() as node:
+        c = Amqp(node.ports["amqp"])
+        c.declare("q", durable=False)
+        c.consume("q")
+        get = c.frame(1, 1, struct.pack(">HHH", 60, 70, 0) + shortstr("q") + b"\1")
+        c.send(c.publish_bytes("q", b"m") + get)
+        c.expect(60, 72)
+        assert c.delivery()[2] == b"m"
+
+
 def hashes_agree(cluster):
     c, names = amqp(cluster.living()[0]), ["part%d" % i for i in range(4)]
     exchange(c, "hashed", "x-consistent-hash")
@@ -222,4 +233,4 @@ def in_a_cluster():
 
 
 if __name__ == "__main__":
-    run_tests([keys_history_and_firehose_outlive_a_kill, a_fan_out_writes_each_log_once_for_many_messages, in_a_cluster])
+    run_tests([keys_history_and_firehose_outlive_a_kill, a_fan_out_writes_each_log_once_for_many_messages, a_get_does_not_overtake_a_waiting_consumer, in_a_cluster])

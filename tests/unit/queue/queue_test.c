@@ -433,7 +433,7 @@ Test(queue, a_message_without_time_to_live_reaches_a_waiting_consumer_only)
     cr_assert_eq(queue_ready(q), 0, "nobody waits");
 }
 
-Test(queue, a_consumer_whose_message_another_got_still_waits)
+Test(queue, a_consumer_whose_message_was_purged_still_waits)
 {
     struct queue *q = fixture_queue(&f, 1, false);
     struct taster other;
@@ -444,7 +444,8 @@ Test(queue, a_consumer_whose_message_another_got_still_waits)
     queue_table_flush(f.table, NULL);
     taster_init(&other, &f);
     cr_assert_eq(taster_get(&other, q, true), 0);
-    cr_assert_eq(other.take.count, 1);
+    cr_assert_eq(other.take.count, 0, "a get does not overtake the consumer");
+    cr_assert_eq(queue_purge(q), 1);
     publish_with(&f, q, 1, 0, 0);
     cr_assert_eq(queue_ready(q), 1);
     cr_assert_eq(taster_drain(&a), 1);
