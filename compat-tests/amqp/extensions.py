@@ -49,6 +49,22 @@ def transaction_commits_and_rolls_back(t):
 
 
 @test
+def every_exchange_on_the_way_sees_all_routing_keys(t):
+    with Opened(t) as ch:
+        front, back, spare = unique("x"), unique("x"), unique("x")
+        q, unrouted = queue_of(ch), queue_of(ch)
+        ch.exchange_declare(spare, "fanout", auto_delete=True)
+        ch.exchange_declare(front, "direct", auto_delete=True, arguments={"alternate-exchange": spare})
+        ch.exchange_declare(back, "topic", auto_delete=True)
+        ch.queue_bind(unrouted, spare, "")
+        ch.exchange_bind(back, front, "first")
+        ch.queue_bind(q, back, "second")
+        ch.confirm_delivery()
+        ch.basic_publish(front, "none", b"m", pika.BasicProperties(headers={"CC": ["first"], "BCC": ["second"]}))
+        same((drain(ch, q), drain(ch, unrouted)), ([b"m"], []))
+
+
+@test
 def transaction_and_confirms_exclude_each_other(t):
     with Opened(t) as ch:
         ch.tx_select()

@@ -24,13 +24,13 @@ struct visits {
 struct routing {
     const struct topology *view;
     const struct amqp_routed *message;
-    struct slice vhost, key, headers;
+    struct slice vhost, headers;
+    struct slice copies[2]; /* CC and BCC: arrays of further routing keys */
     struct amqp_target *targets;
     uint32_t count, cap;
-    struct visits seen;   /* with this key */
-    struct visits chosen; /* exchanges that choose do so once a message, whatever CC says */
-    uint64_t filter;      /* of the exchange being walked */
-    bool passed_on;       /* that one led to a queue or to another exchange */
+    struct visits seen;
+    uint64_t filter; /* of the exchange being walked */
+    bool passed_on;  /* that one led to a queue or to another exchange */
     bool match_headers, by_headers, by_chance, by_key, routed;
 };
 
@@ -137,16 +137,40 @@ static void alternate(struct routing *r, const struct topo_exchange *x)
         add_exchange(r, other->id);
 }
 
+static void match_key(struct routing *r, const struct topo_exchange *x, struct slice key)
+{
+    const struct topo_queue *q;
+
+    if (x->type == TOPO_TOPIC)
+        topo_match_topic(r->view, x->id, key, on_binding, r);
+    else if (x->name.len != 0)
+        topo_match_direct(r->view, x->id, key, on_binding, r);
+    else if ((q = topo_queue_find(r->view, r->vhost, key)) != NULL)
+        add_target(r, q);
+}
+
+/* Every exchange on the way sees all keys: one may lead to it, another on from it. */
+static void match_keys(struct routing *r, const struct topo_exchange *x)
+{
+    match_key(r, x, r->message->routing_key);
+    for (size_t i = 0; i < ARRAY_LEN(r->copies); i++) {
+        struct amqp_table_iter it;
+        struct amqp_value key;
+        struct slice none;
+
+        amqp_array_iter_init(&it, r->copies[i]);
+        while (amqp_table_next(&it, &none, &key)) {
+            if (key.type == 'S')
+                match_key(r, x, key.bytes);
+        }
+    }
+}
+
 static void choose(struct routing *r, const struct topo_exchange *x)
 {
-    const struct topo_binding *b;
     bool once;
+    const struct topo_binding *b = amqp_choose(r->view, x, r->message, &once);
 
-    if (!visits_add(&r->chosen, (struct visit){x->id, 0})) {
-        r->passed_on = true;
-        return;
-    }
-    b = amqp_choose(r->view, x, r->message, &once);
     r->by_headers |= once;
     r->by_chance |= x->type == TOPO_RANDOM || x->type == TOPO_LOCAL_RANDOM;
     if (b != NULL)
@@ -168,19 +192,10 @@ static void walk(struct routing *r, const struct topo_exchange *x)
     r->passed_on = false;
     r->match_headers = false;
     r->by_key |= x->type != TOPO_FANOUT && x->type != TOPO_DEDUPLICATION;
-    if (x->name.len == 0) {
-        const struct topo_queue *q = topo_queue_find(r->view, r->vhost, r->key);
-
-        if (q != NULL)
-            add_target(r, q);
-        return;
-    }
     switch (x->type) {
     case TOPO_DIRECT:
-        topo_match_direct(r->view, x->id, r->key, on_binding, r);
-        break;
     case TOPO_TOPIC:
-        topo_match_topic(r->view, x->id, r->key, on_binding, r);
+        match_keys(r, x);
         break;
     case TOPO_FANOUT:
         topo_match_all(r->view, x->id, on_binding, r);
@@ -205,7 +220,7 @@ static void walk(struct routing *r, const struct topo_exchange *x)
         topo_match_all(r->view, x->id, on_binding, r);
         break;
     }
-    if (!r->passed_on)
+    if (!r->passed_on && x->name.len != 0)
         alternate(r, x);
 }
 
@@ -236,10 +251,9 @@ static void unique(struct routing *r)
     r->count = n;
 }
 
-static void walk_from(struct routing *r, const struct topo_exchange *x, struct slice key)
+static void walk_from(struct routing *r, const struct topo_exchange *x)
 {
-    r->key = key;
-    r->filter = 0;
+    visits_clear(&r->seen);
     add_exchange(r, x->id);
     for (uint32_t i = 0; i < r->seen.count; i++) {
         const struct topo_exchange *at = i == 0 ? x : topo_exchange_by_id(r->view, r->seen.all[i].id);
@@ -251,20 +265,14 @@ static void walk_from(struct routing *r, const struct topo_exchange *x, struct s
     visits_clear(&r->seen);
 }
 
-static void walk_copies(struct routing *r, const struct topo_exchange *x, const char *name)
+static struct slice copies_in(struct routing *r, const char *name)
 {
-    struct amqp_value v, key;
-    struct amqp_table_iter it;
-    struct slice none;
+    struct amqp_value v;
 
-    if (!amqp_table_find(r->headers, name, &v) || v.type != 'A')
-        return;
+    if (r->headers.len == 0 || !amqp_table_find(r->headers, name, &v) || v.type != 'A')
+        return SLICE_NONE;
     r->by_headers = true;
-    amqp_array_iter_init(&it, v.bytes);
-    while (amqp_table_next(&it, &none, &key)) {
-        if (key.type == 'S')
-            walk_from(r, x, key.bytes);
-    }
+    return v.bytes;
 }
 
 int amqp_route_message(const struct topology *v, const struct amqp_routed *m, struct amqp_route **ret)
@@ -279,14 +287,9 @@ int amqp_route_message(const struct topology *v, const struct amqp_routed *m, st
         return ERR_NOT_FOUND;
     if (x->internal && !m->inside)
         return ERR_ACCESS;
-    visits_clear(&r.seen);
-    visits_clear(&r.chosen);
-    walk_from(&r, x, routing_key);
-    if (headers.len != 0) {
-        walk_copies(&r, x, "CC");
-        walk_copies(&r, x, "BCC");
-    }
-    visits_clear(&r.chosen);
+    r.copies[0] = copies_in(&r, "CC");
+    r.copies[1] = copies_in(&r, "BCC");
+    walk_from(&r, x);
     unique(&r);
     route = mem_zalloc(sizeof(*route) + exchange.len + routing_key.len);
     text = (uint8_t *)(route + 1);
