@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/object.h"
+#include "cluster/topology/stream_queue.h"
 
 enum { CACHED_USERS_MAX = 4096 };
 
@@ -16,7 +17,7 @@ struct entry {
     /* Every name that matches begins with `fixed`, and the test says what must hold beyond that. */
     struct slice fixed;
     enum { WHOLE, BEGINNING, GLOB, REGEX, NEVER } test;
-    regex_t *regex; /* owned */
+    struct rule_regex *regex; /* owned */
     struct rule_hosts hosts;
 };
 
@@ -64,12 +65,8 @@ static void prepare_name(struct entry *e, struct slice user)
     e->fixed = r->name;
     if (r->form == RULE_REGEX) {
         e->fixed.len = 0;
-        e->regex = mem_alloc(sizeof(*e->regex));
-        e->test = rule_regex_compile(e->regex, r->name, user, r->vhost) == 0 ? REGEX : NEVER;
-        if (e->test == NEVER) {
-            mem_free(e->regex);
-            e->regex = NULL;
-        }
+        e->regex = rule_regex_new(r->name, user, r->vhost, NULL);
+        e->test = e->regex != NULL ? REGEX : NEVER;
     } else if (r->form == RULE_GLOB) {
         e->fixed = fixed_part(r->name);
         e->test = e->fixed.len == r->name.len                                            ? WHOLE
@@ -151,9 +148,7 @@ struct access_rights *access_rights_new(const struct topology *v, struct slice u
 static void entries_fini(struct entries *list)
 {
     for (uint32_t i = 0; i < list->count; i++) {
-        if (list->items[i].regex != NULL)
-            regfree(list->items[i].regex);
-        mem_free(list->items[i].regex);
+        rule_regex_free(list->items[i].regex);
         mem_free(list->items[i].rule);
     }
     mem_free(list->items);
@@ -183,15 +178,12 @@ static inline bool begins_with(struct slice name, struct slice first)
     return name.len >= first.len && (first.len == 0 || memcmp(name.data, first.data, first.len) == 0);
 }
 
-/* regexec wants a string with an end, even where it is told the length. */
-static bool regex_matches(const regex_t *regex, struct slice name)
+/* A name on which the pattern gives up is denied, and not allowed. */
+static bool regex_matches(const struct entry *e, struct slice name)
 {
-    regmatch_t whole = {0, (regoff_t)name.len}; /* whatever bytes the name has, a zero included */
-    char *text = mem_strdup_slice(name);
-    bool matches = regexec(regex, text, 0, &whole, REG_STARTEND) == 0;
+    enum pattern_result found = rule_regex_match(e->regex, name);
 
-    mem_free(text);
-    return matches;
+    return found == PATTERN_MATCHES || (found == PATTERN_GAVE_UP && e->rule->deny);
 }
 
 static inline bool name_matches(const struct entry *e, struct slice name)
@@ -203,7 +195,7 @@ static inline bool name_matches(const struct entry *e, struct slice name)
     if (e->test == GLOB)
         return slice_glob(e->rule->name, name, false);
     if (e->test == REGEX)
-        return regex_matches(e->regex, name);
+        return regex_matches(e, name);
     return e->test == WHOLE && name.len == e->fixed.len;
 }
 
@@ -325,7 +317,7 @@ static struct access_verdict usual(const struct access_rights *r, const struct t
     return q->kind == RULE_VERB ? usual_of_verbs(r, q) : because(false, "no rule allows it");
 }
 
-struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
+static struct access_verdict decide(const struct access_rights *r, const struct topology *v,
                                     const struct access_question *q)
 {
     const struct entries *denied = &r->denied[q->kind], *allowed = &r->allowed[q->kind];
@@ -351,6 +343,45 @@ struct access_verdict access_decide(const struct access_rights *r, const struct 
             return (struct access_verdict){.allowed = true, .rule = e->rule};
     }
     return usual(r, v, q);
+}
+
+static bool queue_allows(const struct access_rights *r, const struct topo_queue *queue, uint32_t operation,
+                         const uint8_t *host)
+{
+    struct access_question entry = {.kind = RULE_VHOST, .operations = MAY_USE, .name = queue->vhost, .host = host};
+    struct access_question q = {
+        .kind = RULE_QUEUE, .operations = operation, .name = queue->name, .vhost = queue->vhost, .host = host};
+
+    return decide(r, NULL, &entry).allowed && decide(r, NULL, &q).allowed;
+}
+
+/* A topic that was made for a stream queue is no way around that queue's rules. Those who may alter the
+ * cluster without a rule are not asked: they could give themselves one. */
+static bool stream_queue_allows(const struct access_rights *r, const struct topology *v,
+                                const struct access_question *q)
+{
+    const struct topo_queue *queue = topo_stream_queue(v, q->name);
+    uint32_t looking = MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS;
+
+    if (queue == NULL || !queue->owns_topic || r->tagged == TOPO_ADMINISTERS ||
+        (q->local && slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA)))
+        return true;
+    if ((q->operations & ~looking) == 0)
+        return queue_allows(r, queue, MAY_READ, q->host) || queue_allows(r, queue, MAY_WRITE, q->host) ||
+               queue_allows(r, queue, MAY_CONFIGURE, q->host);
+    return (!(q->operations & MAY_READ) || queue_allows(r, queue, MAY_READ, q->host)) &&
+           (!(q->operations & MAY_WRITE) || queue_allows(r, queue, MAY_WRITE, q->host)) &&
+           (!(q->operations & ~(looking | MAY_READ | MAY_WRITE)) || queue_allows(r, queue, MAY_CONFIGURE, q->host));
+}
+
+struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
+                                    const struct access_question *q)
+{
+    struct access_verdict d = decide(r, v, q);
+
+    if (q->kind == RULE_TOPIC && d.allowed && !q->by_queue && !stream_queue_allows(r, v, q))
+        return because(false, "the topic is a stream queue's, whose rules do not allow this");
+    return d;
 }
 
 void access_digest_of_keys(const struct access_rights *r, uint32_t selector, struct access_digest *ret)

@@ -61,6 +61,18 @@ static void put_topic_configs(struct buf *out, struct reader *r)
     }
 }
 
+/* The value of a shovel or an upstream may hold a password. */
+static void put_parameter(struct buf *out, struct reader *r)
+{
+    struct topo_parameter p;
+
+    parameter_fields_read(r, &p);
+    buf_put_slice(out, p.component);
+    put_named(out, ":", p.name);
+    if (p.scope.len != 0)
+        put_named(out, " in ", p.scope);
+}
+
 static void put_resource(struct buf *out, const struct topology *v, unsigned command, struct reader *r)
 {
     const char *name = topo_command_name(command);
@@ -69,12 +81,14 @@ static void put_resource(struct buf *out, const struct topology *v, unsigned com
         put_binding(out, v, r);
     else if (command == TOPO_CMD_QUEUE_DELETE)
         put_queue(out, topo_queue_by_id(v, reader_be64(r)));
-    else if (command == TOPO_CMD_QUEUE_DECLARE)
+    else if (command == TOPO_CMD_QUEUE_DECLARE || command == TOPO_CMD_STREAM_DECLARE)
         put_scoped(out, "queue:", r);
     else if (command == TOPO_CMD_USER_RULES)
         put_user_rules(out, r);
     else if (command == TOPO_CMD_TOPIC_CONFIGS)
         put_topic_configs(out, r);
+    else if (strncmp(name, "PARAMETER_", 10) == 0)
+        put_parameter(out, r);
     else if (strncmp(name, "EXCHANGE_", 9) == 0)
         put_scoped(out, "exchange:", r);
     else if (strncmp(name, "TOPIC_", 6) == 0)

@@ -21,6 +21,7 @@
 struct topo_vhost {
     uint64_t id;
     struct slice name;
+    uint64_t queue_count; /* changes in place: only the state machine reads it */
     bool traced; /* the firehose is on */
 };
 
@@ -57,7 +58,7 @@ enum topo_rights { TOPO_USES, TOPO_MONITORS, TOPO_ADMINISTERS };
 enum topo_rights topo_user_rights(const struct topo_user *u);
 bool topo_tags_administer(struct slice tags);
 
-/* POSIX extended regular expressions on object names, "" allows nothing. */
+/* Regular expressions (rule_regex.c) on object names, "" allows nothing. */
 struct topo_permission {
     struct slice user, vhost;
     struct slice configure, write, read;
@@ -91,6 +92,7 @@ struct topo_queue {
     uint64_t owner_node_epoch;
     struct slice args;
     uint32_t partition;        /* placement, fixed when declared */
+    bool stream, owns_topic;   /* its messages are a topic's; which was made for it: stream_queue.h */
 };
 
 /* A queue that holds messages for an exchange is in no virtual host, so that no client can name it. */
@@ -211,6 +213,7 @@ struct topology {
     uint64_t next_id;
     int64_t next_producer_id;
     uint32_t next_node_id;
+    bool had_streams; /* false: there is no stream queue; not stored */
     /* persistent maps; use the finders below */
     /* total_partitions records by index, replaced in chunks of eight; NULL before the first placement. Lock-free: topo_partition_at is two loads. */
     struct topo_partition_table *partitions;
@@ -220,6 +223,7 @@ struct topology {
     struct pmap bindings_by_terms; /* of headers exchanges: terms.c */
     uint32_t traced_vhosts;        /* how many; not stored */
     struct pmap rules, rules_by_user; /* rule.h */
+    struct pmap parameters;           /* parameter.h */
     uint64_t rights_index; /* is another whenever users, permissions or rules are; not stored */
 };
 
@@ -263,6 +267,7 @@ void topo_each_user(const struct topology *v, bool (*fn)(const struct topo_user 
 void topo_each_permission(const struct topology *v, bool (*fn)(const struct topo_permission *, void *arg), void *arg);
 void topo_each_exchange(const struct topology *v, struct slice vhost, bool (*fn)(const struct topo_exchange *, void *arg), void *arg);
 void topo_each_queue(const struct topology *v, struct slice vhost, bool (*fn)(const struct topo_queue *, void *arg), void *arg);
+const struct topo_queue *topo_queue_from(const struct topology *v, uint64_t id); /* the lowest id from this one on; NULL: none */
 void topo_each_queue_and_hidden(const struct topology *v, bool (*fn)(const struct topo_queue *, void *arg), void *arg);
 /* The next topic by name; none after an empty name: the first. NULL: that was the last. */
 const struct topo_topic *topo_topic_after(const struct topology *v, struct slice name);
@@ -280,7 +285,7 @@ void topo_match_headers(const struct topology *v, const struct topo_exchange *x,
 void topo_bindings_to(const struct topology *v, enum topo_binding_kind kind, uint64_t destination_id, bool (*fn)(const struct topo_binding *, void *arg), void *arg);
 
 /* ---- changes: told to the server as they are applied, on the control worker, before the proposal is answered and after the new view is published ------------ */
-enum topology_change_kind { TOPO_QUEUE_DELETED, TOPO_TOPIC_CREATED, TOPO_TOPIC_DELETED, TOPO_TOPIC_CHANGED, TOPO_VHOST_DELETED, TOPO_USER_CHANGED, TOPO_CONFIG_CHANGED, TOPO_NODE_CHANGED, TOPO_PARTITION_CHANGED, TOPO_PARTITION_DAMAGED };
+enum topology_change_kind { TOPO_QUEUE_DELETED, TOPO_TOPIC_CREATED, TOPO_TOPIC_DELETED, TOPO_TOPIC_CHANGED, TOPO_VHOST_DELETED, TOPO_USER_CHANGED, TOPO_CONFIG_CHANGED, TOPO_NODE_CHANGED, TOPO_PARTITION_CHANGED, TOPO_PARTITION_DAMAGED, TOPO_POLICY_CHANGED };
 struct topology_change {
     enum topology_change_kind kind;
     uint64_t id;            /* queue, topic or node; PARTITION_DAMAGED: whose copy */

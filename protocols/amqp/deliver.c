@@ -4,8 +4,10 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "protocols/amqp/consumer.h"
+#include "protocols/amqp/death.h"
 #include "protocols/amqp/deliver.h"
 #include "protocols/amqp/remote.h"
+#include "protocols/amqp/stream.h"
 #include "protocols/amqp/trace.h"
 
 #define ENTER_CONSUMERS_MAX 32 /* served in one acquisition of a partition */
@@ -18,6 +20,9 @@ static void leave_channel(struct amqp_consumer *c)
     if (c->committing)
         log_commit_cancel(&c->commit);
     c->committing = false;
+    if (c->stream != NULL)
+        amqp_stream_consumer_free(c->stream);
+    c->stream = NULL;
     list_remove(&c->ready);
     list_remove(&c->node);
     ch->consumer_count--;
@@ -53,6 +58,8 @@ static bool deliver_one(void *arg, const struct queue_delivery *d)
         c->full = true;
         return false;
     }
+    if (GM_UNLIKELY(d->returns != 0))
+        return amqp_deliver_with_counts(d, deliver_one, arg);
     amqp_consumer_put(c, d);
     return true;
 }
@@ -257,7 +264,7 @@ static void serve_partition(struct amqp_worker *aw, struct amqp_consumer *first)
     LIST_FOREACH_SAFE (p, &aw->ready) {
         struct amqp_consumer *c = LIST_ENTRY(p, struct amqp_consumer, ready);
 
-        if (c->partition != partition || c->home != home || c->remote != NULL)
+        if (c->partition != partition || c->home != home || c->remote != NULL || c->stream != NULL)
             continue;
         if (++served == ENTER_CONSUMERS_MAX)
             break;
@@ -294,6 +301,10 @@ void amqp_deliver_turn(struct amqp_worker *aw)
 
         if (GM_UNLIKELY(c->remote != NULL))
             amqp_remote_consumer_serve(c);
+        else if (GM_UNLIKELY(c->stream != NULL) && c->qc.cancelled)
+            cancelled(c, worker_wall_ms(aw->worker));
+        else if (GM_UNLIKELY(c->stream != NULL))
+            amqp_stream_serve(c);
         else
             serve_partition(aw, c);
     }

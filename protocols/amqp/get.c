@@ -3,9 +3,11 @@
 #include "base/mem.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/forward.h"
+#include "protocols/amqp/death.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
+#include "protocols/amqp/stream.h"
 #include "protocols/amqp/trace.h"
 
 #define SCRATCH_KEPT (1u << 20) /* of a large message nothing stays with the worker */
@@ -30,6 +32,8 @@ static bool deliver_get(void *arg, const struct queue_delivery *d)
         .redelivered = d->redelivered, .exchange = d->exchange, .routing_key = d->routing_key};
     struct buf *out = &s->aw->scratch;
 
+    if (GM_UNLIKELY(d->returns != 0))
+        return amqp_deliver_with_counts(d, deliver_get, arg);
     if (get->no_ack) {
         m.delivery_tag = amqp_unacked_skip(&ch->unacked);
     } else {
@@ -145,6 +149,8 @@ int amqp_on_basic_get(struct amqp_channel *ch, const struct amqp_basic_get *m)
     get.queue = amqp_queue_usable(ch, name);
     if (get.queue == NULL)
         return 0;
+    if (get.queue->stream)
+        return amqp_stream_refuse(ch, get.queue, "basic.get");
     if (wait->asked || amqp_queue_is_remote(s->aw, get.queue))
         return get_remote(ch, m, get.queue, name);
     err = amqp_session_enter_queue(s, get.queue, &g);

@@ -16,10 +16,12 @@
  * This header has the data and what every file may call. The files form layers; each calls only those that
  * stand before it here (tests/docs/layers_test.py):
  *
- *     bytes      table codec plugins spec stats forward ids choose route unacked
- *     session    enter name fail access channels exclusive content tx hint trace
- *     delivery   round consumer source remote_queue attach remote claims aside batch deliver trace_send history
- *     methods    reply ending queues queue_args publish ack queue exchange consume get commit channel connection
+ *     bytes      table policy codec death plugins spec stats forward ids choose route unacked
+ *     session    enter name fail access limits overdue queue_type channels exclusive content tx hint trace
+ *     delivery   round consumer source remote_queue attach remote claims aside
+ *     streams    stream_record stream_scan stream_lead stream_call stream_write stream_read stream_keep
+ *     batches    batch deliver trace_send history
+ *     methods    reply ending queues queue_args stream_methods publish ack queue exchange consume get commit channel connection
  *     node       session turn served serve front */
 #ifndef GM_AMQP_SESSION_H
 #define GM_AMQP_SESSION_H
@@ -47,6 +49,8 @@ struct amqp_consumer;
 struct amqp_reply_consumer;
 struct amqp_route;
 struct amqp_session;
+struct amqp_stream_consumer;
+struct amqp_stream_look;
 struct amqp_tx;
 
 /* ---- the front and its workers ------------------------------------------------------------------------- */
@@ -99,6 +103,7 @@ struct amqp_worker {
     uint64_t serial; /* of channels */
     bool left_cluster;            /* nothing is sent to other nodes any more */
     struct amqp_remotes *remotes; /* queues that other nodes lead; NULL until there is one */
+    struct amqp_streams *streams; /* stream queues; the same */
     struct amqp_tracer *tracer;   /* owned; NULL until the firehose has something */
     struct list failing;          /* sessions whose failures are to be carried out: amqp_session.failing */
     struct list tellings;         /* leaders that ask what its clients hold: claims.c */
@@ -132,8 +137,11 @@ struct amqp_front {
         uint64_t next_us;
     } unowned; /* exclusive.c */
     struct amqp_ids replies;      /* direct reply-to */
+    struct amqp_usage *usage;     /* owned: limits.h */
     struct amqp_serve *serve;     /* for the gateways of other nodes; NULL: a node alone */
     struct amqp_claims *claims;   /* the same */
+    struct amqp_couriers *couriers; /* of dead letters */
+    struct amqp_stream_keeper *keeper; /* owned; retention of stream queues */
     void (*go_on)(struct amqp_session *s); /* amqp_session_continue */
 };
 
@@ -185,6 +193,8 @@ struct amqp_wait {
     int ask_err;
     struct buf ask_answer;
     struct amqp_consumer *consumer; /* being attached there */
+    struct amqp_stream_look *look;  /* owned: a question about a stream queue */
+    void (*look_free)(struct amqp_stream_look *l);
 };
 
 enum amqp_secure { /* STARTING: what connection.secure has sent */
@@ -228,6 +238,7 @@ struct amqp_session {
     struct partition_park park;
     struct mail rest; /* to its own worker */
     struct amqp_wait *wait;
+    struct amqp_admission *admission; /* owned: limits.h; NULL: it does not count */
     uint32_t ending;        /* deletions of exclusive queues that a connection.close waits for */
     struct buf exclusive;   /* u64 ids of exclusive queues declared here */
     uint64_t content_bytes; /* held in assemblies */
@@ -253,8 +264,10 @@ struct amqp_source {
     uint64_t queue_id;
     uint32_t partition;
     uint32_t outstanding;           /* unsettled deliveries */
+    uint32_t timeout_ms;            /* its consumer's x-consumer-timeout; 0: none */
     struct amqp_consumer *consumer; /* NULL: basic.get, or it was cancelled */
     bool used;
+    bool stream;  /* of a stream queue: settling is only credit */
     bool get;     /* of basic.get; kept for the next one */
     bool durable; /* the queue's log is on disk */
     bool dirty;   /* settled something since the last synchronous reply (rule 8) */
@@ -279,6 +292,7 @@ struct amqp_unacked {
         struct queue_handle handle;
     } * old;
     uint32_t old_first, old_count, old_cap; /* those in [old_first, old_count) */
+    struct amqp_ages *ages;                 /* owned: overdue.c; NULL: never looked at */
 };
 
 enum amqp_content_stage { AMQP_CONTENT_NONE, AMQP_CONTENT_HEADER, AMQP_CONTENT_BODY };
@@ -338,6 +352,7 @@ struct amqp_consumer {
     uint16_t source;
     bool home;                      /* of an exclusive queue */
     struct amqp_attachment *remote; /* of a queue led elsewhere: the engine's part is not used */
+    struct amqp_stream_consumer *stream; /* owned; of a stream queue: neither */
     struct queue_copy *copy; /* counted: of long messages that come next; NULL: none */
     struct slice tag;  /* owned */
     struct buf prefix; /* the deliver frame up to the delivery tag */
@@ -417,7 +432,10 @@ bool amqp_unacked_take(struct amqp_unacked *u, uint64_t tag, struct queue_handle
 bool amqp_unacked_pop(struct amqp_unacked *u, uint64_t tag, uint64_t *ret_tag, struct queue_handle *ret);
 bool amqp_unacked_known(const struct amqp_unacked *u, uint64_t tag);
 uint32_t amqp_unacked_count(const struct amqp_unacked *u);
+const struct queue_handle *amqp_unacked_oldest(const struct amqp_unacked *u, uint64_t *ret_tag); /* NULL: none */
 void amqp_unacked_fini(struct amqp_unacked *u);
+/* The consumer timeout (overdue.c); once a second. */
+void amqp_end_overdue_channels(struct amqp_session *s, uint64_t now_us);
 
 /* Puts back what was taken. */
 void amqp_unacked_restore(struct amqp_unacked *u, uint64_t tag, const struct queue_handle *h);
@@ -446,6 +464,8 @@ bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct sli
 /* The same for a routing key, and those of CC and BCC in `headers`; only topic exchanges ask. */
 bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
                           struct slice routing_key, struct slice headers);
+/* The same for Kafka's operation (MAY_*) on the topic of a stream queue. */
+bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const struct topo_queue *queue);
 /* Closes the channels of consumers that a rule denies their queue by now; once a second. */
 void amqp_end_denied_consumers(struct amqp_session *s);
 bool amqp_may_enter(struct amqp_session *s, struct slice vhost);

@@ -2,7 +2,7 @@
  *
  * Invariants of a queue, `end` being the offset the next record will get:
  *   I1  acks.end <= end, and equal after a flush; offsets in [log_end, end) are in the pending batch.
- *   I2  acks.live == ready + unacked: a live message is ready or held by a channel.
+ *   I2  acks.live == ready + unacked: a live message is ready, or held by a channel or for a delayed retry.
  *   I3  ready == heap.count + sum of rings + live offsets at or above head.
  *   I4  head <= end; a live message below head is in the heap, in a ring, or unacked.
  *   I5  granted == sum over consumers of c->granted.
@@ -66,6 +66,7 @@ struct queue_reader {
 };
 
 struct queue_checkpoint_job;
+struct queue_extra;
 struct queue_frozen;
 
 struct queue {
@@ -76,6 +77,7 @@ struct queue {
     bool has_ttl; /* some ready message may expire */
     bool ending;  /* `ended` was called, at ended_s */
     bool had_consumer;
+    bool adjusting;     /* to new limits, by ticks: respec.c */
     bool bytes_inexact; /* ready_bytes cannot be trusted */
     bool wrote;         /* appended since the last queue_table_flush */
     bool wait_cold;     /* waiter waits for a cold read, not for a reservation */
@@ -96,6 +98,7 @@ struct queue {
     struct log *log;
     struct ackmap acks;
     struct queue_pending *pending; /* NULL: nothing gathered */
+    struct queue_extra *extra;     /* owned; NULL: it needs none (extra.h) */
 
     int64_t head;                  /* the cursor: everything below was passed */
     int64_t cursor_batch;          /* base of the batch the cursor is in, -1: none; */
@@ -108,6 +111,7 @@ struct queue {
 
     uint64_t ready, unacked;
     uint64_t ready_bytes;
+    int64_t recount_at, recount_end; /* ready_bytes lacks the messages in between; an end of 0: none */
     uint32_t average_size; /* of a record, roughly */
     uint32_t ended_s;
 
@@ -120,6 +124,7 @@ struct queue {
     uint32_t consumer_count;
     uint64_t granted;
     struct queue_consumer *active; /* of a single-active queue */
+    struct queue_consumer *successor; /* ... who is next as soon as that one holds nothing; NULL: it stays */
     struct queue_consumer
         *waiter; /* will call queue_take when a reservation is committed or cold data is there */
 
@@ -248,6 +253,9 @@ void queue_drop_head(struct queue *q);
 int64_t queue_expiry_of(const struct queue *q, const struct queue_entry *e, const struct record *r, const struct queue_message_view *m);
 /* Settles what has expired at the head. */
 void queue_expire_head(struct queue *q, int64_t now_ms);
+void queue_expired(struct queue *q, int64_t offset); /* one that is no longer ready */
+/* Reading for expiry has failed; with ERR_AGAIN the span is warmed. */
+void queue_expiry_stopped(struct queue *q, int err, const struct log_span *cold);
 /* Rebuilds what is ready from the live offsets, all of which are ready: after recovery. */
 int queue_rebuild_ready(struct queue *q);
 
@@ -266,12 +274,19 @@ void queue_keys_free(struct queue *q);
 struct queue_producer *queue_producer_find(const struct queue *q, int64_t id);
 void queue_producer_note(struct queue *q, int64_t id, int16_t epoch, int32_t sequence, int32_t taken);
 
+/* settle.c */
+void queue_requeue(struct queue *q, const struct queue_handle *h); /* it is ready again */
+
 /* publish.c */
 void queue_bound_length(struct queue *q); /* drops what is over x-max-length */
+
+/* respec.c */
+void queue_adjust(struct queue *q);
 
 /* consumer.c */
 void queue_grant(struct queue *q);
 void queue_turn_update(struct queue_consumer *c);
+void queue_choose_successor(struct queue *q); /* after consumers came or went */
 void queue_grants_return(struct queue_consumer *c); /* it could not take what it was granted: its next turn comes before those of others */
 void queue_detach_all(struct queue *q, bool lost); /* the queue is going, or its leadership is */
 void queue_end_if_unused(struct queue *q); /* an auto-delete queue whose last consumer went */
@@ -291,6 +306,8 @@ int queue_checkpoint_write(struct queue *q, bool durable); /* at once; backgroun
 int queue_checkpoint_put(struct queue *q, struct slice bytes, int64_t end, bool durable); /* one that was encoded, with its S; background */
 /* Bases of the sealed segments below S without a live message there; owned by the caller. */
 int64_t *queue_checkpoint_dead(struct queue *q, size_t *ret_n);
+void queue_chunks_encode(const struct ackmap *m, struct buf *out);
+int queue_chunks_decode(struct ackmap *m, struct reader *r, uint64_t end); /* into an empty one that begins at 0 */
 int queue_checkpoint_decode(struct queue *q, struct slice in);
 void queue_drop_settled(struct queue *q); /* memory logs: give back what lies below the first live message */
 

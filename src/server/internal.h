@@ -48,6 +48,7 @@ struct server {
     struct kafka_front *kafka;
     struct amqp_front *amqp;
     struct admin *admin;
+    struct server_policies *policies;
     struct server_audit *audit; /* NULL: off */
     struct server_listener listeners[SERVER_LISTENERS_MAX];
     unsigned listener_count; /* atomic: grows while the node serves */
@@ -98,6 +99,14 @@ void server_cluster_phase(void *arg, enum topology_phase phase, const char *text
 void server_cluster_published(void *arg);
 void server_cluster_applied(void *arg, const struct topology *state, int64_t wall_ms);
 void server_cluster_leading(void *arg, bool leading, uint64_t term);
+
+/* ---- policies.c ---------------------------------------------------------------------------------------------------------- */
+struct server_policies *server_policies_new(struct server *s);
+void server_policies_changed(struct server_policies *p); /* on the thread that tells changes */
+void server_policies_stop(struct server_policies *p);    /* while partitions and topology are there */
+void server_policies_free(struct server_policies *p);    /* when no change is told any more */
+/* queues.c: opens a queue that has to expire, if this node leads it. Pinned and entered. */
+void server_open_expiring(struct server *s, struct partition *p, uint64_t id);
 
 /* ---- security.c ---------------------------------------------------------------------------------------------------------- */
 int server_open_logins(struct server *s);     /* says what is wrong, as the next */
@@ -171,6 +180,10 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
 /* admin_acl.c */
 admin_handler admin_acl_list, admin_acl_add, admin_acl_delete, admin_acl_explain;
 admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_permission_clear_topic;
+/* admin_policy.c */
+admin_handler admin_policy_list, admin_policy_set, admin_policy_clear, admin_policy_explain;
+admin_handler admin_operator_policy_list, admin_operator_policy_set, admin_operator_policy_clear;
+admin_handler admin_limit_list, admin_limit_change, admin_vhost_queue_type;
 /* admin_change.c */
 json_t *admin_config_get(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_config_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -200,6 +213,7 @@ void server_topology_changed(void *arg, const struct topology_change *change); /
 /* A partitions_options.queue_ended: proposes the queue's deletion. Under the partition's lock. */
 void server_queue_ended(void *arg, uint64_t queue_id, uint32_t partition);
 /* A partitions_options.queue_claims. */
+void server_queue_letters(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened, bool exclusive);
 bool server_ask_claims(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened);
 /* Before AMQP opens. On the main thread. */
 void server_open_expiring_queues(struct server *s);

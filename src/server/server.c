@@ -480,6 +480,7 @@ static int open_engines(struct server *s)
         .queue_ended = server_queue_ended,
         .queue_ended_arg = s,
         .queue_claims = server_ask_claims,
+        .queue_letters = server_queue_letters,
         .only_copy = server_has_only_copy,
         .only_copy_arg = s,
         .swept = server_keys_swept,
@@ -538,6 +539,9 @@ static struct amqp_limits amqp_limits_of(const struct server *s, const struct co
         .channel_max = (uint16_t)CONFIG_GET(c, amqp_channel_max),
         .heartbeat_s = (uint16_t)(CONFIG_GET(c, amqp_heartbeat_ms) / 1000),
         .handshake_timeout_ms = (uint32_t)CONFIG_GET(c, amqp_handshake_timeout_ms),
+        .consumer_timeout_ms = (uint32_t)CONFIG_GET(c, amqp_consumer_timeout_ms),
+        .max_queues = (uint32_t)CONFIG_GET(c, amqp_max_queues),
+        .max_exchanges = (uint32_t)CONFIG_GET(c, amqp_max_exchanges),
         .max_message_bytes = server_is_clustered(s) ? MIN_OF(body_max, (uint64_t)BUS_MESSAGE_MAX - (4u << 20)) : body_max,
     };
 }
@@ -581,6 +585,7 @@ static int open_fronts(struct server *s)
         .topology = s->topology,
         .logins = s->logins,
         .store = s->logs,
+        .streams = s->streams,
         .bus = s->bus,
         .data = s->bus != NULL ? workers_extra(s->workers, 1) : NULL,
         .limits = amqp_limits_of(s, s->config),
@@ -850,15 +855,18 @@ static void stop(struct server *s)
     http_stop(s->http);
     metrics_gauges_clear();
     admin_stop(s->admin);
+    server_policies_stop(s->policies);
     if (s->workers != NULL)
         on_first_worker(s, close_listeners);
     server_audit_leave(s);
+    amqp_front_stop_letters(s->amqp);
     server_leave_cluster(s);
     partitions_stop(s->partitions);
     if (s->workers != NULL)
         workers_stop(s->workers);
     admin_free(s->admin);
     topology_close(s->topology);
+    server_policies_free(s->policies);
     server_audit_stop(s);
     replication_free(s->replication); /* what it proposed was answered, or never will be */
     member_free(s->member);
@@ -907,6 +915,7 @@ int server_run(struct config *config, const char *file, int argc, char **argv)
     }
     diag_info("starting", "version=%s pid=%ld data_dir=%s", PACKAGE_VERSION, (long)getpid(), config->node_data_dir);
     limits_check(config, warn_of_limit, NULL);
+    s.policies = server_policies_new(&s);
     err = start(&s);
     if (err == 0)
         err = serve(&s, signals, file, argc, argv);

@@ -9,8 +9,10 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "cluster/raft/raft_log.h"
+#include "cluster/topology/parameter.h"
 #include "cluster/topology/rule.h"
 #include "cluster/topology/state.h"
+#include "cluster/topology/stream_queue.h"
 #include "log/effect.h"
 
 static const uint8_t uuid[16] = "0123456789abcde";
@@ -55,6 +57,8 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_RULES_CHANGE:
         topo_cmd_rules_change(b, true, &(struct topo_rule){.user = s, .name = s, .vhost = slash, .exchange = s, .host = RULE_ANY, .kind = RULE_ROUTING_KEY, .form = RULE_PREFIX, .operations = MAY_READ, .deny = true});
         break;
+    case TOPO_CMD_PARAMETER_PUT: topo_cmd_parameter_put(b, &(struct topo_parameter){.component = s, .scope = slash, .name = s, .value = SLICE_LIT("1")}); break;
+    case TOPO_CMD_PARAMETER_DELETE: topo_cmd_parameter_delete(b, s, slash, s); break;
     case TOPO_CMD_EXCHANGE_DECLARE:
         topo_cmd_exchange_declare(b, &(struct topo_exchange){.vhost = slash, .name = s, .type = TOPO_TOPIC, .durable = true, .internal = true, .args = s});
         break;
@@ -63,6 +67,9 @@ static void encode(enum topo_command kind, struct buf *b)
         break;
     case TOPO_CMD_QUEUE_DECLARE:
         topo_cmd_queue_declare(b, &(struct topo_queue){.vhost = slash, .name = s, .durable = true, .auto_delete = true, .owner_node = 7, .owner_node_epoch = 9, .args = s});
+        break;
+    case TOPO_CMD_STREAM_DECLARE:
+        topo_cmd_stream_declare(b, &(struct topo_queue){.vhost = slash, .name = s, .args = s, .owns_topic = true}, &topic);
         break;
     case TOPO_CMD_QUEUE_DELETE: topo_cmd_queue_delete(b, 1); break;
     case TOPO_CMD_BIND: topo_cmd_bind(b, &(struct topo_binding){.source_id = 1, .kind = TOPO_TO_QUEUE, .destination_id = 2, .routing_key = s, .args = s}); break;
@@ -174,9 +181,12 @@ static const struct {
     {TOPO_CMD_PERMISSION_PUT, 0xfaec3a93},
     {TOPO_CMD_PERMISSION_DELETE, 0x46de4b41},
     {TOPO_CMD_RULES_CHANGE, 0x89bbd2be},
+    {TOPO_CMD_PARAMETER_PUT, 0x74206963},
+    {TOPO_CMD_PARAMETER_DELETE, 0xf2bfa6fe},
     {TOPO_CMD_EXCHANGE_DECLARE, 0xb908e941},
     {TOPO_CMD_EXCHANGE_DELETE, 0x49383eaa},
     {TOPO_CMD_QUEUE_DECLARE, 0x42886600},
+    {TOPO_CMD_STREAM_DECLARE, 0x865ada89},
     {TOPO_CMD_QUEUE_DELETE, 0xfbe5b665},
     {TOPO_CMD_BIND, 0x0a1992f0},
     {TOPO_CMD_UNBIND, 0xa80c19c4},
