@@ -287,6 +287,8 @@ int queue_table_flush(struct queue_table *t, struct log_commit *commit)
 
         q->dirty = false;
         queue_flush(q);
+        if (GM_UNLIKELY(q->had_priority) && q->rings == NULL && q->spec.ranks_on_demand)
+            queue_rank(q);
         queue_grant(q); /* may want a reservation, which makes it dirty again */
         if (q->wrote && commit != NULL && q->on_disk)
             log_commit_add(commit, q->log, log_end(q->log));
@@ -322,7 +324,7 @@ static int64_t due_at(const struct queue *q)
         due = MIN_OF(due, queue_extra_due(q));
     if (q->spec.expires_ms >= 0 && q->consumer_count == 0 && !q->ending)
         due = MIN_OF(due, q->unused_since + q->spec.expires_ms);
-    if (q->adjusting)
+    if (q->adjusting && !q->unclaimed)
         due = t->now_ms;
     if (q->ending)
         due = MIN_OF(due, t->now_ms + RETRY_MS);
@@ -419,7 +421,7 @@ struct queue *queue_new(struct queue_table *t, const struct queue_spec *spec)
     q->hw_watch.changed = hw_moved;
     list_init(&q->consumers);
     list_init(&q->turn);
-    if (spec->max_priority > 0)
+    if (spec->max_priority > 0 && !spec->ranks_on_demand)
         q->rings = mem_calloc((size_t)spec->max_priority + 1, sizeof(*q->rings));
     return q;
 }
@@ -439,6 +441,8 @@ void queue_enter(struct queue_table *t, struct queue *q)
     /* A queue that never held anything has given nobody anything. */
     q->unclaimed = !q->spec.exclusive && queue_has_past(q) && t->options.ask_claims != NULL &&
                    t->options.ask_claims(t->options.arg, q->spec.id, q->opened);
+    if (q->ready > 0 && (q->spec.max_length >= 0 || q->spec.max_length_bytes >= 0))
+        queue_adjust(q); /* a policy may have lowered its limits while it was closed */
 }
 
 struct queue_replayed queue_table_replayed(const struct queue_table *t)
