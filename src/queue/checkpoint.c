@@ -277,6 +277,20 @@ static int64_t end_of(struct slice in)
     return r.bad || end > INT64_MAX ? -1 : (int64_t)end;
 }
 
+static bool reads_whole(struct slice in)
+{
+    return in.len > 8 && memcmp(in.data, "GMQC", 4) == 0 && crc32c(0, in.data + 8, in.len - 8) == be32_get(in.data + 4);
+}
+
+/* What a clean checkpoint must reach to count. A durable one that cannot be read may have been later than it, and
+ * segments with acknowledgements have gone behind that: only one at the log's end is sure to know them all. */
+static int64_t clean_must_reach(int err_durable, struct slice durable, int64_t end)
+{
+    if (err_durable == ERR_NOT_FOUND)
+        return 0;
+    return err_durable == 0 && reads_whole(durable) ? end_of(durable) : end;
+}
+
 static int load(struct queue *q, const char *name, struct buf *out)
 {
     char *path = path_of(q, name);
@@ -308,7 +322,7 @@ int queue_checkpoint_load(struct queue *q, bool *ret_found)
         diag_error("a queue's checkpoint lies beyond the end of its log and cannot be removed",
                    "dir=%s error=\"%s\"", log_dir(q->log), err_text(err));
     } else if (err_clean == 0 &&
-        (err_durable != 0 || end_of(buf_slice(&clean)) >= end_of(buf_slice(&durable))) &&
+        end_of(buf_slice(&clean)) >= clean_must_reach(err_durable, buf_slice(&durable), end) &&
         queue_checkpoint_decode(q, buf_slice(&clean)) == 0) {
         *ret_found = true;
     } else if (err_durable == 0) {
@@ -336,8 +350,7 @@ static int64_t covered_by(const char *path)
     struct buf bytes = {0};
     int64_t end = -1;
 
-    if (access(path, F_OK) == 0 && file_read(path, CHECKPOINT_MAX, &bytes) == 0 && bytes.len > 8 && memcmp(bytes.data, "GMQC", 4) == 0 &&
-        crc32c(0, bytes.data + 8, bytes.len - 8) == be32_get(bytes.data + 4))
+    if (access(path, F_OK) == 0 && file_read(path, CHECKPOINT_MAX, &bytes) == 0 && reads_whole(buf_slice(&bytes)))
         end = end_of(buf_slice(&bytes));
     buf_fini(&bytes);
     return end;

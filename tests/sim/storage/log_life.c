@@ -421,6 +421,8 @@ static void live(struct run *r)
         open_one(r, s, i);
         if (s->log[i].made)
             model_check(r, &s->log[i].m, open_logs[i]);
+        if (r->damaged && s->log[i].m.now.synced < log_end(open_logs[i])) /* no ledger knows that epoch */
+            s->log[i].epoch = MAX_OF(s->log[i].epoch, log_epoch(open_logs[i]));
         s->log[i].made = s->log[i].m.open = true;
         log_set_epoch(open_logs[i], MAX_OF(s->log[i].epoch, log_epoch(open_logs[i])));
     }

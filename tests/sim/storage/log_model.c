@@ -273,7 +273,7 @@ void model_check(struct run *r, struct log_model *m, struct log *l)
         c = &m->next;
         why = NULL;
     }
-    if (why != NULL && !is_salvaged(r, c, sure))
+    if (why != NULL && !is_salvaged(r, m->cutting ? &m->next : c, sure))
         violation(r,
                   "%s: %s at %lld; it is [%lld, %lld), was synced to %lld, acknowledged to %lld, "
                   "began at %lld",

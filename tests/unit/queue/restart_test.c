@@ -252,6 +252,32 @@ Test(queue_restart, a_torn_clean_checkpoint_is_ignored_and_a_broken_durable_one_
     cr_assert_eq(queue_open(f.table, &s, f.now_ms, &q), ERR_CORRUPT);
 }
 
+Test(queue_restart, an_older_clean_checkpoint_does_not_stand_in_for_a_broken_durable_one)
+{
+    char clean[200], older[200], durable[200];
+    struct queue_spec s;
+    struct queue *q = fixture_queue(&f, 5, true);
+    FILE *out;
+
+    snprintf(clean, sizeof(clean), "%s/p-0007/queue/0000000000000005/checkpoint.clean", f.dir);
+    snprintf(durable, sizeof(durable), "%s/p-0007/queue/0000000000000005/checkpoint", f.dir);
+    snprintf(older, sizeof(older), "%s/older", f.dir);
+    publish_n(&f, q, 0, 10);
+    restart(false);
+    cr_assert_eq(rename(clean, older), 0);
+    taster_get(&a, fixture_queue(&f, 5, true), true);
+    restart(false);
+    out = fopen(durable, "w");
+    fputs("GMQC, but not really", out);
+    fclose(out);
+    cr_assert_eq(queue_ready(fixture_queue(&f, 5, true)), 9, "one at the log's end knows all");
+    restart(false);
+    cr_assert_eq(rename(older, clean), 0);
+    queue_spec_init(&s, 5);
+    s.durable = true;
+    cr_assert_eq(queue_open(f.table, &s, f.now_ms, &q), ERR_CORRUPT);
+}
+
 Test(queue_restart, checkpoints_decode_to_what_was_encoded_and_garbage_is_refused)
 {
     for (uint64_t seed = 1; seed <= 30; seed++) {
