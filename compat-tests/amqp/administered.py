@@ -12,10 +12,9 @@ import time
 import urllib.request
 
 import pika
-from pika import exceptions
-
 from compat import Skip, command, contains, main, raises, same, test, unique, until
 from extensions import args
+from pika import exceptions
 from pika_client import Opened, connect, counts, drain, get, queue_of
 
 

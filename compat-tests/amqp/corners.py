@@ -1,11 +1,10 @@
 """Quorum queues, and what clients seldom do: each with RabbitMQ's answer."""
 
 import pika
-from pika import exceptions
-
 from compat import Skip, main, raises, same, test, unique, until
 from errors import channel_error
 from extensions import args
+from pika import exceptions
 from pika_client import Opened, connect, drain, get, queue_of
 
 QUORUM = args(x_queue_type="quorum")
@@ -51,7 +50,8 @@ def each_type_of_queue_has_its_arguments(t):
     with Opened(t) as ch:
         ch.queue_delete(queue_of(ch, True, arguments=args(x_queue_mode="lazy", x_queue_version=2)))
         q = queue_of(ch, True, arguments=args(x_quorum_initial_group_size=1, **QUORUM))
-        text = f"inequivalent arg 'x-queue-type' for queue '{q}' in vhost '/': received 'classic' but current is 'quorum'"
+        text = f"inequivalent arg 'x-queue-type' for queue '{q}' in vhost '/': "
+        text += "received 'classic' but current is 'quorum'"
         channel_error(t, 406, "PRECONDITION_FAILED - " + text, lambda c: c.queue_declare(q, durable=True))
         ch.queue_delete(q)
 
