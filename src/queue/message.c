@@ -86,6 +86,8 @@ int queue_message_decode(struct slice value, struct queue_message_view *ret)
     if (r.bad || (ret->flags & ~(QUEUE_MESSAGE_FLAGS | QUEUE_MESSAGE_DIED | QUEUE_MESSAGE_BLIND)) ||
         ret->exchange.len > 255 || ret->routing_key.len > 255)
         return ERR_CORRUPT;
+    if ((ret->flags & QUEUE_MESSAGE_DIED) && ret->properties.len == 0) /* its x-death is missing */
+        return ERR_CORRUPT;
     ret->body = slice_of(r.p, reader_left(&r));
     return 0;
 }

@@ -26,6 +26,7 @@ integration_tests = \
 	%D%/dev_test.py \
 	%D%/crash_test.py \
 	%D%/amqp_crash_test.py \
+	%D%/dead_letter_test.py \
 	%D%/amqp_routing_test.py \
 	%D%/alone_damage_test.py \
 	%D%/damage_test.py \

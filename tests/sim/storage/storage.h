@@ -4,6 +4,7 @@
  *   log_life.c      logs: what a process does with a store, and what it may expect to find
  *   log_model.c     what a log holds, may hold and must hold
  *   queue_life.c    a queue: messages, acknowledgements, checkpoints
+ *   letters_life.c  two queues, and dead letters from one to the other
  *   kv_life.c       keys in partitions: main logs, snapshots, commands over several
  *   raft_life.c     the Raft store: log, vote, snapshots
  *   identity_life.c node.id
@@ -61,7 +62,8 @@ struct subject {
     void (*begin)(struct run *r); /* in a new world: draws what this seed is like */
     void (*live)(struct run *r);  /* one life; returns when it ended in order */
 };
-extern const struct subject log_subject, queue_subject, kv_subject, raft_subject, identity_subject;
+extern const struct subject log_subject, queue_subject, kv_subject, raft_subject, identity_subject,
+    letters_subject;
 
 uint64_t draw(struct run *r, uint64_t below);
 bool chance(struct run *r, unsigned percent);

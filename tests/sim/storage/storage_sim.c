@@ -25,7 +25,7 @@
 #define PATIENCE_S 30 /* of real time: a run takes some milliseconds */
 
 static const struct subject *const subjects[] = {&log_subject, &queue_subject, &kv_subject, &raft_subject,
-                                                 &identity_subject};
+                                                 &identity_subject, &letters_subject};
 
 static struct disk *disk;
 static char *diag_path; /* what the lives write to stderr */

@@ -618,7 +618,7 @@ Test(queue, many_queues_are_found_by_id_and_cost_at_most_a_kibibyte)
         cr_assert_eq(queue_find(f.table, id * 37) != NULL, id % 2 == 0);
 }
 
-Test(queue, an_expiring_message_behind_one_that_does_not_is_noticed_when_its_turn_comes)
+Test(queue, an_expiring_message_behind_one_that_does_not_goes_when_it_is_due)
 {
     struct queue *q = fixture_queue(&f, 1, true);
 
@@ -629,9 +629,8 @@ Test(queue, an_expiring_message_behind_one_that_does_not_is_noticed_when_its_tur
     f.now_ms += 2000;
     for (int64_t now = f.now_ms; queue_table_next_tick(f.table) <= now;)
         queue_table_tick(f.table, now++);
-    cr_assert_eq(queue_ready(q), 3, "it is not at the head");
+    cr_assert_eq(queue_ready(q), 2, "though it is not at the head");
     taster_get(&a, q, true);
-    cr_assert_lt(queue_table_next_tick(f.table), f.now_ms + 1000);
     f.now_ms += 1000;
     queue_table_tick(f.table, f.now_ms);
     cr_assert_eq(queue_ready(q), 1);

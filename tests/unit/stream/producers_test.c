@@ -37,6 +37,23 @@ Test(producers, an_unknown_producer_may_begin_anywhere)
     cr_assert_eq(check(&ps, batch(1, 3, 77, 5)), 0);
 }
 
+Test(producers, letters_of_a_queue_have_gaps_and_are_known_however_they_are_cut)
+{
+    const int64_t id = PRODUCER_OF_LETTERS(7);
+    struct batch_header later = batch(id, 0, 3, 1);
+    struct producers ps = {0};
+
+    note(&ps, batch(id, 1, 10, 5));
+    cr_assert_eq(check(&ps, batch(id, 1, 15, 1)), 0);
+    cr_assert_eq(check(&ps, batch(id, 2, 7, 1)), 0);
+    cr_assert_eq(check(&ps, batch(id, 1, 13, 2)), ERR_DUPLICATE);
+    cr_assert_eq(check(&ps, batch(id, 0, 99, 1)), ERR_DUPLICATE);
+    cr_assert_eq(check(&ps, batch(id, 1, 14, 2)), ERR_OUT_OF_ORDER);
+    later.max_timestamp = 1;
+    cr_assert_eq(check(&ps, later), 0, "of a log that lost its tail");
+    producers_fini(&ps);
+}
+
 Test(producers, sequences_follow_without_gap)
 {
     struct producers ps = {0};

@@ -1,0 +1,211 @@
+"""Dead letters and delayed messages through kill -9, power cuts, failover and handover: nothing is lost, and
+nothing comes twice."""
+
+import collections
+import json
+import os
+import struct
+import types
+
+from amqp_cluster import amqp, confirmed_to, formed, healthy, move_leader, queue_led_by
+from cluster_damage_test import cut_power
+from node import Node, eventually, run_tests
+from wire import Amqp, AmqpClosed, Resp, longstr, shortstr
+
+
+def table(**values):
+    return b"".join(
+        shortstr(k.replace("_", "-")) + (b"l" + struct.pack(">q", v) if isinstance(v, int) else b"S" + longstr(v))
+        for k, v in values.items()
+    )
+
+
+def into(target, **more):
+    return table(x_dead_letter_exchange="", x_dead_letter_routing_key=target, **more)
+
+
+def exchange(c, name, kind, arguments=b""):
+    c.method(1, 40, 10, b"\0\0" + shortstr(name) + shortstr(kind) + b"\2" + longstr(arguments))
+    c.expect(40, 11)
+
+
+def bind(c, queue, source):
+    c.method(1, 50, 20, b"\0\0" + shortstr(queue) + shortstr(source) + shortstr("") + b"\0" + longstr(b""))
+    c.expect(50, 21)
+
+
+def publish(c, numbers, source="", key="", headers=lambda _: b""):
+    """Persistent and confirmed; returns how many were refused."""
+    if not hasattr(c, "sent"):
+        c.confirm_select()
+        c.sent = 0
+    c.send(
+        b"".join(
+            c.frame(1, 1, struct.pack(">HHH", 60, 40, 0) + shortstr(source) + shortstr(key) + b"\0")
+            + c.frame(2, 1, struct.pack(">HHQH", 60, 0, 8, 0x3000) + longstr(headers(n)) + b"\2")
+            + c.frame(3, 1, b"%8d" % n)
+            for n in numbers
+        )
+    )
+    c.sent += len(numbers)
+    return len(confirmed_to(c, c.sent))
+
+
+def count(c, queue):
+    return c.declare(queue, passive=True)[1]
+
+
+def has_once(c, queue, numbers):
+    eventually(lambda: count(c, queue) >= len(numbers), 30)
+    c.qos(10000)
+    c.method(1, 60, 20, b"\0\0" + shortstr(queue) + shortstr("") + b"\0" + longstr(table(x_stream_offset="first")))
+    tag = c.expect(60, 21)[1:].decode()
+    got = [c.delivery() for _ in numbers]
+    c.cancel(tag)
+    seen = collections.Counter(int(body) for _, _, body in got + c.deliveries)
+    wrong = {n: seen[n] for n in {*numbers, *seen} if seen[n] != (n in numbers)}
+    assert not wrong, (queue, len(wrong), sorted(wrong.items())[:10])
+    c.ack(got[-1][0], multiple=True)
+
+
+def alone(node):
+    return Amqp(node.ports["amqp"])
+
+
+def ctl(node, *verb):
+    Resp(node.control).call("GOMSG", *verb)
+
+
+def queues_that_nobody_opens_go_on_after_a_kill_and_a_power_cut():
+    with Node() as node:
+        node.start()
+        c = alone(node)
+        c.declare("end")
+        c.declare("second", arguments=into("end", x_message_ttl=30))
+        c.declare("first", arguments=into("second", x_message_ttl=30))
+        exchange(c, "later", "x-delayed-message", table(x_delayed_type="fanout"))
+        bind(c, "first", "later")
+        for i in range(6):
+            before = count(c, "end")
+            assert not publish(c, range(i * 500, i * 500 + 500), "later", "", lambda n: table(x_delay=1 + n % 250))
+            if i < 5:  # in the midst of it; the last time before anything has moved
+                eventually(lambda c=c, n=before: count(c, "end") > n)
+            node.kill()
+            if i % 2:
+                cut_power(types.SimpleNamespace(data=node.data))
+            node.start()
+            c = alone(node)
+        has_once(c, "end", range(3000))
+
+
+def a_policy_sends_on_what_is_there_and_permissions_are_asked():
+    with Node() as node:
+        node.start()
+        c = alone(node)
+        c.declare("old")
+        c.declare("end")
+        assert not publish(c, range(10), "", "old")
+        node.restart()
+        policy = {"message-ttl": 1, "dead-letter-exchange": "", "dead-letter-routing-key": "end"}
+        ctl(node, "policy", "set", "/", "p", "^old$", json.dumps(policy))
+        has_once(alone(node), "end", range(10))
+        ctl(node, "user", "add", "u", "secret")
+        for write, read, what in (("^$", ".*", "write access to exchange 'x'"), (".*", "^$", "read access to queue")):
+            ctl(node, "permission", "set", "u", "/", ".*", write, read)
+            try:
+                Amqp(node.ports["amqp"], user="u", password="secret").declare("q", arguments=table(x_dead_letter_exchange="x"))
+                raise AssertionError("declared without " + what)
+            except AmqpClosed as e:
+                assert e.code == 403 and what in str(e), e
+
+
+def a_chain_over_all_nodes_loses_and_repeats_nothing():
+    with formed() as cluster:
+        a, b, d = cluster.living()
+        first, second, end = (queue_led_by(cluster, n, p) for n, p in ((a, "first"), (b, "second"), (d, "end")))
+        stream, full = queue_led_by(cluster, a, "stream"), queue_led_by(cluster, a, "full")
+        c = amqp(a)
+        exchange(c, "later", "x-delayed-message", table(x_delayed_type="fanout"))
+        exchange(c, "ends", "fanout")
+        c.declare(first, arguments=into(second, x_message_ttl=20))
+        c.declare(second, arguments=table(x_dead_letter_exchange="ends", x_max_length=0))
+        c.declare(end)
+        c.declare(stream, arguments=table(x_queue_type="stream"))
+        c.declare(full, arguments=table(x_max_length=1, x_overflow="reject-publish"))
+        bind(c, first, "later")
+        for queue in (end, stream, full):
+            bind(c, queue, "ends")
+
+        def kill(node, via):
+            node.kill()
+            eventually(lambda: all(cluster.leader_of_queue(q) not in (None, node) for q in (first, second, end)), 20)
+            node.start()
+            node.wait_ready()
+
+        def pause(node, via):
+            node.pause()
+            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), 20)
+            node.resume()
+
+        def hand_over(node, via):
+            for queue in (first, second, end):
+                move_leader(cluster, queue, via if cluster.leader_of_queue(queue) is not via else node)
+
+        ids = {n: x["node"] for n in (a, b, d) for x in a.ctl("cluster", "nodes") if x["name"] == n.name}
+        faults = [(kill, second), (pause, end), (hand_over, first), (kill, first)] * int(os.environ.get("ROUNDS", "1"))
+        for i, (fault, queue) in enumerate(faults):
+            node = cluster.leader_of_queue(queue)
+            via = next(n for n in (a, b, d) if n is not node)
+            c = amqp(via)
+            before = count(c, end)
+            assert not publish(c, range(i * 600, i * 600 + 600), "later", "", lambda n: table(x_delay=1 + n % 600))
+            eventually(lambda c=c, n=before: count(c, end) > n, 20)
+            fault(node, via)
+            eventually(lambda: healthy(cluster), 30)
+        everything = range(600 * len(faults))
+        has_once(amqp(b), end, everything)
+        has_once(amqp(b), stream, everything)
+        c = amqp(d)
+        assert count(c, full) == 1
+        got = [int(eventually(lambda: c.get(full, no_ack=True))[3]) for _ in range(5)]
+        assert len(set(got)) == 5, got
+
+
+def through_a_gateway_returns_are_counted_and_refusals_go_on():
+    with formed() as cluster:
+        gateway, leader, _ = cluster.living()
+        queue, small = queue_led_by(cluster, leader), queue_led_by(cluster, leader, "small")
+        c = amqp(gateway)
+        c.declare("end")
+        c.declare(small, arguments=into("end", x_max_length=1, x_overflow="reject-publish-dlx"))
+        assert publish(c, range(5), "", small) == 4
+        has_once(amqp(gateway), "end", range(1, 5))
+
+        # Exclusive queues, each on a node that does not lead its partition.
+        mine, sink = queue_led_by(cluster, leader, "mine"), queue_led_by(cluster, gateway, "sink")
+        owner = amqp(leader)
+        owner.declare(sink, exclusive=True)
+        c.declare(mine, exclusive=True, arguments=into(sink, x_message_ttl=5))
+        assert not publish(c, range(3), "", mine)
+        has_once(owner, sink, range(3))
+
+        c.declare(queue, arguments=into("end", x_delivery_limit=3))
+        assert not publish(c, [7], "", queue)
+        for i in range(4):
+            c.nack(c.get(queue)[0])
+            c.sync()
+            if i == 1:
+                leader.kill()
+        has_once(c, "end", [7])
+        assert count(c, queue) == 0
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            queues_that_nobody_opens_go_on_after_a_kill_and_a_power_cut,
+            a_policy_sends_on_what_is_there_and_permissions_are_asked,
+            a_chain_over_all_nodes_loses_and_repeats_nothing,
+            through_a_gateway_returns_are_counted_and_refusals_go_on,
+        ]
+    )
