@@ -281,7 +281,7 @@ void queue_requeue(struct queue *q, const struct queue_handle *h); /* it is read
 void queue_bound_length(struct queue *q); /* drops what is over x-max-length */
 
 /* respec.c */
-void queue_adjust(struct queue *q);
+void queue_adjust(struct queue *q); /* one step towards its limits; ticks do the rest */
 
 /* consumer.c */
 void queue_grant(struct queue *q);

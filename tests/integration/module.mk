@@ -37,6 +37,7 @@ integration_tests = \
 	%D%/access_test.py \
 	%D%/stream_queue_test.py \
 	%D%/audit_test.py \
+	%D%/policy_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/redis_data_test.py \
 	%D%/resp_server_test.py \
