@@ -48,6 +48,13 @@ enum login_verdict {
  * rights of TOPO_MONITORS. */
 enum login_verdict logins_check(struct logins *all, const char *peer, bool from_loopback, struct slice user,
                                 struct slice password, enum topo_rights *ret_rights);
+/* The same for a request that acts as a user: every client has to log in. */
+struct login_proved {
+    char user[256];
+    enum topo_rights rights;
+};
+enum login_verdict logins_prove(struct logins *all, const char *peer, bool from_loopback, struct slice user,
+                                struct slice password, struct login_proved *ret);
 
 enum login_standing {
     LOGIN_NOBODY,

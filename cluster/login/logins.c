@@ -251,22 +251,24 @@ const char *logins_check_token(struct logins *all, struct slice token, struct bu
 
 /* Each look pins the view for itself: deriving a key takes too long for that. */
 static const char *look(struct logins *all, const struct login_claim *c, struct login_given *ret_given,
-                        enum topo_rights *ret_rights)
+                        struct login_proved *ret)
 {
     const struct topology *v = topology_pin(all->topology);
     struct login_finding found;
 
     login_check(all, v, c, &found);
-    if (found.why == NULL)
-        *ret_rights = topo_user_rights(topo_user_find(v, slice_str(found.user)));
-    else if (ret_given != NULL)
+    if (found.why == NULL) {
+        ret->rights = topo_user_rights(topo_user_find(v, slice_str(found.user)));
+        snprintf(ret->user, sizeof(ret->user), "%s", found.user);
+    } else if (ret_given != NULL) {
         login_given_of(v, c, ret_given);
+    }
     topology_unpin(all->topology);
     return found.why;
 }
 
-enum login_verdict logins_check(struct logins *all, const char *peer, bool from_loopback, struct slice user,
-                                struct slice password, enum topo_rights *ret_rights)
+enum login_verdict logins_prove(struct logins *all, const char *peer, bool from_loopback, struct slice user,
+                                struct slice password, struct login_proved *ret)
 {
     struct login_claim c = {.proof = LOGIN_BY_PASSWORD, .user = user, .secret = password};
     struct login_event e = {.protocol = "http", .peer = peer, .mechanism = "basic", .user = user};
@@ -274,9 +276,6 @@ enum login_verdict logins_check(struct logins *all, const char *peer, bool from_
     struct login_given given;
 
     c.local = from_loopback && !LOGIN_SETTING(all, distrust_loopback);
-    *ret_rights = TOPO_MONITORS;
-    if (c.local || LOGIN_SETTING(all, allow_unauthenticated))
-        return LOGIN_OK;
     if (user.data == NULL) /* clients ask so first, to hear what is wanted */
         return LOGIN_REFUSED;
     if (logins_wait_us(all, from) != 0) {
@@ -284,16 +283,29 @@ enum login_verdict logins_check(struct logins *all, const char *peer, bool from_
         logins_tell(&e);
         return LOGIN_WAIT;
     }
-    e.why = look(all, &c, &given, ret_rights);
+    e.why = look(all, &c, &given, ret);
     if (e.why != NULL) {
         if (given.count == 0) /* so that a refusal takes as long for every name */
             login_salt_of(NULL, user, SASL_SCRAM_SHA_256, &given.verifiers[given.count++]);
         c.matched = login_given_match(&given, password);
         if (c.matched != NULL)
-            e.why = look(all, &c, NULL, ret_rights);
+            e.why = look(all, &c, NULL, ret);
     }
     if (e.why != NULL)
         logins_charge(all, from, false);
     logins_tell(&e);
     return e.why == NULL ? LOGIN_OK : LOGIN_REFUSED;
+}
+
+enum login_verdict logins_check(struct logins *all, const char *peer, bool from_loopback, struct slice user,
+                                struct slice password, enum topo_rights *ret_rights)
+{
+    struct login_proved proved = {.rights = TOPO_MONITORS};
+    enum login_verdict verdict = LOGIN_OK;
+
+    if (!(from_loopback && !LOGIN_SETTING(all, distrust_loopback)) &&
+        !LOGIN_SETTING(all, allow_unauthenticated))
+        verdict = logins_prove(all, peer, from_loopback, user, password, &proved);
+    *ret_rights = proved.rights;
+    return verdict;
 }

@@ -20,6 +20,14 @@ static void put_scoped(struct buf *out, const char *kind, struct reader *r)
     put_named(out, " in ", vhost);
 }
 
+static void put_permission(struct buf *out, struct reader *r)
+{
+    put_named(out, "user:", reader_lslice(r));
+    put_named(out, " in ", reader_lslice(r));
+    while (reader_left(r) > 0)
+        put_named(out, " ", reader_lslice(r));
+}
+
 static void put_queue(struct buf *out, const struct topo_queue *q)
 {
     put_named(out, "queue:", q == NULL ? SLICE_NONE : q->name);
@@ -75,6 +83,10 @@ static void put_resource(struct buf *out, const struct topology *v, unsigned com
         put_user_rules(out, r);
     else if (command == TOPO_CMD_TOPIC_CONFIGS)
         put_topic_configs(out, r);
+    else if (strncmp(name, "PERMISSION_", 11) == 0)
+        put_permission(out, r);
+    else if (strncmp(name, "VHOST_", 6) == 0)
+        put_named(out, "vhost:", reader_lslice(r));
     else if (strncmp(name, "EXCHANGE_", 9) == 0)
         put_scoped(out, "exchange:", r);
     else if (strncmp(name, "TOPIC_", 6) == 0)

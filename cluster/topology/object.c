@@ -180,6 +180,11 @@ static bool has_tag(struct slice tags, const char *tag)
     return false;
 }
 
+bool topo_user_has_tag(const struct topo_user *u, const char *tag)
+{
+    return has_tag(u->tags, tag);
+}
+
 bool topo_tags_administer(struct slice tags)
 {
     return has_tag(tags, "administrator");

@@ -54,6 +54,7 @@ void topo_password_word(struct slice password, char ret[TOPO_PASSWORD_WORD + 1])
 /* What a user's tags allow in administration: to look, or to change things too. The account that every server is made with (guest, guest) may only look until it has another password. */
 enum topo_rights { TOPO_USES, TOPO_MONITORS, TOPO_ADMINISTERS };
 enum topo_rights topo_user_rights(const struct topo_user *u);
+bool topo_user_has_tag(const struct topo_user *u, const char *tag);
 bool topo_tags_administer(struct slice tags);
 
 /* POSIX extended regular expressions on object names, "" allows nothing. */

@@ -5,6 +5,8 @@
 #include "protocols/amqp/ending.h"
 #include "protocols/amqp/methods.h"
 
+enum { CLIENT_PROPERTIES_MAX = 4096 }; /* longer ones are not kept */
+
 static const char *state_name(enum amqp_state state)
 {
     static const char *const names[] = {"pre_init", "starting", "tuning", "opening",
@@ -142,6 +144,8 @@ int amqp_on_connection_start_ok(struct amqp_session *s, const struct amqp_connec
     if (s->state != AMQP_STARTING || s->secure != AMQP_SECURE_NOTHING)
         return wrong_state(s);
     read_capabilities(s, m->client_properties);
+    if (s->client_properties.len == 0 && m->client_properties.len <= CLIENT_PROPERTIES_MAX)
+        buf_put_slice(&s->client_properties, m->client_properties);
     s->mechanism = sasl_find(m->mechanism);
     if (!login_offers(&s->login, s->mechanism) && !slice_eq(m->mechanism, SLICE_LIT("AMQPLAIN")))
         return amqp_connection_fail(s, AMQP_COMMAND_INVALID, "unknown authentication mechanism '%.*s'",

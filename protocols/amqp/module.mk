@@ -11,4 +11,5 @@ libamqp_a_SOURCES = \
 	%D%/remote_queue.c %D%/replies.def %D%/reply.c %D%/reply.h %D%/round.c %D%/route.c %D%/route.h \
 	%D%/serve.c %D%/serve.h %D%/served.c %D%/served.h %D%/session.c %D%/session.h %D%/source.c \
 	%D%/spec.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/turn.c %D%/tx.c %D%/tx.h \
+	%D%/census.c %D%/census.h %D%/visit.c %D%/visit.h \
 	%D%/unacked.c

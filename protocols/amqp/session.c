@@ -45,7 +45,8 @@ int amqp_session_open(struct conn *c)
     struct amqp_session *s = mem_zalloc(sizeof(*s));
 
     MAGIC_CHECK(f, AMQP_FRONT_MAGIC);
-    if (login_begin(&s->login, f->o.logins, c, login_lapsed) < 0) {
+    /* A visit (visit.h) has ops of its own, and has logged in elsewhere. */
+    if (c->ops == &f->ops && login_begin(&s->login, f->o.logins, c, login_lapsed) < 0) {
         mem_free(s);
         return ERR_LIMIT;
     }
@@ -74,6 +75,7 @@ static void session_free(struct amqp_session *s)
     mem_free((void *)s->user.data);
     mem_free((void *)s->vhost.data);
     mem_free(s->channels);
+    buf_fini(&s->client_properties);
     buf_fini(&s->exclusive);
     amqp_count(&s->aw->count.connections, (uint64_t)-1);
     MAGIC_FINI(s, AMQP_SESSION_MAGIC);

@@ -20,7 +20,8 @@
  *     session    enter name fail access channels exclusive content tx hint
  *     delivery   round consumer source remote_queue attach remote claims aside batch deliver
  *     methods    reply ending queues queue_args publish ack queue exchange consume get commit channel connection
- *     node       session turn served serve front */
+ *     node       session turn served serve front
+ *     manage     visit census */
 #ifndef GM_AMQP_SESSION_H
 #define GM_AMQP_SESSION_H
 
@@ -205,6 +206,7 @@ struct amqp_session {
     bool unread;       /* input is paused: the client does not read what it asked for */
     bool tx_waits;     /* a tx.commit waits until its publishes are committed */
     bool broken;       /* the byte stream makes no sense any more: discard it */
+    bool all_rights;   /* an administrator's import (visit.h): no rule is asked */
     uint16_t channel_max, heartbeat_s;
     uint32_t frame_max;
     struct amqp_front *front;
@@ -216,6 +218,7 @@ struct amqp_session {
     enum amqp_secure secure;
     struct slice user, vhost;       /* owned */
     uint64_t rights_index;          /* of the view by which its consumers were looked at last */
+    struct buf client_properties;   /* as connection.start-ok had them; for people */
     uint8_t host[16];               /* the client's address, for rules */
     struct amqp_channel **channels; /* sorted by number; owned */
     uint32_t channel_count, channel_cap;

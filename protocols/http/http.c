@@ -3,7 +3,7 @@
  * own limit refused.
  *
  * What a peer can cost: 64 connections of 16 KiB each, 10 s of silence, one rendered body a request. Bodies
- * of requests are refused unread. When there are 64, a new one takes the place of the one whose last request,
+ * of requests are refused unread, but for those under /api (calls.c). When there are 64, a new one takes the place of the one whose last request,
  * or none, began longest ago: connections that are held open, or read slowly, do not keep a probe out. */
 #include "protocols/http/http.h"
 
@@ -26,6 +26,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "io/listener.h"
+#include "protocols/http/calls.h"
 #include "protocols/http/secure.h"
 
 enum { CONNECTIONS_MAX = 64, CONNECTION_MEMORY = 16384, IDLE_SECONDS = 10, EMFILE_PAUSE_MS = 100 };
@@ -40,6 +41,7 @@ struct http {
     char *address; /* owned */
     struct MHD_Daemon *daemon;
     struct http_secure *secure; /* owned; NULL: no TLS */
+    struct http_calls *calls;   /* owned; NULL: no /api */
     pthread_t thread;
     bool serving;
     int listen_fd, stop_fd;
@@ -169,15 +171,57 @@ static void refresh(struct http *h, struct MHD_Connection *c)
     }
 }
 
+static char seen; /* the state of a request that is none of /api */
+
+static bool is_call(const struct http *h, const char *url)
+{
+    return h->calls != NULL && strncmp(url, "/api", 4) == 0 && (url[4] == '/' || url[4] == '\0');
+}
+
+/* Names in paths hold slashes as %2F, so a path is split before it is decoded. */
+static size_t keep_escaped(void *arg, struct MHD_Connection *c, char *text)
+{
+    (void)arg;
+    (void)c;
+    return strlen(text);
+}
+
+static bool is_path(const char *url, const char *path)
+{
+    char plain[64];
+
+    snprintf(plain, sizeof(plain), "%s", url);
+    MHD_http_unescape(plain);
+    return strcmp(plain, path) == 0;
+}
+
+static void request_ended(void *arg, struct MHD_Connection *c, void **state, enum MHD_RequestTerminationCode why)
+{
+    struct http *h = arg;
+
+    (void)c;
+    (void)why;
+    if (*state != NULL && *state != &seen)
+        http_calls_end(h->calls, *state);
+    *state = NULL;
+}
+
 static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *url, const char *method,
                               const char *version, const char *upload, size_t *upload_size, void **state)
 {
     struct http *h = arg;
-    static char seen;
 
     (void)version;
-    (void)upload;
     MAGIC_CHECK(h, HTTP_MAGIC);
+    if (is_call(h, url) && *state == NULL) {
+        struct http_call head = {.method = method, .path = url + 4};
+
+        refresh(h, c);
+        head.from_loopback = peer_of(c, head.peer, sizeof(head.peer));
+        return http_calls_begin(h->calls, c, &head, state);
+    }
+    if (*state != NULL && *state != &seen)
+        return http_calls_go_on(h->calls, *state, upload, upload_size);
     /* First call: the headers are there, the body is not. */
     if (*state == NULL) {
         *state = &seen;
@@ -190,11 +234,11 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
         *upload_size = 0; /* a GET with a body: thrown away */
         return MHD_YES;
     }
-    if (strcmp(url, "/metrics") == 0)
+    if (is_path(url, "/metrics"))
         return answer_metrics(h, c);
-    if (strcmp(url, "/readyz") == 0)
+    if (is_path(url, "/readyz"))
         return answer_check(h, c, h->options.ready);
-    if (strcmp(url, "/healthz") == 0)
+    if (is_path(url, "/healthz"))
         return answer_check(h, c, h->options.healthy);
     if (strcmp(url, "/") == 0) { /* somebody with a browser */
         struct buf body = {0};
@@ -203,7 +247,7 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
                            "<a href=\"/healthz\">/healthz</a>, <a href=\"/metrics\">/metrics</a>.\n");
         return answer(c, MHD_HTTP_OK, text_html, &body);
     }
-    return answer_text(c, MHD_HTTP_NOT_FOUND, "not found; there are /metrics, /healthz and /readyz\n");
+    return answer_text(c, MHD_HTTP_NOT_FOUND, "not found; there are /metrics, /healthz, /readyz and /api\n");
 }
 
 static void connection_changed(void *arg, struct MHD_Connection *c, void **state,
@@ -273,9 +317,10 @@ static void *serve_main(void *arg)
 {
     struct http *h = arg;
     const union MHD_DaemonInfo *info = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD);
-    struct pollfd fds[4] = {{.fd = h->stop_fd, .events = POLLIN},
+    struct pollfd fds[5] = {{.fd = h->stop_fd, .events = POLLIN},
                             {.fd = info->epoll_fd, .events = POLLIN},
                             {.fd = h->secure != NULL ? http_secure_fd(h->secure) : -1, .events = POLLIN},
+                            {.fd = h->calls != NULL ? http_calls_fd(h->calls) : -1, .events = POLLIN},
                             {.fd = h->listen_fd, .events = POLLIN}};
     bool paused = false;
 
@@ -286,13 +331,15 @@ static void *serve_main(void *arg)
 
         if (paused && (timeout < 0 || timeout > EMFILE_PAUSE_MS))
             timeout = EMFILE_PAUSE_MS;
-        if (poll(fds, paused ? 3 : 4, timeout) < 0 && errno != EINTR)
+        if (poll(fds, paused ? 4 : 5, timeout) < 0 && errno != EINTR)
             return NULL;
         if (fds[0].revents != 0)
             return NULL;
         if (fds[2].revents != 0)
             take_secure(h);
-        if (paused || fds[3].revents != 0)
+        if (fds[3].revents != 0)
+            http_calls_resume(h->calls);
+        if (paused || fds[4].revents != 0)
             paused = !accept_some(h);
         MHD_run(h->daemon);
     }
@@ -306,12 +353,15 @@ static int start_threads(struct http *h)
     /* Signals are for the main thread. */
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &old);
+    if (h->options.serve != NULL)
+        err = http_calls_start(&h->options, &h->calls);
     h->daemon = MHD_start_daemon(
-        MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET, 0, NULL, NULL, handle, h,
+        MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, handle, h,
+        MHD_OPTION_UNESCAPE_CALLBACK, keep_escaped, NULL, MHD_OPTION_NOTIFY_COMPLETED, request_ended, h,
         MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX * 4, MHD_OPTION_NOTIFY_CONNECTION,
         connection_changed, h, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_SECONDS,
         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_MEMORY, MHD_OPTION_END);
-    if (h->daemon == NULL)
+    if (h->daemon == NULL || err < 0)
         err = ERR_LIMIT;
     else if (pthread_create(&h->thread, NULL, serve_main, h) != 0)
         err = ERR_LIMIT;
@@ -363,9 +413,11 @@ void http_stop(struct http *h)
         CHECK(eventfd_write(h->stop_fd, 1) == 0);
         pthread_join(h->thread, NULL);
     }
+    http_calls_stop(h->calls);
     http_secure_stop(h->secure);
     if (h->daemon != NULL)
         MHD_stop_daemon(h->daemon);
+    http_calls_free(h->calls);
     if (h->listen_fd >= 0) {
         close(h->listen_fd);
         if (strncmp(h->address, "unix:", 5) == 0)

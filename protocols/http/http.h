@@ -1,4 +1,5 @@
 /* HTTP for monitoring: /metrics (Prometheus), /healthz (the process lives), /readyz (it can serve).
+ * What comes for /api is handed to whoever serves that (call.h).
  *
  * A thread of its own, none of the workers', accepts and serves, so that the node can be asked
  * while it recovers and however busy the workers are. Opens before recovery. Any thread may call; start and
@@ -12,6 +13,7 @@
 #include "base/buf.h"
 
 struct http;
+struct http_call;
 struct tls;
 
 enum http_access { HTTP_ALLOWED, HTTP_LOG_IN, HTTP_FORBIDDEN, HTTP_TOO_MANY, HTTP_NOT_YET };
@@ -32,6 +34,12 @@ struct http_options {
     bool (*ready)(void *arg, struct buf *out);
     /* As ready, for /healthz: false asks for a restart. NULL: always well. */
     bool (*healthy)(void *arg, struct buf *out);
+    /* The head of a request under /api is there; on the HTTP thread. True: its body is read, up to
+     * call->body_max, and `serve` follows. False: the call has its answer. */
+    bool (*admit)(void *arg, struct http_call *call);
+    /* Answers it, on one of a few threads that do nothing else and may block. NULL: there is no /api. */
+    void (*serve)(void *arg, struct http_call *call);
+    const char *spill_dir; /* borrowed; where long answers wait for their clients */
     void *arg;
 };
 

@@ -14,6 +14,7 @@
 #include "base/mem.h"
 #include "ctl/authority.h"
 #include "ctl/client.h"
+#include "ctl/definitions.h"
 #include "ctl/dev.h"
 #include "ctl/export.h"
 #include "ctl/follow.h"
@@ -282,6 +283,8 @@ static int run(const struct ctl_line *l)
         code = authority_main(c.argc - 1, c.argv + 1);
     } else if (is(c.verb, "check certificates")) {
         code = run_check(&c);
+    } else if (strncmp(c.verb->words, "definitions ", 12) == 0) {
+        code = definitions_main(c.options, c.argc, c.argv);
     } else if (is(c.verb, "import rdb")) {
         code = import_rdb_main(c.options, c.argc - 2, c.argv + 2);
     } else if (is(c.verb, "import redis")) {

@@ -712,6 +712,11 @@ void conn_adopt_dialled(struct worker *w, int fd, const struct conn_ops *ops, vo
         tls_dial(c, tls, host);
 }
 
+void conn_speak_for(struct conn *c, const struct sockaddr_storage *peer)
+{
+    store_peer(conn_impl(c), peer);
+}
+
 int conn_adopt_socket(struct worker *w, struct conn_socket taken, const struct conn_ops *ops, void *arg)
 {
     struct conn_impl *c = conn_new(w, taken.fd, ops, NULL, arg, NULL);

@@ -76,6 +76,8 @@ struct conn {
 /* Makes a connected socket a connection of this worker and runs `open`. Takes fd, closed on failure too;
  * conn_listener_arg gives `arg`. 0 or what `open` returned. ret may be NULL. */
 int conn_adopt(struct worker *w, int fd, const struct conn_ops *ops, void *arg, struct conn **ret);
+/* From now on its peer is said to be this one: rules and the audit stream see that address. */
+void conn_speak_for(struct conn *c, const struct sockaddr_storage *peer);
 
 /* A socket between two workers, with its TLS session if it has one. Both are owned. */
 struct conn_socket {

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/mutex.h"
+#include "server/api/api.h"
 #include "server/internal.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
@@ -44,6 +45,9 @@ static const struct verb {
     {{"topics"}, 0, 0, false, false, admin_topics},
     {{"queues"}, 0, 1, false, false, admin_queues},
     {{"connections"}, 0, 0, false, true, admin_connections},
+    {{"consumers"}, 0, 1, false, false, admin_consumers},
+    {{"definitions", "export"}, 0, 1, true, false, admin_definitions_export},
+    {{"definitions", "import"}, 1, 2, true, false, admin_definitions_import},
     {{"version"}, 0, 0, false, true, admin_version},
     {{"cluster", "status"}, 0, 0, false, true, admin_cluster_status},
     {{"cluster", "nodes"}, 0, 0, false, true, admin_cluster_nodes},
@@ -116,7 +120,7 @@ static const char *name_of(const struct verb *v, char text[VERB_NAME_MAX])
 
 static bool is_about_rules(struct slice first_word)
 {
-    return slice_ieq(first_word, "permission") || slice_ieq(first_word, "acl");
+    return slice_ieq(first_word, "permission") || slice_ieq(first_word, "acl") || slice_ieq(first_word, "definitions");
 }
 
 bool admin_has_verb(struct slice name, bool is_prefix, enum access_verb *ret)
@@ -225,6 +229,8 @@ static void tell_audit(struct resp_admin_call *call)
     if ((slice_ieq(call->argv[0], "user") && v->handle != admin_user_tags) ||
         (v->handle == admin_config_set && (call->err != 0 || audit_is_secret_option(call->argv[words]))))
         told = MIN_OF(told, words + 1);
+    if (v->handle == admin_definitions_import) /* the file has passwords and hashes */
+        told = words;
     for (unsigned i = words; i < call->argc; i++) {
         bool is_tags = v->handle == admin_user_add && i == words + 2 && call->err == 0;
 

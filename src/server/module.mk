@@ -3,6 +3,13 @@ libserver_a_SOURCES = \
 	%D%/admin.c %D%/admin_cluster.c %D%/admin_change.c %D%/admin_doctor.c %D%/admin_member.c %D%/admin_recover.c %D%/admin_show.c %D%/change.c %D%/cluster.c %D%/damage.c %D%/gauges.c %D%/internal.h %D%/limits.c %D%/limits.h %D%/notify.c %D%/notify.h %D%/shared.c \
 	%D%/admin_acl.c %D%/audit.c \
 	%D%/queues.c %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
+libserver_a_SOURCES += \
+	%D%/api/api.h %D%/api/binding.c %D%/api/changes.c %D%/api/clients.c %D%/api/counts.c \
+	%D%/api/dispatch.c %D%/api/exchange.c %D%/api/export.c %D%/api/health.c %D%/api/import.c \
+	%D%/api/listing.c %D%/api/listing.h %D%/api/message.c %D%/api/node.c %D%/api/overview.c \
+	%D%/api/parameter.c %D%/api/permission.c %D%/api/queue.c %D%/api/reports.c %D%/api/reports.h \
+	%D%/api/request.c %D%/api/request.h %D%/api/routes.def %D%/api/tables.c %D%/api/user.c \
+	%D%/api/vhost.c
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 
 sbin_PROGRAMS += gomsgd

@@ -32,6 +32,7 @@
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
+#include "server/api/api.h"
 #include "server/internal.h"
 #include "server/limits.h"
 #include "server/notify.h"
@@ -410,11 +411,16 @@ static int open_http(struct server *s)
     o.tls_address = s->config->http_tls_listen.count == 0 ? NULL : s->config->http_tls_listen.items[0];
     o.tls = s->tls;
     o.ret_tls_failed = &tls_failed;
+    o.admit = api_admit;
+    o.serve = api_serve;
+    o.spill_dir = s->config->node_data_dir;
     err = http_start(&o, &s->http);
     if (err < 0) {
         server_listen_failed("http", tls_failed, tls_failed || o.address == NULL ? o.tls_address : o.address, err);
         return err;
     }
+    s->http_ports[0] = http_port(s->http);
+    s->http_ports[1] = http_tls_port(s->http);
     say_http("http", o.address, http_port(s->http));
     say_http("http_tls", o.tls_address, http_tls_port(s->http));
     return 0;
@@ -587,6 +593,7 @@ static int open_fronts(struct server *s)
     };
     int err;
 
+    s->api = api_new(s);
     s->admin = admin_new(s);
     resp.admin_arg = s->admin;
     err = resp_front_new(&resp, &s->resp);
@@ -850,6 +857,7 @@ static void stop(struct server *s)
     http_stop(s->http);
     metrics_gauges_clear();
     admin_stop(s->admin);
+    api_stop(s->api);
     if (s->workers != NULL)
         on_first_worker(s, close_listeners);
     server_audit_leave(s);
@@ -858,6 +866,7 @@ static void stop(struct server *s)
     if (s->workers != NULL)
         workers_stop(s->workers);
     admin_free(s->admin);
+    api_free(s->api);
     topology_close(s->topology);
     server_audit_stop(s);
     replication_free(s->replication); /* what it proposed was answered, or never will be */

@@ -1,0 +1,75 @@
+#include "ctl/definitions.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "ctl/client.h"
+
+static int say_failed(const char *file)
+{
+    fprintf(stderr, "gomsgctl: %s: %s\n", file, strerror(errno));
+    return EXIT_REFUSED;
+}
+
+/* It holds the hashes of passwords, so a new one is for its owner alone. */
+static int write_file(const char *file, const char *text)
+{
+    int fd = strcmp(file, "-") == 0 ? dup(STDOUT_FILENO) : open(file, O_WRONLY | O_CREAT | O_TRUNC, 0600);
+    FILE *out = fd < 0 ? NULL : fdopen(fd, "w");
+    bool written = out != NULL && fputs(text, out) >= 0;
+
+    return out != NULL && fclose(out) == 0 && written ? EXIT_DONE : say_failed(file);
+}
+
+static int export_to(const struct ctl_options *o, int argc, char **argv)
+{
+    char *words[] = {argv[0], argv[1], argc > 3 ? argv[3] : NULL};
+    int code;
+    char *text = client_ask(o, argc - 1, words, false, &code);
+    json_t *answer = text == NULL ? NULL : json_loads(text, 0, NULL);
+    const char *definitions = json_string_value(json_object_get(answer, "text"));
+
+    if (definitions != NULL) {
+        code = write_file(argv[2], definitions);
+    } else if (text != NULL) {
+        fprintf(stderr, "gomsgctl: the server's answer holds no definitions\n");
+        code = EXIT_REFUSED;
+    }
+    json_decref(answer);
+    mem_free(text);
+    return code;
+}
+
+/* Read here, too, so that a mistake in it is told with its line. */
+static int import_from(const struct ctl_options *o, int argc, char **argv)
+{
+    json_error_t error;
+    json_t *definitions = strcmp(argv[2], "-") == 0 ? json_loadf(stdin, JSON_ALLOW_NUL, &error)
+                                                    : json_load_file(argv[2], JSON_ALLOW_NUL, &error);
+    char *words[] = {argv[0], argv[1], NULL, argc > 3 ? argv[3] : NULL};
+    int code;
+
+    if (definitions == NULL) {
+        if (error.line > 0)
+            fprintf(stderr, "gomsgctl: %s, line %d: %s\n", argv[2], error.line, error.text);
+        else
+            fprintf(stderr, "gomsgctl: %s\n", error.text);
+        return EXIT_REFUSED;
+    }
+    words[2] = json_dumps(definitions, JSON_COMPACT);
+    mem_free(client_ask(o, argc, words, false, &code));
+    free(words[2]);
+    json_decref(definitions);
+    return code;
+}
+
+int definitions_main(const struct ctl_options *o, int argc, char **argv)
+{
+    return strcmp(argv[1], "export") == 0 ? export_to(o, argc, argv) : import_from(o, argc, argv);
+}

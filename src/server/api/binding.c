@@ -1,0 +1,296 @@
+/* /api/bindings, and those of one queue or exchange. A binding is told from the others between the
+ * same two ends by its properties_key: the routing key, and behind a ~ a hash of its arguments. */
+#include <ctype.h>
+
+#include "base/hash.h"
+#include "server/api/listing.h"
+
+static void put_escaped(struct buf *out, struct slice text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+
+        if ((c < 0x80 && isalnum(c)) || c == '.' || c == '-' || c == '_')
+            buf_put_u8(out, c);
+        else if (c == ' ')
+            buf_put_u8(out, '+');
+        else
+            buf_printf(out, "%%%02X", c);
+    }
+}
+
+static void put_key(struct buf *out, struct slice routing_key, struct slice arguments)
+{
+    put_escaped(out, routing_key);
+    if (arguments.len != 0)
+        buf_printf(out, "~%016llx", (unsigned long long)siphash13(arguments.data, arguments.len, 0, 0));
+    else if (routing_key.len == 0)
+        buf_put_u8(out, '~');
+}
+
+json_t *api_binding_json(const struct topology *v, const struct topo_binding *b)
+{
+    const struct topo_exchange *source = topo_exchange_by_id(v, b->source_id);
+    bool to_queue = b->kind == TOPO_TO_QUEUE;
+    struct slice destination = to_queue ? topo_queue_by_id(v, b->destination_id)->name
+                                        : topo_exchange_by_id(v, b->destination_id)->name;
+
+    return json_pack("{s:o, s:o, s:o, s:s, s:o, s:o}", "source", api_text(source->name), "vhost",
+                     api_text(source->vhost), "destination", api_text(destination), "destination_type",
+                     to_queue ? "queue" : "exchange", "routing_key", api_text(b->routing_key), "arguments",
+                     api_table_json(b->args));
+}
+
+static json_t *with_key(const struct topology *v, const struct topo_binding *b)
+{
+    json_t *object = api_binding_json(v, b);
+    struct buf key = {0};
+
+    put_key(&key, b->routing_key, b->args);
+    json_object_set_new(object, "properties_key", api_text(buf_slice(&key)));
+    buf_fini(&key);
+    return object;
+}
+
+/* ---- finding ---- */
+
+/* The bindings that a path names. The default exchange's are not stored: they are made here. */
+struct search {
+    const struct topology *view;
+    const struct api_path *path;
+    void (*fn)(const struct topo_binding *b, bool stored, void *arg);
+    void *arg;
+    const struct topo_exchange *source, *nameless;
+};
+
+static bool found(const struct topo_binding *b, void *arg)
+{
+    struct search *s = arg;
+
+    if (s->source == NULL || s->source->id == b->source_id)
+        s->fn(b, true, s->arg);
+    return true;
+}
+
+static bool found_default(const struct topo_queue *q, void *arg)
+{
+    struct search *s = arg;
+
+    if (s->nameless != NULL && (s->source == NULL || s->source == s->nameless))
+        s->fn(&(struct topo_binding){s->nameless->id, TOPO_TO_QUEUE, q->id, q->name, SLICE_NONE}, false,
+              s->arg);
+    return true;
+}
+
+static bool search_exchange(const struct topo_exchange *x, void *arg)
+{
+    struct search *s = arg;
+
+    topo_match_all(s->view, x->id, found, s);
+    return true;
+}
+
+static void search_vhost(struct slice vhost, void *arg)
+{
+    struct search *s = arg;
+    const struct api_path *p = s->path;
+    const struct topo_queue *q = p->queue.data == NULL ? NULL : topo_queue_find(s->view, vhost, p->queue);
+    const struct topo_exchange *to =
+        p->destination.data == NULL ? NULL : topo_exchange_find(s->view, vhost, p->destination);
+
+    s->nameless = topo_exchange_find(s->view, vhost, SLICE_LIT(""));
+    s->source = p->exchange.data == NULL ? NULL : topo_exchange_find(s->view, vhost, p->exchange);
+    if (p->exchange.data != NULL && s->source == NULL)
+        return;
+    if (q != NULL) {
+        (void)found_default(q, s);
+        topo_bindings_to(s->view, TOPO_TO_QUEUE, q->id, found, s);
+    } else if (to != NULL) {
+        topo_bindings_to(s->view, TOPO_TO_EXCHANGE, to->id, found, s);
+    } else if (p->queue.data != NULL || p->destination.data != NULL) {
+        return;
+    } else if (s->source != NULL && s->source != s->nameless) {
+        (void)search_exchange(s->source, s);
+    } else {
+        topo_each_queue(s->view, vhost, found_default, s);
+        if (s->source == NULL)
+            topo_each_exchange(s->view, vhost, search_exchange, s);
+    }
+}
+
+/* ---- listing ---- */
+
+enum { MADE_A_BLOCK = 1024 };
+
+struct bindings {
+    struct listing listing;
+    const struct topology *view;
+    struct buf blocks; /* pointers to those that were made: the listing borrows its items */
+    struct topo_binding *block;
+    size_t made;
+};
+
+static void fill_binding(struct row *row, const void *item, void *arg)
+{
+    json_object_update_new(row->object, with_key(((struct bindings *)arg)->view, item));
+}
+
+static void add_binding(const struct topo_binding *b, bool stored, void *arg)
+{
+    struct bindings *bs = arg;
+
+    if (!stored) {
+        if (bs->made % MADE_A_BLOCK == 0) {
+            bs->block = mem_calloc(MADE_A_BLOCK, sizeof(*bs->block));
+            buf_put(&bs->blocks, &bs->block, sizeof(void *));
+        }
+        b = memcpy(&bs->block[bs->made++ % MADE_A_BLOCK], b, sizeof(*b));
+    }
+    listing_add(&bs->listing, b->routing_key, b);
+}
+
+void api_bindings(struct api_request *r)
+{
+    struct bindings bs = {0};
+
+    if (listing_begin(&bs.listing, r, fill_binding, &bs)) {
+        bs.view = api_pin(r);
+        api_each_vhost(r, bs.view, search_vhost,
+                       &(struct search){.view = bs.view, .path = &r->path, .fn = add_binding, .arg = &bs});
+        listing_write(&bs.listing);
+        api_unpin(r);
+    }
+    listing_fini(&bs.listing);
+    for (size_t i = 0; i < bs.blocks.len / sizeof(void *); i++)
+        mem_free(((void **)(void *)bs.blocks.data)[i]);
+    buf_fini(&bs.blocks);
+}
+
+/* ---- one binding ---- */
+
+static void put_method(struct buf *out, bool add, const struct api_path *p, struct slice key,
+                       struct slice args)
+{
+    if (p->queue.data != NULL && add)
+        amqp_put_queue_bind(out, AMQP_VISIT_CHANNEL,
+                            &(struct amqp_queue_bind){0, p->queue, p->exchange, key, false, args});
+    else if (p->queue.data != NULL)
+        amqp_put_queue_unbind(out, AMQP_VISIT_CHANNEL,
+                              &(struct amqp_queue_unbind){0, p->queue, p->exchange, key, args});
+    else if (add)
+        amqp_put_exchange_bind(
+            out, AMQP_VISIT_CHANNEL,
+            &(struct amqp_exchange_bind){0, p->destination, p->exchange, key, false, args});
+    else
+        amqp_put_exchange_unbind(
+            out, AMQP_VISIT_CHANNEL,
+            &(struct amqp_exchange_unbind){0, p->destination, p->exchange, key, false, args});
+}
+
+struct by_key {
+    const struct topology *view;
+    const struct api_path *path;
+    json_t *object;
+    struct buf key, unbind;
+};
+
+static void match_key(const struct topo_binding *b, bool stored, void *arg)
+{
+    struct by_key *k = arg;
+
+    (void)stored;
+    buf_clear(&k->key);
+    put_key(&k->key, b->routing_key, b->args);
+    if (k->object != NULL || !slice_eq(buf_slice(&k->key), k->path->key))
+        return;
+    k->object = with_key(k->view, b);
+    put_method(&k->unbind, false, k->path, b->routing_key, b->args);
+}
+
+static struct by_key find_by_key(struct api_request *r)
+{
+    struct by_key k = {.view = api_pin(r), .path = &r->path};
+
+    search_vhost(r->path.vhost, &(struct search){.view = k.view, .path = k.path, .fn = match_key, .arg = &k});
+    api_unpin(r);
+    buf_fini(&k.key);
+    return k;
+}
+
+void api_binding_get(struct api_request *r)
+{
+    struct by_key k = find_by_key(r);
+
+    api_answer_row(r, k.object);
+    buf_fini(&k.unbind);
+}
+
+void api_binding_delete(struct api_request *r)
+{
+    struct by_key k = find_by_key(r);
+
+    if (k.object == NULL)
+        api_not_found(r);
+    else if (api_amqp(r, &k.unbind))
+        api_answer(r, 204, NULL);
+    json_decref(k.object);
+}
+
+struct by_meaning {
+    struct slice routing_key;
+    const json_t *given;
+    struct buf *arguments;
+};
+
+/* The same arguments have other bytes when a client wrote them; they must not bind a second time. */
+static void match_meaning(const struct topo_binding *b, bool stored, void *arg)
+{
+    const struct by_meaning *m = arg;
+    json_t *has = slice_eq(b->routing_key, m->routing_key) ? api_table_json(b->args) : NULL;
+
+    (void)stored;
+    if (json_equal(has, m->given)) {
+        buf_clear(m->arguments);
+        buf_put_slice(m->arguments, b->args);
+    }
+    json_decref(has);
+}
+
+bool api_binding_method(struct api_request *r, const struct api_path *ends, const json_t *definition,
+                        struct buf *out, struct buf *ret_key)
+{
+    struct buf arguments = {0};
+    struct by_meaning m = {.given = json_object_get(definition, "arguments"), .arguments = &arguments};
+    bool good =
+        api_is_name(r, ends->exchange) && api_is_name(r, ends->queue) && api_is_name(r, ends->destination) &&
+        api_member_name(r, definition, "routing_key", &m.routing_key) && api_table_of(r, m.given, &arguments);
+
+    if (good && arguments.len != 0) {
+        search_vhost(ends->vhost,
+                     &(struct search){.view = api_pin(r), .path = ends, .fn = match_meaning, .arg = &m});
+        api_unpin(r);
+    }
+    if (good)
+        put_method(out, true, ends, m.routing_key, buf_slice(&arguments));
+    if (good && ret_key != NULL)
+        put_key(ret_key, m.routing_key, buf_slice(&arguments));
+    buf_fini(&arguments);
+    return good;
+}
+
+void api_binding_post(struct api_request *r)
+{
+    struct buf method = {0}, key = {0}, location = {0};
+
+    if (api_binding_method(r, &r->path, r->body, &method, &key) && api_amqp(r, &method)) {
+        const char *last = strrchr(r->call->path, '/') + 1; /* the destination, as it was escaped */
+
+        buf_printf(&location, "%s%s", last, *last == '\0' ? "" : "/");
+        for (size_t i = 0; i < key.len; i++)
+            buf_printf(&location, key.data[i] == '%' || key.data[i] == '+' ? "%%%02X" : "%c", key.data[i]);
+        http_call_put_header(r->call, "Location", buf_slice(&location));
+        api_answer(r, 201, NULL);
+    }
+    buf_fini(&key);
+    buf_fini(&location);
+}

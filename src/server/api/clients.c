@@ -1,0 +1,441 @@
+/* /api/connections, /api/channels and /api/consumers: the censuses of all nodes. Users without the
+ * tag monitoring see their own connections and channels; consumers are seen by vhost. */
+#include <stdio.h>
+
+#include "base/address.h"
+#include "protocols/amqp/census.h"
+#include "server/api/listing.h"
+#include "server/api/reports.h"
+
+enum { NAME_MAX_BYTES = 300 };
+
+/* The records of a consumer, of its channel and of its connection, as far as the item has them. */
+struct client {
+    struct slice connection, channel, consumer;
+};
+
+struct census {
+    struct api_request *request;
+    const struct topology *view;
+    enum amqp_census_depth depth;
+    struct api_reports reports;
+    struct client *clients; /* owned; they point into the reports */
+    size_t count, cap;
+};
+
+static void ask(struct api_request *r, enum api_question kind, enum amqp_census_depth depth,
+                const struct amqp_choice *which, struct slice reason, struct api_reports *ret)
+{
+    struct buf question = {0};
+
+    buf_put_u8(&question, (uint8_t)kind);
+    if (kind == API_ASK_CENSUS)
+        buf_put_u8(&question, (uint8_t)depth);
+    buf_put_lslice(&question, which->name);
+    buf_put_lslice(&question, which->user);
+    buf_put_lslice(&question, reason);
+    api_ask_nodes(r->server, &question, ret);
+}
+
+static bool is_shown(const struct census *c, const struct amqp_seen_connection *seen)
+{
+    const struct api_request *r = c->request;
+
+    if (r->path.vhost.data != NULL && !slice_eq(seen->vhost, r->path.vhost))
+        return false;
+    if (c->depth == AMQP_CENSUS_CONSUMERS)
+        return api_sees(r, c->view, seen->vhost);
+    return (r->tags & API_MONITORING) || slice_eq(seen->user, r->user);
+}
+
+static void read_report(struct census *c, struct slice bytes)
+{
+    struct reader in = reader_of(bytes);
+    struct amqp_census_record record;
+    struct client client = {0};
+    bool shown = false;
+
+    while (amqp_census_next(&in, &record)) {
+        if (record.kind == AMQP_CENSUS_CONNECTIONS) {
+            struct amqp_seen_connection seen;
+
+            amqp_census_connection(client.connection = record.bytes, &seen);
+            shown = is_shown(c, &seen);
+        } else {
+            *(record.kind == AMQP_CENSUS_CHANNELS ? &client.channel : &client.consumer) = record.bytes;
+        }
+        if (!shown || record.kind != MAX_OF(c->depth, (enum amqp_census_depth)AMQP_CENSUS_CONNECTIONS))
+            continue;
+        if (c->count == c->cap) {
+            c->cap = MAX_OF(c->cap * 2, (size_t)16);
+            c->clients = mem_realloc(c->clients, c->cap * sizeof(*c->clients));
+        }
+        c->clients[c->count++] = client;
+    }
+}
+
+/* The view stays pinned until census_end. */
+static void census_take(struct census *c, struct api_request *r, enum amqp_census_depth depth)
+{
+    *c = (struct census){.request = r, .depth = depth};
+    ask(r, API_ASK_CENSUS, depth, &(struct amqp_choice){r->path.connection, r->path.user}, SLICE_NONE,
+        &c->reports);
+    c->view = api_pin(r);
+    for (unsigned i = 0; i < c->reports.count; i++)
+        read_report(c, buf_slice(&c->reports.of[i].bytes));
+}
+
+static void census_end(struct census *c)
+{
+    api_unpin(c->request);
+    api_reports_fini(&c->reports);
+    mem_free(c->clients);
+}
+
+/* ---- rows ---- */
+
+/* Of a channel with `number`, else of the connection. */
+static struct slice name_of(const struct amqp_seen_connection *c, int64_t number, char text[NAME_MAX_BYTES])
+{
+    snprintf(text, NAME_MAX_BYTES, number == 0 ? "%.*s -> %.*s" : "%.*s -> %.*s (%d)", SHOWN(c->peer),
+             SHOWN(c->local), (int)number);
+    return slice_str(text);
+}
+
+static void put_address(struct row *row, struct slice text, const char *host, const char *port)
+{
+    struct address a;
+    char *copy;
+
+    if (!row_wants(row, host) && !row_wants(row, port))
+        return;
+    copy = mem_strdup_slice(text);
+    if (address_parse(copy, &a) == 0 && !a.is_unix) {
+        ROW(row, host, api_text(slice_str(a.host)));
+        ROW_NUMBER(row, port, a.port);
+    }
+    mem_free(copy);
+}
+
+static void put_owner(struct row *row, const struct census *census, const struct amqp_seen_connection *c)
+{
+    ROW(row, "node", api_node_name(census->view, (uint32_t)c->node));
+    ROW(row, "user", api_text(c->user));
+}
+
+static void fill_connection(struct row *row, const void *item, void *arg)
+{
+    struct amqp_seen_connection c;
+    struct amqp_value given;
+    char name[NAME_MAX_BYTES];
+
+    amqp_census_connection(((const struct client *)item)->connection, &c);
+    if (amqp_table_check(c.properties) < 0)
+        c.properties = SLICE_NONE;
+    ROW(row, "name", api_text(name_of(&c, 0, name)));
+    ROW(row, "vhost", api_text(c.vhost));
+    put_owner(row, arg, &c);
+    put_address(row, c.peer, "peer_host", "peer_port");
+    put_address(row, c.local, "host", "port");
+    ROW(row, "state", json_string(c.blocked ? "blocked" : "running"));
+    ROW(row, "type", json_string("network"));
+    ROW(row, "protocol", json_string("AMQP 0-9-1"));
+    ROW(row, "auth_mechanism", api_text(c.mechanism));
+    ROW(row, "ssl", json_boolean(c.tls));
+    ROW(row, "peer_cert_subject",
+        c.certificate.len == 0 ? json_null() : json_sprintf("CN=%.*s", SHOWN(c.certificate)));
+    ROW(row, "client_properties", api_table_json(c.properties));
+    if (amqp_table_find(c.properties, "connection_name", &given) && given.type == 'S')
+        ROW(row, "user_provided_name", api_text(given.bytes));
+    ROW_NUMBER(row, "channels", c.channels);
+    ROW_NUMBER(row, "channel_max", c.channel_max);
+    ROW_NUMBER(row, "frame_max", c.frame_max);
+    ROW_NUMBER(row, "timeout", c.heartbeat_s);
+    ROW_NUMBER(row, "connected_at", c.connected_ms);
+    ROW_NUMBER(row, "recv_oct", c.bytes_in);
+    ROW_NUMBER(row, "send_oct", c.bytes_out);
+    ROW_NUMBER(row, "send_pend", c.bytes_waiting);
+}
+
+/* connection_details of a channel; with its `number`, channel_details of a consumer. */
+static json_t *details_of(const struct census *census, const struct amqp_seen_connection *c, int64_t number)
+{
+    struct row row = {.object = json_object()};
+    char name[NAME_MAX_BYTES];
+
+    ROW(&row, "name", api_text(name_of(c, number, name)));
+    put_address(&row, c->peer, "peer_host", "peer_port");
+    if (number != 0) {
+        ROW(&row, "connection_name", api_text(name_of(c, 0, name)));
+        ROW_NUMBER(&row, "number", number);
+        put_owner(&row, census, c);
+    }
+    return row.object;
+}
+
+static void fill_channel(struct row *row, const void *item, void *arg)
+{
+    const struct client *client = item;
+    struct amqp_seen_connection c;
+    struct amqp_seen_channel ch;
+    char name[NAME_MAX_BYTES];
+
+    amqp_census_connection(client->connection, &c);
+    amqp_census_channel(client->channel, &ch);
+    ROW(row, "name", api_text(name_of(&c, ch.number, name)));
+    ROW(row, "vhost", api_text(c.vhost));
+    put_owner(row, arg, &c);
+    ROW(row, "connection_details", details_of(arg, &c, 0));
+    ROW(row, "state", json_string(ch.closing ? "closing" : "running"));
+    ROW(row, "confirm", json_boolean(ch.confirming));
+    ROW(row, "transactional", json_boolean(ch.transactional));
+    ROW_NUMBER(row, "number", ch.number);
+    ROW_NUMBER(row, "prefetch_count", ch.prefetch);
+    ROW_NUMBER(row, "global_prefetch_count", ch.prefetch_global);
+    ROW_NUMBER(row, "consumer_count", ch.consumers);
+    ROW_NUMBER(row, "messages_unacknowledged", ch.unacked);
+    ROW_NUMBER(row, "messages_uncommitted", ch.tx_publishes);
+    ROW_NUMBER(row, "acks_uncommitted", ch.tx_settles);
+}
+
+static void fill_consumer(struct row *row, const void *item, void *arg)
+{
+    const struct client *client = item;
+    const struct census *census = arg;
+    struct amqp_seen_connection c;
+    struct amqp_seen_channel ch;
+    struct amqp_seen_consumer s;
+    const struct topo_queue *q;
+    struct amqp_value single;
+
+    amqp_census_connection(client->connection, &c);
+    amqp_census_channel(client->channel, &ch);
+    amqp_census_consumer(client->consumer, &s);
+    q = topo_queue_by_id(census->view, (uint64_t)s.queue_id);
+    ROW(row, "consumer_tag", api_text(s.tag));
+    ROW(row, "queue",
+        json_pack("{s:o, s:o}", "name", api_text(q == NULL ? SLICE_NONE : q->name), "vhost",
+                  api_text(c.vhost)));
+    ROW(row, "channel_details", details_of(census, &c, ch.number));
+    ROW(row, "ack_required", json_boolean(!s.no_ack));
+    ROW(row, "exclusive", json_boolean(s.exclusive));
+    ROW(row, "arguments",
+        s.priority == 0 ? json_object() : json_pack("{s:I}", "x-priority", (json_int_t)s.priority));
+    ROW_NUMBER(row, "prefetch_count", s.prefetch);
+    /* Whose turn it is among single active consumers, only the queue knows. */
+    if (q != NULL && !(amqp_table_find(q->args, "x-single-active-consumer", &single) && single.i != 0)) {
+        ROW(row, "active", json_true());
+        ROW(row, "activity_status", json_string("up"));
+    }
+}
+
+static json_t *object_of(struct census *c, listing_fill *fill, const struct client *client)
+{
+    struct row row = {.object = json_object()};
+
+    fill(&row, client, c);
+    return row.object;
+}
+
+static struct slice name_of_client(const struct client *client, char text[NAME_MAX_BYTES])
+{
+    struct amqp_seen_connection c;
+    struct amqp_seen_channel ch;
+
+    amqp_census_connection(client->connection, &c);
+    amqp_census_channel(client->channel, &ch);
+    return name_of(&c, ch.number, text);
+}
+
+/* ---- lists ---- */
+
+static void list(struct api_request *r, enum amqp_census_depth depth, listing_fill *fill)
+{
+    char name[NAME_MAX_BYTES];
+    struct listing l;
+    struct census c;
+
+    if (listing_begin(&l, r, fill, &c)) {
+        census_take(&c, r, depth);
+        for (size_t i = 0; i < c.count; i++)
+            listing_add(&l, l.name.len == 0 ? SLICE_NONE : name_of_client(&c.clients[i], name),
+                        &c.clients[i]);
+        listing_write(&l);
+        census_end(&c);
+    }
+    listing_fini(&l);
+}
+
+void api_connections(struct api_request *r)
+{
+    list(r, AMQP_CENSUS_CONNECTIONS, fill_connection);
+}
+
+void api_channels(struct api_request *r)
+{
+    list(r, AMQP_CENSUS_CHANNELS, fill_channel);
+}
+
+void api_consumers(struct api_request *r)
+{
+    list(r, AMQP_CENSUS_CONSUMERS, fill_consumer);
+}
+
+/* Those of a queue, or with id 0 of the channel with this name. */
+static json_t *consumers_of(struct api_request *r, uint64_t queue_id, struct slice channel)
+{
+    json_t *rows = json_array();
+    char name[NAME_MAX_BYTES];
+    struct census c;
+
+    census_take(&c, r, AMQP_CENSUS_CONSUMERS);
+    for (size_t i = 0; i < c.count; i++) {
+        struct amqp_seen_consumer s;
+
+        amqp_census_consumer(c.clients[i].consumer, &s);
+        if (queue_id != 0 ? (uint64_t)s.queue_id == queue_id
+                          : slice_eq(channel, name_of_client(&c.clients[i], name)))
+            json_array_append_new(rows, object_of(&c, fill_consumer, &c.clients[i]));
+    }
+    census_end(&c);
+    return rows;
+}
+
+json_t *api_consumers_of(struct api_request *r, uint64_t queue_id)
+{
+    return consumers_of(r, queue_id, SLICE_NONE);
+}
+
+void api_count_clients(struct api_request *r, json_t *totals)
+{
+    json_int_t channels = 0, consumers = 0;
+    struct census c;
+
+    census_take(&c, r, AMQP_CENSUS_COUNTS);
+    for (size_t i = 0; i < c.count; i++) {
+        struct amqp_seen_connection seen;
+
+        amqp_census_connection(c.clients[i].connection, &seen);
+        channels += seen.channels;
+        consumers += seen.consumers;
+    }
+    if (c.reports.whole)
+        json_object_update_new(totals, json_pack("{s:I, s:I, s:I}", "connections", (json_int_t)c.count,
+                                                 "channels", channels, "consumers", consumers));
+    census_end(&c);
+}
+
+/* ---- single ones ---- */
+
+static json_t *find(struct api_request *r, enum amqp_census_depth depth, listing_fill *fill,
+                    struct slice name)
+{
+    char text[NAME_MAX_BYTES];
+    json_t *object = NULL;
+    struct census c;
+
+    census_take(&c, r, depth);
+    for (size_t i = 0; i < c.count && object == NULL; i++)
+        if (slice_eq(name, name_of_client(&c.clients[i], text)))
+            object = object_of(&c, fill, &c.clients[i]);
+    census_end(&c);
+    return object;
+}
+
+void api_connection_get(struct api_request *r)
+{
+    api_answer_row(r, find(r, AMQP_CENSUS_CONNECTIONS, fill_connection, r->path.connection));
+}
+
+void api_channel_get(struct api_request *r)
+{
+    const uint8_t *blank = memrchr(r->path.name.data, ' ', r->path.name.len);
+    json_t *channel;
+
+    r->path.connection = slice_of(r->path.name.data, blank == NULL ? 0 : (size_t)(blank - r->path.name.data));
+    channel = find(r, AMQP_CENSUS_CHANNELS, fill_channel, r->path.name);
+    if (channel != NULL)
+        json_object_set_new(channel, "consumer_details", consumers_of(r, 0, r->path.name));
+    api_answer_row(r, channel);
+}
+
+/* Whose connections may be closed; false: none. An empty name in the path must not stand for all. */
+static bool choose_to_close(struct api_request *r, struct amqp_choice *ret)
+{
+    json_t *connection = NULL;
+    bool own;
+
+    *ret = (struct amqp_choice){r->path.connection, r->path.user};
+    if (ret->name.len + ret->user.len == 0)
+        return api_not_found(r);
+    if (r->tags & API_ADMINISTRATOR)
+        return true;
+    if (ret->name.len != 0 && (connection = find(r, AMQP_CENSUS_COUNTS, fill_connection, ret->name)) == NULL)
+        return api_not_found(r);
+    own = slice_eq(r->user, connection != NULL ? api_slice(json_object_get(connection, "user")) : ret->user);
+    json_decref(connection);
+    ret->user = r->user;
+    return own || api_refuse(r, "User not authorised to access object");
+}
+
+void api_connections_close(struct api_request *r)
+{
+    struct slice reason = http_call_header(r->call, "X-Reason");
+    struct audit_who who = api_who(r);
+    struct api_reports reports;
+    struct amqp_choice which;
+    uint64_t closed = 0;
+
+    if (!choose_to_close(r, &which))
+        return;
+    ask(r, API_ASK_CLOSE, AMQP_CENSUS_COUNTS, &which,
+        reason.len != 0 ? reason : SLICE_LIT("Closed via management plugin"), &reports);
+    for (unsigned i = 0; i < reports.count; i++) {
+        struct reader in = reader_of(buf_slice(&reports.of[i].bytes));
+
+        closed += reader_uvarint(&in);
+    }
+    if (closed != 0)
+        audit_verb(&who, "connection.close", which.name.len != 0 ? which.name : which.user, 0);
+    if (!reports.whole && (closed == 0 || which.name.len == 0))
+        api_fail(r, 503, "service_unavailable", "a node does not answer: its connections may still be open");
+    else if (closed == 0 && which.name.len != 0)
+        api_not_found(r);
+    else
+        api_answer(r, 204, NULL);
+    api_reports_fini(&reports);
+}
+
+/* ---- gomsgctl consumers ---- */
+
+static json_t *flat_row(json_t *consumer)
+{
+    json_t *queue = json_object_get(consumer, "queue"),
+           *channel = json_object_get(consumer, "channel_details");
+    json_t *row = json_pack(
+        "{s:O, s:O, s:O, s:O, s:O, s:O, s:O, s:s}", "vhost", json_object_get(queue, "vhost"), "queue",
+        json_object_get(queue, "name"), "tag", json_object_get(consumer, "consumer_tag"), "user",
+        json_object_get(channel, "user"), "node", json_object_get(channel, "node"), "channel",
+        json_object_get(channel, "name"), "prefetch", json_object_get(consumer, "prefetch_count"), "acks",
+        json_is_true(json_object_get(consumer, "ack_required")) ? "yes" : "no");
+
+    json_decref(consumer);
+    return row;
+}
+
+json_t *admin_consumers(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    struct api_request r = {.server = s, .path.vhost = argc > 0 ? argv[0] : SLICE_NONE};
+    json_t *rows = NULL;
+    struct census c;
+
+    census_take(&c, &r, AMQP_CENSUS_CONSUMERS);
+    if (argc > 0 && topo_vhost_find(c.view, argv[0]) == NULL)
+        buf_put_str(why, "no such virtual host");
+    else
+        rows = json_array();
+    for (size_t i = 0; rows != NULL && i < c.count; i++)
+        json_array_append_new(rows, flat_row(object_of(&c, fill_consumer, &c.clients[i])));
+    census_end(&c);
+    return rows;
+}

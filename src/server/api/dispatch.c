@@ -1,0 +1,317 @@
+/* From a request's head to its handler: the route, the login, the tags, the vhost, the body. */
+#include <netinet/in.h>
+
+#include "base/budget.h"
+#include "server/api/request.h"
+
+enum { WORDS_MAX = 8, BODY_MAX = 1 << 20, LONG_BODY_MAX = 32 << 20, PARSED_A_BYTE = 8 };
+
+/* OBSERVER is MANAGEMENT, but monitoring does in the place of being let into the vhost. */
+enum who { ANYBODY, MANAGEMENT, OBSERVER, POLICYMAKER, MONITORING, ADMINISTRATOR };
+
+static const struct {
+    unsigned tag;
+    const char *refusal;
+} needs[] = {
+    [MANAGEMENT] = {API_MANAGEMENT, "Not management user"},
+    [OBSERVER] = {API_MANAGEMENT, "Not management user"},
+    [POLICYMAKER] = {API_POLICYMAKER, "User not authorised to access object"},
+    [MONITORING] = {API_MONITORING, "Not monitor user"},
+    [ADMINISTRATOR] = {API_ADMINISTRATOR, "Not administrator user"},
+};
+
+static const struct route {
+    const char *method, *path;
+    enum who who;
+    void (*handler)(struct api_request *r);
+} routes[] = {
+#define ROUTE(method, path, who, handler) {#method, path, who, api_##handler},
+#include "server/api/routes.def"
+#undef ROUTE
+};
+
+/* What api_admit leaves for api_serve. */
+struct admitted {
+    const struct route *route;
+    struct api_path path;
+    struct login_proved login;
+    unsigned tags;
+    struct slice words[WORDS_MAX];
+    unsigned word_count; /* above WORDS_MAX: no route has so many */
+    uint8_t bytes[];     /* of the words */
+};
+
+/* ---- routes ---- */
+
+static struct admitted *split(const char *path)
+{
+    struct admitted *a = mem_zalloc(sizeof(*a) + strlen(path) + 1);
+    struct buf bytes = {a->bytes, 0, strlen(path) + 1};
+
+    while (path[0] == '/' && path[1] != '\0' && a->word_count <= WORDS_MAX) {
+        size_t len = strcspn(++path, "/"), before = bytes.len;
+
+        http_put_decoded(&bytes, slice_of(path, len));
+        if (a->word_count < WORDS_MAX)
+            a->words[a->word_count] = slice_of(a->bytes + before, bytes.len - before);
+        a->word_count++;
+        path += len;
+    }
+    return a;
+}
+
+static void name_word(struct api_path *p, struct slice member, struct slice word)
+{
+    static const struct {
+        const char *name;
+        size_t at;
+    } members[] = {
+#define MEMBER(name) {":" #name, offsetof(struct api_path, name)}
+        MEMBER(vhost),     MEMBER(user), MEMBER(name),     MEMBER(queue),       MEMBER(connection),
+        MEMBER(component), MEMBER(key),  MEMBER(exchange), MEMBER(destination),
+#undef MEMBER
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(members); i++) {
+        struct slice *slot = (struct slice *)(void *)((char *)p + members[i].at);
+
+        if (!slice_eq(member, slice_str(members[i].name)))
+            continue;
+        *slot = word;
+        if ((slot == &p->exchange || slot == &p->destination) && slice_eq(word, SLICE_LIT("amq.default")))
+            slot->len = 0;
+    }
+}
+
+static bool fits(const struct route *route, const struct admitted *a, struct api_path *ret)
+{
+    const char *at = route->path;
+    unsigned i = 0;
+
+    *ret = (struct api_path){0};
+    for (; *at == '/' && i < MIN_OF(a->word_count, (unsigned)WORDS_MAX); i++) {
+        struct slice word = slice_of(at + 1, strcspn(at + 1, "/#"));
+
+        if (word.data[0] == ':')
+            name_word(ret, word, a->words[i]);
+        else if (!slice_eq(word, a->words[i]))
+            return false;
+        at += 1 + word.len;
+    }
+    if (*at == '#') {
+        ret->component = slice_str(at + 1);
+        ret->in_own_form = true;
+    }
+    return *at != '/' && i == a->word_count;
+}
+
+static bool find_route(struct api_request *r, struct admitted *a)
+{
+    const char *method = api_is(r, "HEAD") ? "GET" : r->call->method;
+    struct buf allow = {0};
+
+    for (const struct route *route = routes; route < routes + ARRAY_LEN(routes); route++) {
+        if (!fits(route, a, &a->path))
+            continue;
+        if (strcmp(route->method, method) == 0) {
+            a->route = route;
+            break;
+        }
+        buf_printf(&allow, "%s%s, ", strcmp(route->method, "GET") == 0 ? "HEAD, " : "", route->method);
+    }
+    if (a->route == NULL && allow.len == 0) {
+        api_not_found(r);
+    } else if (a->route == NULL) {
+        buf_put_str(&allow, "OPTIONS");
+        http_call_put_header(r->call, "Allow", buf_slice(&allow));
+        api_answer(r, api_is(r, "OPTIONS") ? 200 : 405, NULL);
+    }
+    buf_fini(&allow);
+    return a->route != NULL;
+}
+
+/* ---- who asks ---- */
+
+/* guest with the password that everybody knows monitors, as with gomsgctl (topo_user_rights). */
+static unsigned tags_of(const struct topo_user *u, enum topo_rights rights)
+{
+    if (u == NULL)
+        return 0;
+    if (rights == TOPO_ADMINISTERS)
+        return API_MANAGEMENT | API_POLICYMAKER | API_MONITORING | API_ADMINISTRATOR;
+    return (rights == TOPO_MONITORS ? API_MANAGEMENT | API_MONITORING : 0) |
+           (topo_user_has_tag(u, "policymaker") ? API_MANAGEMENT | API_POLICYMAKER : 0) |
+           (topo_user_has_tag(u, "management") ? API_MANAGEMENT : 0);
+}
+
+static bool log_in(struct api_request *r, struct admitted *a)
+{
+    const struct http_call *call = r->call;
+    const struct topo_user *u;
+    bool held_back;
+
+    switch (logins_prove(r->server->logins, call->peer, call->from_loopback, call->user, call->password,
+                         &a->login)) {
+    case LOGIN_OK:
+        break;
+    case LOGIN_WAIT:
+        return api_fail(r, 429, "too_many_requests", "too many logins from this address have failed");
+    default:
+        /* With wrong credentials RabbitMQ asks for none, so that a page is not covered by a dialog. */
+        if (call->user.data == NULL)
+            http_call_put_header(r->call, "WWW-Authenticate",
+                                 SLICE_LIT("Basic realm=\"RabbitMQ Management\""));
+        return api_fail(r, 401, "not_authorized", "Not_Authorized");
+    }
+    r->user = slice_str(a->login.user);
+    u = topo_user_find(api_pin(r), r->user);
+    a->tags = tags_of(u, a->login.rights);
+    held_back = u != NULL && topo_tags_administer(u->tags);
+    api_unpin(r);
+    if (a->tags & needs[a->route->who].tag)
+        return true;
+    if (held_back)
+        return api_refuse(r, "Not administrator user: guest needs another password for this "
+                             "(gomsgctl user password guest)");
+    return api_refuse(r, needs[a->tags == 0 ? MANAGEMENT : a->route->who].refusal);
+}
+
+/* A browser sends the credentials that it remembers with the forms of any page. */
+static bool is_from_foreign_page(const struct api_request *r)
+{
+    struct slice site = http_call_header(r->call, "Sec-Fetch-Site");
+
+    return !api_is(r, "GET") && (slice_ieq(site, "cross-site") || slice_ieq(site, "same-site"));
+}
+
+static bool admit(struct api_request *r, struct admitted *a)
+{
+    if (!find_route(r, a))
+        return false;
+    r->route = a->route->path;
+    if (__atomic_load_n(&r->server->state, __ATOMIC_ACQUIRE) != SERVER_READY)
+        return api_fail(r, 503, "service_unavailable", "the node does not serve yet, or no longer");
+    if (a->route->who != ANYBODY && !log_in(r, a))
+        return false;
+    if (is_from_foreign_page(r))
+        return api_refuse(r, "Pages of other sites may not change anything");
+    r->call->body_max = a->route->handler == api_definitions_post || a->route->handler == api_publish
+                            ? LONG_BODY_MAX
+                            : BODY_MAX;
+    return true;
+}
+
+bool api_admit(void *arg, struct http_call *call)
+{
+    struct api_request r = {.server = arg, .call = call};
+    bool admitted;
+
+    call->context = split(call->path);
+    admitted = admit(&r, call->context);
+    buf_fini(&r.reason);
+    return admitted;
+}
+
+/* ---- serving ---- */
+
+static void read_host(const struct sockaddr_storage *address, uint8_t ret[16])
+{
+    static const uint8_t loopback[16] = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1};
+
+    memcpy(ret, loopback, 16);
+    if (address->ss_family == AF_INET)
+        memcpy(ret + 12, &((const struct sockaddr_in *)address)->sin_addr, 4);
+    else if (address->ss_family == AF_INET6)
+        memcpy(ret, &((const struct sockaddr_in6 *)address)->sin6_addr, 16);
+}
+
+static bool may_enter(struct api_request *r, enum who who)
+{
+    const struct topology *v;
+    bool exists, allowed;
+
+    if (r->path.vhost.data == NULL || r->path.user.data != NULL)
+        return true;
+    v = api_pin(r);
+    exists = topo_vhost_find(v, r->path.vhost) != NULL;
+    allowed = api_sees(r, v, r->path.vhost) || (who == OBSERVER && (r->tags & API_MONITORING));
+    api_unpin(r);
+    if (!exists)
+        return api_is(r, "PUT") || api_is(r, "POST") ? api_fail(r, 404, "not_found", "vhost_not_found")
+                                                     : api_not_found(r);
+    return allowed || api_refuse(r, "User not authorised to access virtual host");
+}
+
+/* A form's upload (RFC 7578): the part that is named "file". Any other body is itself. */
+static struct slice uploaded(const struct http_call *call)
+{
+    struct slice type = http_call_header(call, "Content-Type"), body = buf_slice(&call->body);
+    const uint8_t *end = body.data + body.len, *line, *part, *next;
+
+    if (!slice_glob(SLICE_LIT("multipart/form-data*"), type, true))
+        return body;
+    line = memchr(body.data, '\r', body.len);
+    part = memmem(body.data, body.len, "; name=\"file\"", 13);
+    part = part == NULL ? NULL : memmem(part, (size_t)(end - part), "\r\n\r\n", 4);
+    if (line == NULL || part == NULL)
+        return body;
+    next = memmem(part, (size_t)(end - part), body.data, (size_t)(line - body.data));
+    return next == NULL ? body : slice_of(part, (size_t)(next - part));
+}
+
+static bool read_body(struct api_request *r, struct slice text)
+{
+    if (text.len > BUDGET_LARGE && !budget_claim(text.len * PARSED_A_BYTE))
+        return api_fail(r, 503, "service_unavailable", "there is no memory for the request now");
+    r->body =
+        text.len == 0 ? json_object() : json_loadb((const char *)text.data, text.len, JSON_ALLOW_NUL, NULL);
+    return json_is_object(r->body) || api_bad(r, "not_json");
+}
+
+static void request_fini(struct api_request *r)
+{
+    access_rights_free(r->rights);
+    json_decref(r->body);
+    buf_fini(&r->reason);
+}
+
+void api_serve(void *arg, struct http_call *call)
+{
+    const struct admitted *a = call->context;
+    struct api_request r = {.server = arg,
+                            .call = call,
+                            .route = a->route->path,
+                            .path = a->path,
+                            .user = slice_str(a->login.user),
+                            .tags = a->tags};
+
+    read_host(&call->address, r.host);
+    if (!(r.tags & API_ADMINISTRATOR)) {
+        r.rights = access_rights_new(api_pin(&r), r.user);
+        api_unpin(&r);
+    }
+    if (may_enter(&r, a->route->who) && read_body(&r, call->body.len == 0 ? SLICE_NONE : uploaded(call)))
+        a->route->handler(&r);
+    CHECK(call->status != 0);
+    request_fini(&r);
+}
+
+json_t *api_run_verb(struct server *s, void (*handler)(struct api_request *r), struct slice vhost,
+                     struct slice body, struct buf *why)
+{
+    struct http_call call = {.method = "GET"};
+    struct api_request r = {.server = s, .call = &call, .path.vhost = vhost, .tags = ~0u};
+    json_t *text = NULL;
+
+    if (!may_enter(&r, ADMINISTRATOR))
+        buf_put_str(why, "no such virtual host");
+    else if (read_body(&r, body))
+        handler(&r);
+    if (!api_has_failed(&r))
+        text = api_text(buf_slice(&call.out));
+    else if (why->len == 0)
+        buf_put_slice(why, buf_slice(&r.reason));
+    request_fini(&r);
+    http_call_fini(&call);
+    return text;
+}

@@ -1,0 +1,115 @@
+/* /api/exchanges. */
+#include "protocols/amqp/policy.h"
+#include "server/api/listing.h"
+
+struct exchanges {
+    struct listing listing;
+    const struct topology *view;
+};
+
+static void fill_exchange(struct row *row, const void *item, void *arg)
+{
+    const struct topo_exchange *x = item;
+    const struct exchanges *xs = arg;
+
+    ROW(row, "name", api_text(x->name));
+    ROW(row, "vhost", api_text(x->vhost));
+    ROW(row, "type", json_string(topo_exchange_type_name(x->type)));
+    ROW(row, "durable", json_boolean(x->durable));
+    ROW(row, "auto_delete", json_boolean(x->auto_delete));
+    ROW(row, "internal", json_boolean(x->internal));
+    ROW(row, "arguments", api_table_json(x->args));
+    if (row_wants(row, "policy")) {
+        struct policies p = amqp_exchange_policies(xs->view, x);
+
+        if (p.policy != NULL)
+            ROW(row, "policy", api_text(p.policy->name));
+    }
+}
+
+static bool add_exchange(const struct topo_exchange *x, void *arg)
+{
+    listing_add(arg, x->name, x);
+    return true;
+}
+
+static void add_vhost(struct slice vhost, void *arg)
+{
+    struct exchanges *xs = arg;
+
+    topo_each_exchange(xs->view, vhost, add_exchange, &xs->listing);
+}
+
+void api_exchanges(struct api_request *r)
+{
+    struct exchanges xs;
+
+    if (listing_begin(&xs.listing, r, fill_exchange, &xs)) {
+        xs.view = api_pin(r);
+        api_each_vhost(r, xs.view, add_vhost, &xs);
+        listing_write(&xs.listing);
+        api_unpin(r);
+    }
+    listing_fini(&xs.listing);
+}
+
+void api_exchange_get(struct api_request *r)
+{
+    struct exchanges xs = {.view = api_pin(r)};
+    const struct topo_exchange *x = topo_exchange_find(xs.view, r->path.vhost, r->path.exchange);
+    struct row row = {.object = x == NULL ? NULL : json_object()};
+
+    if (x != NULL)
+        fill_exchange(&row, x, &xs);
+    api_unpin(r);
+    api_answer_row(r, row.object);
+}
+
+bool api_exchange_exists(struct api_request *r)
+{
+    bool exists = topo_exchange_find(api_pin(r), r->path.vhost, r->path.exchange) != NULL;
+
+    api_unpin(r);
+    return exists;
+}
+
+bool api_exchange_method(struct api_request *r, struct slice name, const json_t *definition, struct buf *out)
+{
+    struct amqp_exchange_declare m = {.exchange = name, .type = SLICE_LIT("direct")};
+    struct buf arguments = {0};
+    bool good = api_is_name(r, name) && api_member_name(r, definition, "type", &m.type) &&
+                api_member_flag(r, definition, "durable", &m.durable) &&
+                api_member_flag(r, definition, "auto_delete", &m.auto_delete) &&
+                api_member_flag(r, definition, "internal", &m.internal) &&
+                api_table_of(r, json_object_get(definition, "arguments"), &arguments);
+
+    m.arguments = buf_slice(&arguments);
+    if (good)
+        amqp_put_exchange_declare(out, AMQP_VISIT_CHANNEL, &m);
+    buf_fini(&arguments);
+    return good;
+}
+
+void api_exchange_put(struct api_request *r)
+{
+    bool existed = api_exchange_exists(r);
+    struct buf method = {0};
+
+    if (api_exchange_method(r, r->path.exchange, r->body, &method) && api_amqp(r, &method))
+        api_answer_put(r, existed);
+}
+
+void api_exchange_delete(struct api_request *r)
+{
+    struct buf method = {0};
+
+    if (!api_exchange_exists(r)) {
+        api_not_found(r);
+        return;
+    }
+    amqp_put_exchange_delete(
+        &method, AMQP_VISIT_CHANNEL,
+        &(struct amqp_exchange_delete){.exchange = r->path.exchange, .if_unused = api_flag(r, "if-unused")});
+    if (api_amqp(r, &method))
+        api_answer(r, 204, NULL);
+}

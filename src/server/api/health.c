@@ -1,0 +1,220 @@
+/* /api/health/checks and /api/aliveness-test: 200 with {"status":"ok"}, or 503 with the reason. */
+#include "base/clock.h"
+#include "io/tls.h"
+#include "server/api/reports.h"
+
+/* `failure` NULL: it passes. Takes `more`, which may be NULL. */
+static void verdict(struct api_request *r, const char *failure, json_t *more)
+{
+    json_t *body = json_pack("{s:s, s:s*}", "status", failure == NULL ? "ok" : "failed", "reason", failure);
+
+    json_object_update_new(body, more);
+    api_answer(r, failure == NULL ? 200 : 503, body);
+}
+
+static const char *why_not_serving(const struct api_request *r)
+{
+    return server_has_majority(r->server) ? NULL : "this node hears no majority of the cluster";
+}
+
+void api_check_serves(struct api_request *r)
+{
+    verdict(r, why_not_serving(r), NULL);
+}
+
+void api_check_in_service(struct api_request *r)
+{
+    const struct topo_node *n = topo_node_find(api_pin(r), topology_node_id(r->server->topology));
+    bool drained = n != NULL && n->drain != TOPO_DRAIN_NONE;
+
+    api_unpin(r);
+    verdict(r, drained ? "this node is drained" : why_not_serving(r), NULL);
+}
+
+/* A worker answers an AMQP method in the vhost. Nothing is declared, as in RabbitMQ 4. */
+void api_aliveness(struct api_request *r)
+{
+    struct buf method = {0};
+
+    amqp_put_basic_qos(&method, AMQP_VISIT_CHANNEL, &(struct amqp_basic_qos){0});
+    if (api_amqp(r, &method))
+        api_check_serves(r);
+}
+
+/* ---- alarms ---- */
+
+static void judge_alarms(struct api_request *r, json_t *nodes, const char *failure)
+{
+    static const char *const resources[][2] = {{"mem_alarm", "memory"}, {"disk_free_alarm", "disk"}};
+    json_t *alarms = json_array();
+
+    for (size_t i = 0; i < json_array_size(nodes); i++)
+        for (size_t k = 0; k < ARRAY_LEN(resources); k++)
+            if (json_is_true(json_object_get(json_array_get(nodes, i), resources[k][0])))
+                json_array_append_new(alarms, json_pack("{s:O, s:s}", "node",
+                                                        json_object_get(json_array_get(nodes, i), "name"),
+                                                        "resource", resources[k][1]));
+    if (json_array_size(alarms) == 0)
+        verdict(r, NULL, NULL);
+    else
+        verdict(r, failure, json_pack("{s:O}", "alarms", alarms));
+    json_decref(alarms);
+    json_decref(nodes);
+}
+
+void api_check_alarms(struct api_request *r)
+{
+    bool whole;
+
+    judge_alarms(r, api_nodes_facts(r->server, &whole), "There are alarms in effect in the cluster");
+}
+
+void api_check_local_alarms(struct api_request *r)
+{
+    json_t *facts = api_node_facts(r->server);
+
+    json_object_set_new(facts, "name", api_node_name(api_pin(r), topology_node_id(r->server->topology)));
+    api_unpin(r);
+    judge_alarms(r, json_pack("[o]", facts), "There are alarms in effect on the node");
+}
+
+/* ---- listeners ---- */
+
+/* That member of each of this node's listeners. */
+static json_t *of_listeners(struct api_request *r, const char *member)
+{
+    json_t *facts = api_node_facts(r->server), *listeners = json_object_get(facts, "listeners");
+    json_t *list = json_array();
+
+    for (size_t i = 0; i < json_array_size(listeners); i++)
+        json_array_append(list, json_object_get(json_array_get(listeners, i), member));
+    json_decref(facts);
+    return list;
+}
+
+void api_check_port(struct api_request *r)
+{
+    json_t *ports;
+    int64_t port;
+    bool found = false;
+
+    if (!slice_to_i64(r->path.name, &port)) {
+        api_bad(r, "Invalid port");
+        return;
+    }
+    ports = of_listeners(r, "port");
+    for (size_t i = 0; i < json_array_size(ports); i++)
+        found = found || json_integer_value(json_array_get(ports, i)) == port;
+    if (found)
+        verdict(r, NULL, json_pack("{s:I}", "port", (json_int_t)port));
+    else
+        verdict(r, "No active listener",
+                json_pack("{s:I, s:O}", "missing", (json_int_t)port, "ports", ports));
+    json_decref(ports);
+}
+
+static bool listens(const json_t *protocols, struct slice asked)
+{
+    static const char *const others[][2] = {
+        {"amqp091", "amqp"}, {"amqp0-9-1", "amqp"}, {"amqps", "amqp/ssl"}};
+
+    for (size_t i = 0; i < ARRAY_LEN(others); i++)
+        if (slice_ieq(asked, others[i][0]))
+            asked = slice_str(others[i][1]);
+    for (size_t i = 0; i < json_array_size(protocols); i++)
+        if (slice_ieq(asked, json_string_value(json_array_get(protocols, i))))
+            return true;
+    return false;
+}
+
+void api_check_protocol(struct api_request *r)
+{
+    json_t *text = api_text(r->path.name), *asked = api_tags_of(text), *missing = json_array();
+    json_t *protocols = of_listeners(r, "protocol"), *more = json_pack("{s:o}", "protocols", protocols);
+
+    for (size_t i = 0; i < json_array_size(asked); i++)
+        if (!listens(protocols, api_slice(json_array_get(asked, i))))
+            json_array_append(missing, json_array_get(asked, i));
+    if (json_array_size(missing) != 0)
+        json_object_set(more, "missing", missing);
+    verdict(r, json_array_size(missing) == 0 ? NULL : "No active listener", more);
+    json_decref(text);
+    json_decref(asked);
+    json_decref(missing);
+}
+
+/* ---- certificates ---- */
+
+struct expiring {
+    int64_t before_s;
+    json_t *rows;
+};
+
+static void note_expiring(void *arg, const struct tls_certificate *c)
+{
+    struct expiring *e = arg;
+    char when[CLOCK_TEXT];
+
+    if (c->not_after_s < e->before_s)
+        json_array_append_new(e->rows, json_pack("{s:o, s:s}", "certfile", api_text(slice_str(c->file)),
+                                                 "expires_on", clock_text(c->not_after_s * 1000, when)));
+}
+
+void api_check_certificates(struct api_request *r)
+{
+    static const struct {
+        const char *name;
+        int64_t days;
+    } units[] = {{"days", 1}, {"weeks", 7}, {"months", 30}, {"years", 365}};
+    struct expiring e;
+    int64_t count, days = 0;
+
+    for (size_t i = 0; i < ARRAY_LEN(units); i++)
+        if (slice_ieq(r->path.name, units[i].name))
+            days = units[i].days;
+    if (days == 0) {
+        api_bad(r, "Time unit not recognised. Supported units: days, weeks, months, years.");
+        return;
+    }
+    if (!slice_to_i64(r->path.key, &count) || count < 0 || count > INT32_MAX) {
+        api_bad(r, "Invalid expiration value.");
+        return;
+    }
+    e = (struct expiring){clock_wall_ms() / 1000 + count * days * 86400, json_array()};
+    if (r->server->tls != NULL)
+        tls_each_certificate(r->server->tls, note_expiring, &e);
+    if (json_array_size(e.rows) == 0)
+        verdict(r, NULL, NULL);
+    else
+        verdict(r, "Certificates expiring", json_pack("{s:O}", "expired", e.rows));
+    json_decref(e.rows);
+}
+
+/* ---- may this node be stopped? ---- */
+
+void api_check_quorum_critical(struct api_request *r)
+{
+    uint32_t self = topology_node_id(r->server->topology);
+    const struct topology *v;
+    json_t *critical;
+
+    if (!server_is_clustered(r->server)) {
+        verdict(r, NULL, json_pack("{s:s}", "reason", "single node cluster"));
+        return;
+    }
+    critical = json_array();
+    v = api_pin(r);
+    for (uint32_t i = 0; i < v->total_partitions; i++) {
+        const struct topo_partition *p = topo_partition_at(v, i);
+
+        if (p != NULL && topo_is_insync(p, self) && topo_insync(p).count <= topo_partition_min_insync(v, p))
+            json_array_append_new(critical, json_integer(i));
+    }
+    api_unpin(r);
+    if (json_array_size(critical) == 0)
+        verdict(r, NULL, NULL);
+    else
+        verdict(r, "There are partitions that would lose their quorum if the target node is shut down",
+                json_pack("{s:O}", "partitions", critical));
+    json_decref(critical);
+}

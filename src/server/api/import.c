@@ -1,0 +1,243 @@
+/* POST /api/definitions. As in RabbitMQ an import adds: queues and exchanges that exist stay as they
+ * are, other things are replaced, nothing is deleted. It stops at the first error and keeps what it
+ * did before; so a file may be mended and imported again.
+ *
+ * A change waits for a sync, so many are under way at once: proposals by api_changes_begin, and
+ * declarations on several visits, which take them in turn. */
+#include "cluster/topology/parameter.h"
+#include "server/api/request.h"
+
+enum { VISITS = 32 };
+
+static struct slice text_of(const json_t *item, const char *name)
+{
+    return api_slice(json_object_get(item, name));
+}
+
+static struct slice vhost_of(const struct api_request *r, const json_t *item)
+{
+    return r->path.vhost.data != NULL ? r->path.vhost : text_of(item, "vhost");
+}
+
+static bool vhost_exists(struct api_request *r, struct slice vhost)
+{
+    bool exists = topo_vhost_find(api_pin(r), vhost) != NULL;
+
+    api_unpin(r);
+    if (vhost.data == NULL)
+        return api_bad(r, "the definitions name no virtual host: import them into one");
+    return exists ||
+           api_bad(r, "Please create virtual host \"%.*s\" prior to importing definitions.", SHOWN(vhost));
+}
+
+static bool goes_on(struct api_request *r)
+{
+    return __atomic_load_n(&r->server->state, __ATOMIC_ACQUIRE) == SERVER_READY
+               ? !api_has_failed(r)
+               : api_fail(r, 503, "service_unavailable", "the node is stopping");
+}
+
+/* ---- what is proposed ---- */
+
+static bool import_user(struct api_request *r, const json_t *item)
+{
+    return api_put_user(r, text_of(item, "name"), item);
+}
+
+static bool import_vhost(struct api_request *r, const json_t *item)
+{
+    return api_put_vhost(r, text_of(item, "name"), item);
+}
+
+static bool import_permission(struct api_request *r, const json_t *item)
+{
+    return vhost_exists(r, vhost_of(r, item)) &&
+           api_put_permission(r, vhost_of(r, item), text_of(item, "user"), item);
+}
+
+static bool import_topic_permission(struct api_request *r, const json_t *item)
+{
+    return vhost_exists(r, vhost_of(r, item)) &&
+           api_put_topic_permission(r, vhost_of(r, item), text_of(item, "user"), item);
+}
+
+static bool import_global(struct api_request *r, const json_t *item)
+{
+    return slice_eq(text_of(item, "name"), SLICE_LIT("internal_cluster_id")) || /* another cluster's */
+           api_put_parameter(r, PARAMETER_GLOBAL, SLICE_LIT(""), text_of(item, "name"),
+                             json_object_get(item, "value"));
+}
+
+static bool import_parameter(struct api_request *r, const json_t *item)
+{
+    struct slice component = text_of(item, "component");
+
+    if (!parameter_is_listed(component) && !slice_eq(component, PARAMETER_POLICY))
+        return api_bad(r, "Validation failed\n\ncomponent %.*s not found\n", SHOWN(component));
+    return vhost_exists(r, vhost_of(r, item)) &&
+           api_put_parameter(r, component, vhost_of(r, item), text_of(item, "name"),
+                             json_object_get(item, "value"));
+}
+
+static bool import_policy(struct api_request *r, const json_t *item)
+{
+    return vhost_exists(r, vhost_of(r, item)) &&
+           api_put_policy(r, PARAMETER_POLICY, vhost_of(r, item), text_of(item, "name"), item);
+}
+
+/* ---- what is declared: each appends its method, or none when there is nothing to do ---- */
+
+static bool declare_queue(struct api_request *r, struct slice vhost, const json_t *item, struct buf *out)
+{
+    struct slice name = text_of(item, "name");
+    bool exists = topo_queue_find(api_pin(r), vhost, name) != NULL;
+
+    api_unpin(r);
+    return exists || api_is_reserved(name) || api_queue_method(r, name, item, out);
+}
+
+static bool declare_exchange(struct api_request *r, struct slice vhost, const json_t *item, struct buf *out)
+{
+    struct slice name = text_of(item, "name");
+    bool exists = topo_exchange_find(api_pin(r), vhost, name) != NULL;
+
+    api_unpin(r);
+    return api_require(r, item, "name") &&
+           (exists || api_is_reserved(name) || api_exchange_method(r, name, item, out));
+}
+
+/* Queues that the server named, and exchanges of RabbitMQ's own such as amq.rabbitmq.log, are not
+ * imported: nor are their bindings. */
+static bool declare_binding(struct api_request *r, struct slice vhost, const json_t *item, struct buf *out)
+{
+    struct api_path ends = {.vhost = vhost, .exchange = text_of(item, "source")};
+    bool to_queue = slice_eq(text_of(item, "destination_type"), SLICE_LIT("queue")), left_out;
+    struct slice to = text_of(item, "destination");
+    const struct topology *v;
+
+    if (!api_require(r, item, "source,destination,destination_type"))
+        return false;
+    *(to_queue ? &ends.queue : &ends.destination) = to;
+    v = api_pin(r);
+    left_out = ends.exchange.len == 0 ||
+               (api_is_reserved(ends.exchange) && topo_exchange_find(v, vhost, ends.exchange) == NULL) ||
+               (api_is_reserved(to) && (to_queue ? topo_queue_find(v, vhost, to) == NULL
+                                                 : topo_exchange_find(v, vhost, to) == NULL));
+    api_unpin(r);
+    return left_out || api_binding_method(r, &ends, item, out, NULL);
+}
+
+/* In the order in which they need each other. */
+static const struct kind {
+    const char *name;
+    bool of_cluster; /* not imported into one vhost */
+    bool (*propose)(struct api_request *r, const json_t *item);
+    bool (*declare)(struct api_request *r, struct slice vhost, const json_t *item, struct buf *out);
+} kinds[] = {
+    {"users", true, import_user, NULL},
+    {"vhosts", true, import_vhost, NULL},
+    {"permissions", true, import_permission, NULL},
+    {"topic_permissions", true, import_topic_permission, NULL},
+    {"global_parameters", true, import_global, NULL},
+    {"parameters", false, import_parameter, NULL},
+    {"policies", false, import_policy, NULL},
+    {"exchanges", false, NULL, declare_exchange},
+    {"queues", false, NULL, declare_queue},
+    {"bindings", false, NULL, declare_binding},
+};
+
+static void propose_all(struct api_request *r, const struct kind *kind, const json_t *items)
+{
+    api_changes_begin(r);
+    for (size_t i = 0; i < json_array_size(items) && goes_on(r); i++)
+        (void)kind->propose(r, json_array_get(items, i));
+    (void)api_changes_end(r);
+}
+
+static void await_answer(struct api_request *r, struct amqp_visit *v)
+{
+    if (amqp_visit_hear(v))
+        return;
+    if (v->code == AMQP_INTERNAL_ERROR || v->code == AMQP_RESOURCE_ERROR)
+        api_visit_failed(r, v);
+    else
+        api_bad(r, "%s", v->text);
+}
+
+static void declare_in(struct api_request *r, const struct kind *kind, struct slice vhost,
+                       const json_t *items)
+{
+    struct amqp_visit *visits = mem_calloc(VISITS, sizeof(*visits));
+    struct buf method = {0};
+    size_t sent = 0;
+
+    for (size_t i = 0; i < json_array_size(items) && goes_on(r); i++) {
+        struct amqp_visit *v = &visits[sent % VISITS];
+
+        buf_clear(&method);
+        if (!kind->declare(r, vhost, json_array_get(items, i), &method) || method.len == 0)
+            continue;
+        if (sent++ < VISITS)
+            api_visit(r, vhost, true, v);
+        else
+            await_answer(r, v);
+        buf_put_slice(&v->out, buf_slice(&method));
+        amqp_visit_send(v);
+    }
+    for (size_t i = 0; i < MIN_OF(sent, (size_t)VISITS); i++) {
+        await_answer(r, &visits[i]);
+        amqp_visit_end(&visits[i]);
+    }
+    buf_fini(&method);
+    mem_free(visits);
+}
+
+/* A visit is in one vhost, and a file has its items in any order. */
+static void declare_all(struct api_request *r, const struct kind *kind, const json_t *items)
+{
+    json_t *by_vhost = json_object();
+
+    for (size_t i = 0; i < json_array_size(items); i++) {
+        struct slice vhost = vhost_of(r, json_array_get(items, i));
+        json_t *list =
+            vhost.data == NULL ? NULL : json_object_getn(by_vhost, (const char *)vhost.data, vhost.len);
+
+        if (list == NULL && !vhost_exists(r, vhost))
+            break;
+        if (list == NULL)
+            json_object_setn_new_nocheck(by_vhost, (const char *)vhost.data, vhost.len, list = json_array());
+        json_array_append(list, json_array_get(items, i));
+    }
+    for (void *at = json_object_iter(by_vhost); at != NULL; at = json_object_iter_next(by_vhost, at))
+        declare_in(r, kind, slice_of(json_object_iter_key(at), json_object_iter_key_len(at)),
+                   json_object_iter_value(at));
+    json_decref(by_vhost);
+}
+
+void api_definitions_post(struct api_request *r)
+{
+    for (const struct kind *kind = kinds; kind < kinds + ARRAY_LEN(kinds) && goes_on(r); kind++) {
+        const json_t *items = json_object_get(r->body, kind->name);
+
+        if (items == NULL || json_is_null(items) || (kind->of_cluster && r->path.vhost.data != NULL))
+            continue;
+        if (!json_is_array(items))
+            api_bad(r, "%s must be a list", kind->name);
+        else if (kind->propose != NULL)
+            propose_all(r, kind, items);
+        else
+            declare_all(r, kind, items);
+    }
+    if (!api_has_failed(r))
+        api_answer(r, 204, NULL);
+}
+
+json_t *admin_definitions_import(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    json_t *text = api_run_verb(s, api_definitions_post, argc > 1 ? argv[1] : SLICE_NONE, argv[0], why);
+
+    if (text == NULL)
+        return NULL;
+    json_decref(text);
+    return json_pack("{s:b}", "ok", 1);
+}

@@ -1,0 +1,306 @@
+#include "server/api/listing.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+
+#include "cluster/topology/pattern.h"
+
+enum { PAGE_SIZE_DEFAULT = 100, PAGE_SIZE_MAX = 500, COLUMNS_MAX = 2048 };
+
+/* Takes what stands before the separator off the text. */
+static struct slice cut(struct slice *text, uint8_t separator)
+{
+    const uint8_t *at = memchr(text->data, separator, text->len);
+    struct slice first = slice_of(text->data, at == NULL ? text->len : (size_t)(at - text->data));
+
+    *text = at == NULL ? SLICE_NONE : slice_of(at + 1, text->len - first.len - 1);
+    return first;
+}
+
+/* ---- columns ---- */
+
+bool row_wants(const struct row *row, const char *name)
+{
+    size_t len = strlen(name);
+
+    for (struct slice left = row->columns; left.len >= len; (void)cut(&left, ','))
+        if (left.data[0] == (uint8_t)name[0] && memcmp(left.data, name, len) == 0 &&
+            (left.len == len || left.data[len] == ',' || left.data[len] == '.'))
+            return true;
+    return row->columns.len == 0;
+}
+
+static json_t *follow(json_t *object, struct slice path)
+{
+    while (object != NULL && path.len != 0) {
+        struct slice name = cut(&path, '.');
+
+        object = json_object_getn(object, (const char *)name.data, name.len);
+    }
+    return object;
+}
+
+static void copy_column(json_t *to, json_t *from, struct slice path)
+{
+    json_t *value = path.len == 0 ? NULL : follow(from, path);
+
+    while (value != NULL) {
+        struct slice name = cut(&path, '.');
+        json_t *inner = json_object_getn(to, (const char *)name.data, name.len);
+
+        if (path.len == 0) {
+            json_object_setn(to, (const char *)name.data, name.len, value);
+            return;
+        }
+        if (inner == NULL)
+            json_object_setn_new(to, (const char *)name.data, name.len, inner = json_object());
+        to = inner;
+    }
+}
+
+static struct slice columns_of(const struct api_request *r)
+{
+    struct slice columns = http_call_parameter(r->call, "columns");
+
+    columns.len = MIN_OF(columns.len, (size_t)COLUMNS_MAX);
+    return columns;
+}
+
+/* Takes the object. */
+static json_t *pick(json_t *object, struct slice columns)
+{
+    json_t *picked;
+
+    if (columns.len == 0)
+        return object;
+    picked = json_object();
+    while (columns.len != 0)
+        copy_column(picked, object, cut(&columns, ','));
+    json_decref(object);
+    return picked;
+}
+
+/* ---- choosing ---- */
+
+static bool read_pages(struct listing *l)
+{
+    struct api_request *r = l->request;
+    struct slice page = http_call_parameter(r->call, "page"),
+                 size = http_call_parameter(r->call, "page_size");
+
+    if (page.data == NULL)
+        return true;
+    l->page_size = PAGE_SIZE_DEFAULT;
+    l->name = http_call_parameter(r->call, "name");
+    if (l->name.len != 0 && api_flag(r, "use_regex")) {
+        struct buf caseless = {0};
+
+        buf_put_str(&caseless, "(?i)");
+        buf_put_slice(&caseless, l->name);
+        l->pattern = pattern_new(buf_slice(&caseless), NULL);
+        buf_fini(&caseless);
+        if (l->pattern == NULL)
+            return api_bad(r, "Pagination parameters are invalid");
+    }
+    if (!slice_to_i64(page, &l->page) || (size.data != NULL && !slice_to_i64(size, &l->page_size)))
+        return api_bad(r, "Pagination parameters are invalid");
+    if (l->page < 1 || l->page > INT32_MAX || l->page_size < 1 || l->page_size > PAGE_SIZE_MAX)
+        return api_fail(r, 400, "invalid_pagination_parameters",
+                        "Invalid pagination parameters: page number %lld, page size %lld", (long long)l->page,
+                        (long long)l->page_size);
+    return true;
+}
+
+bool listing_begin(struct listing *l, struct api_request *r, listing_fill *fill, void *arg)
+{
+    *l = (struct listing){
+        .request = r, .fill = fill, .arg = arg, .sort = http_call_parameter(r->call, "sort")};
+    l->sort.len = MIN_OF(l->sort.len, (size_t)255);
+    return read_pages(l);
+}
+
+static bool holds(struct slice text, struct slice part)
+{
+    for (size_t at = 0; at + part.len <= text.len; at++) {
+        size_t same = 0;
+
+        while (same < part.len && tolower(text.data[at + same]) == tolower(part.data[same]))
+            same++;
+        if (same == part.len)
+            return true;
+    }
+    return false;
+}
+
+/* A pattern that gives up on one name would take as long for each. */
+static bool name_fits(struct listing *l, struct slice name)
+{
+    enum pattern_result result;
+
+    if (l->pattern == NULL)
+        return holds(name, l->name);
+    if (api_has_failed(l->request))
+        return false;
+    result = pattern_match(l->pattern, name);
+    if (result == PATTERN_GAVE_UP)
+        api_bad(l->request, "the regular expression takes too long");
+    return result == PATTERN_MATCHES;
+}
+
+void listing_add(struct listing *l, struct slice name, const void *item)
+{
+    json_t *key = NULL;
+
+    l->total++;
+    if (!name_fits(l, name))
+        return;
+    if (l->sort.len != 0) {
+        if (l->scratch == NULL)
+            l->scratch = json_object();
+        l->fill(&(struct row){l->scratch, l->sort}, item, l->arg);
+        key = json_incref(follow(l->scratch, l->sort));
+        json_object_clear(l->scratch);
+    }
+    if (l->count == l->cap) {
+        l->cap = MAX_OF(l->cap * 2, (size_t)64);
+        l->entries = mem_realloc(l->entries, l->cap * sizeof(*l->entries));
+    }
+    l->entries[l->count] = (struct listing_entry){item, key, l->count};
+    l->count++;
+}
+
+/* What is absent comes first, then numbers, false, true and texts. */
+static int rank_of(const json_t *key)
+{
+    if (key == NULL)
+        return 0;
+    return json_is_number(key)   ? 1
+           : json_is_false(key)  ? 2
+           : json_is_true(key)   ? 3
+           : json_is_string(key) ? 4
+                                 : 0;
+}
+
+static int compare_entries(const void *left, const void *right)
+{
+    const struct listing_entry *a = left, *b = right;
+    int rank = rank_of(a->key), order = rank - rank_of(b->key);
+
+    if (order == 0 && rank == 1) {
+        double x = json_number_value(a->key), y = json_number_value(b->key);
+
+        order = (x > y) - (x < y);
+    } else if (order == 0 && rank == 4) {
+        order = slice_cmp(api_slice(a->key), api_slice(b->key));
+    }
+    return order != 0 ? order : (a->place > b->place) - (a->place < b->place);
+}
+
+/* Items mostly come in the order of their names, which is the order that is mostly asked for. */
+static void sort_entries(struct listing *l)
+{
+    for (size_t i = 1; l->sort.len != 0 && i < l->count; i++) {
+        if (compare_entries(&l->entries[i - 1], &l->entries[i]) > 0) {
+            qsort(l->entries, l->count, sizeof(*l->entries), compare_entries);
+            break;
+        }
+    }
+    if (!api_flag(l->request, "sort_reverse"))
+        return;
+    for (size_t i = 0; i < l->count / 2; i++) {
+        struct listing_entry first = l->entries[i];
+
+        l->entries[i] = l->entries[l->count - 1 - i];
+        l->entries[l->count - 1 - i] = first;
+    }
+}
+
+/* ---- writing ---- */
+
+bool listing_open(struct listing *l)
+{
+    struct api_request *r = l->request;
+
+    if (api_has_failed(r))
+        return false;
+    sort_entries(l);
+    l->first = l->page == 0 ? 0 : (size_t)((l->page - 1) * l->page_size);
+    l->end = l->page == 0 ? l->count : MIN_OF(l->first + (size_t)l->page_size, l->count);
+    if (l->first > l->count)
+        return api_fail(r, 400, "page_out_of_range",
+                        "Page out of range, page: %lld page size: %lld, len: %zu", (long long)l->page,
+                        (long long)l->page_size, l->count);
+    buf_put_str(&r->call->out, l->page == 0 ? "[" : "{\"items\":[");
+    return true;
+}
+
+void listing_put(struct listing *l, const void *item)
+{
+    struct row row = {json_object(), columns_of(l->request)};
+
+    l->fill(&row, item, l->arg);
+    buf_put_str(&l->request->call->out, l->written++ == 0 ? "" : ",");
+    api_write(l->request, pick(row.object, row.columns));
+}
+
+void listing_close(struct listing *l)
+{
+    struct buf *out = &l->request->call->out;
+    size_t size = (size_t)l->page_size;
+
+    buf_put_u8(out, ']');
+    if (l->page != 0)
+        buf_printf(out,
+                   ",\"filtered_count\":%zu,\"item_count\":%zu,\"page\":%lld,\"page_count\":%zu,"
+                   "\"page_size\":%zu,\"total_count\":%zu}",
+                   l->count, l->written, (long long)l->page, (l->count + size - 1) / size, size, l->total);
+    api_answer(l->request, 200, NULL);
+}
+
+void listing_write(struct listing *l)
+{
+    if (!listing_open(l))
+        return;
+    for (size_t i = l->first; i < l->end; i++)
+        listing_put(l, l->entries[i].item);
+    listing_close(l);
+}
+
+void listing_fini(struct listing *l)
+{
+    for (size_t i = 0; i < l->count; i++)
+        json_decref(l->entries[i].key);
+    mem_free(l->entries);
+    json_decref(l->scratch);
+    pattern_free(l->pattern);
+}
+
+static void copy_row(struct row *row, const void *item, void *arg)
+{
+    (void)arg;
+    json_object_update(row->object, (json_t *)item);
+}
+
+void api_answer_rows(struct api_request *r, json_t *rows)
+{
+    struct listing l;
+
+    if (listing_begin(&l, r, copy_row, NULL)) {
+        for (size_t i = 0; i < json_array_size(rows); i++) {
+            const json_t *row = json_array_get(rows, i);
+
+            listing_add(&l, api_slice(json_object_get(row, "name")), row);
+        }
+        listing_write(&l);
+    }
+    listing_fini(&l);
+    json_decref(rows);
+}
+
+void api_answer_row(struct api_request *r, json_t *object)
+{
+    if (object == NULL)
+        api_not_found(r);
+    else
+        api_answer(r, 200, pick(object, columns_of(r)));
+}

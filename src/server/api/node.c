@@ -1,0 +1,167 @@
+/* /api/nodes, and what a node says of itself. A node is called gomsg@NAME, since tools split
+ * RabbitMQ's names at the @. */
+#include <dirent.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "base/address.h"
+#include "base/budget.h"
+#include "base/clock.h"
+#include "server/api/listing.h"
+#include "server/api/reports.h"
+
+json_t *api_node_name(const struct topology *v, uint32_t node)
+{
+    const struct topo_node *n = topo_node_find(v, node);
+    struct buf text = {0};
+    json_t *name;
+
+    if (n == NULL)
+        return json_null();
+    buf_put_str(&text, "gomsg@");
+    buf_put_slice(&text, n->name);
+    name = api_text(buf_slice(&text));
+    buf_fini(&text);
+    return name;
+}
+
+/* ---- this node's facts ---- */
+
+static void add_listener(json_t *list, const char *protocol, bool tls, const char *address, uint16_t port)
+{
+    struct address a;
+
+    if (port != 0 && address_parse(address, &a) == 0 && !a.is_unix)
+        json_array_append_new(list, json_pack("{s:s, s:s, s:i, s:b}", "protocol", protocol, "ip_address",
+                                              a.host[0] == '\0' ? "::" : a.host, "port", port, "tls", tls));
+}
+
+static json_t *listeners_of(struct server *s)
+{
+    unsigned count = __atomic_load_n(&s->listener_count, __ATOMIC_ACQUIRE);
+    const struct config *c = s->config;
+    json_t *list = json_array();
+
+    for (const struct server_listener *l = s->listeners; l < s->listeners + count; l++) {
+        char protocol[32];
+
+        snprintf(protocol, sizeof(protocol), "%s%s", l->protocol, l->tls ? "/ssl" : "");
+        add_listener(list, protocol, l->tls, listener_address(l->listener), listener_port(l->listener));
+    }
+    if (c->http_listen.count != 0)
+        add_listener(list, "http", false, c->http_listen.items[0], s->http_ports[0]);
+    if (c->http_tls_listen.count != 0)
+        add_listener(list, "https", true, c->http_tls_listen.items[0], s->http_ports[1]);
+    return list;
+}
+
+static void add_descriptors(json_t *facts)
+{
+    DIR *open = opendir("/proc/self/fd");
+    json_int_t used = -3; /* ".", ".." and the one that reads them */
+    struct rlimit limit;
+
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY)
+        json_object_set_new(facts, "fd_total", json_integer((json_int_t)limit.rlim_cur));
+    if (open == NULL)
+        return;
+    while (readdir(open) != NULL)
+        used++;
+    closedir(open);
+    json_object_set_new(facts, "fd_used", json_integer(used));
+}
+
+static json_t *message_stats_of(struct server *s)
+{
+    struct amqp_front_stats n;
+
+    amqp_front_stats(s->amqp, &n);
+    return json_pack("{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I}", "publish", (json_int_t)n.published,
+                     "confirm", (json_int_t)n.confirmed, "deliver_get", (json_int_t)(n.delivered + n.got),
+                     "get_empty", (json_int_t)n.get_empty, "ack", (json_int_t)n.acked, "redeliver",
+                     (json_int_t)n.redelivered, "return_unroutable", (json_int_t)n.returned,
+                     "drop_unroutable", (json_int_t)(n.unroutable - MIN_OF(n.unroutable, n.returned)));
+}
+
+json_t *api_node_facts(struct server *s)
+{
+    struct log_store_stats logs;
+    json_t *facts;
+
+    log_store_stats(s->logs, &logs);
+    facts = json_pack(
+        "{s:I, s:o, s:i, s:I, s:I, s:b, s:I, s:I, s:b, s:o, s:o}", "uptime",
+        (json_int_t)((clock_mono_us() - s->started_us) / 1000), "os_pid", json_sprintf("%ld", (long)getpid()),
+        "processors", (int)sysconf(_SC_NPROCESSORS_ONLN), "mem_used", (json_int_t)budget_used(), "mem_limit",
+        (json_int_t)budget_limit(), "mem_alarm", budget_is_short(), "disk_free", (json_int_t)logs.disk_free,
+        "disk_free_limit", (json_int_t)s->config->log_disk_reserve, "disk_free_alarm",
+        !log_store_may_grow(s->logs), "listeners", listeners_of(s), "message_stats", message_stats_of(s));
+    add_descriptors(facts);
+    return facts;
+}
+
+/* ---- all nodes' ---- */
+
+json_t *api_nodes_facts(struct server *s, bool *ret_whole)
+{
+    json_t *all = json_array();
+    struct api_reports reports;
+    struct buf question = {0};
+
+    buf_put_u8(&question, API_ASK_NODE);
+    api_ask_nodes(s, &question, &reports);
+    for (unsigned i = 0; i < reports.count; i++) {
+        const struct buf *text = &reports.of[i].bytes;
+        json_t *facts = json_loadb((const char *)text->data, text->len, 0, NULL);
+
+        if (facts == NULL)
+            continue;
+        json_object_set_new(facts, "name", api_node_name(topology_pin(s->topology), reports.of[i].node));
+        topology_unpin(s->topology);
+        json_object_set_new(facts, "id", json_integer(reports.of[i].node));
+        json_array_append_new(all, facts);
+    }
+    *ret_whole = reports.whole;
+    api_reports_fini(&reports);
+    return all;
+}
+
+struct nodes {
+    const struct topology *view;
+    json_t *facts, *rows;
+};
+
+/* "partitions" are those of the network, which RabbitMQ's nodes may live on in; these cannot. */
+static bool add_node(const struct topo_node *n, void *arg)
+{
+    struct nodes *ns = arg;
+    json_t *row = json_pack("{s:o, s:s, s:b, s:b, s:[], s:s}", "name", api_node_name(ns->view, n->id), "type",
+                            "disc", "running", n->state != TOPO_NODE_FENCED, "being_drained",
+                            n->drain != TOPO_DRAIN_NONE, "partitions", "rates_mode", "none");
+
+    for (size_t i = 0; i < json_array_size(ns->facts); i++)
+        if (json_integer_value(json_object_get(json_array_get(ns->facts, i), "id")) == n->id)
+            json_object_update(row, json_array_get(ns->facts, i));
+    json_array_append_new(ns->rows, row);
+    return true;
+}
+
+void api_nodes(struct api_request *r)
+{
+    bool whole;
+    struct nodes ns = {.facts = api_nodes_facts(r->server, &whole), .rows = json_array()};
+    json_t *named = NULL;
+
+    ns.view = api_pin(r);
+    topo_each_node(ns.view, add_node, &ns);
+    api_unpin(r);
+    for (size_t i = 0; i < json_array_size(ns.rows); i++)
+        if (slice_eq(r->path.name, api_slice(json_object_get(json_array_get(ns.rows, i), "name"))))
+            named = json_array_get(ns.rows, i);
+    if (r->path.name.data == NULL)
+        api_answer_rows(r, json_incref(ns.rows));
+    else
+        api_answer_row(r, json_incref(named));
+    json_decref(ns.rows);
+    json_decref(ns.facts);
+}

@@ -1,0 +1,148 @@
+/* /api/overview, and the small routes by which tools find out what they talk to. */
+#include "protocols/amqp/census.h"
+#include "server/api/listing.h"
+#include "server/api/reports.h"
+
+static json_t *exchange_types(const struct topology *v)
+{
+    json_t *list = json_array();
+
+#define X(NAME, number, since_level, text)                                                                   \
+    json_array_append_new(list, json_pack("{s:s, s:s, s:b}", "name", text, "description", text " exchange",  \
+                                          "enabled", v->level >= (since_level)));
+#include "cluster/topology/exchange_types.def"
+#undef X
+    return list;
+}
+
+struct totals {
+    const struct topology *view;
+    struct api_counts counts;
+    struct api_totals queues;
+    json_int_t exchanges;
+};
+
+static bool count_exchange(const struct topo_exchange *x, void *arg)
+{
+    (void)x;
+    ++*(json_int_t *)arg;
+    return true;
+}
+
+static void add_vhost(struct slice vhost, void *arg)
+{
+    struct totals *t = arg;
+
+    api_counts_add(&t->counts, t->view, vhost, &t->queues);
+    topo_each_exchange(t->view, vhost, count_exchange, &t->exchanges);
+}
+
+static void add_totals(struct api_request *r, struct row *row)
+{
+    bool counted = row_wants(row, "queue_totals") &&
+                   (!api_flag(r, "disable_stats") || api_flag(r, "enable_queue_totals"));
+    json_t *objects, *messages = json_object();
+    struct totals t = {0};
+
+    if (counted)
+        api_counts_ask(r->server, NULL, 0, &t.counts);
+    t.view = api_pin(r);
+    if (r->tags & API_MONITORING)
+        add_vhost(SLICE_NONE, &t);
+    else
+        api_each_vhost(r, t.view, add_vhost, &t);
+    api_unpin(r);
+    api_counts_fini(&t.counts);
+    if (counted)
+        api_totals_put(&t.queues, messages);
+    objects = json_pack("{s:I, s:I}", "queues", (json_int_t)t.queues.queues, "exchanges", t.exchanges);
+    api_count_clients(r, objects);
+    json_object_set_new(row->object, "queue_totals", messages);
+    json_object_set_new(row->object, "object_totals", objects);
+}
+
+static void add_up(json_t *sums, json_t *numbers)
+{
+    for (void *at = json_object_iter(numbers); at != NULL; at = json_object_iter_next(numbers, at)) {
+        const char *name = json_object_iter_key(at);
+
+        json_object_set_new(sums, name,
+                            json_integer(json_integer_value(json_object_get(sums, name)) +
+                                         json_integer_value(json_object_iter_value(at))));
+    }
+}
+
+/* Nodes count messages as a whole, not by vhost: so only monitoring is told. */
+static void add_of_nodes(struct api_request *r, json_t *overview)
+{
+    bool whole = false;
+    json_t *nodes = r->tags & API_MONITORING ? api_nodes_facts(r->server, &whole) : NULL;
+    json_t *stats = json_object(), *listeners = json_array();
+
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        json_t *node = json_array_get(nodes, i), *own = json_object_get(node, "listeners");
+
+        if (whole)
+            add_up(stats, json_object_get(node, "message_stats"));
+        for (size_t k = 0; k < json_array_size(own); k++)
+            json_object_set(json_array_get(own, k), "node", json_object_get(node, "name"));
+        json_array_extend(listeners, own);
+    }
+    json_object_set_new(overview, "message_stats", stats);
+    if (nodes != NULL)
+        json_object_set(overview, "listeners", listeners);
+    json_decref(listeners);
+    json_decref(nodes);
+}
+
+void api_overview(struct api_request *r)
+{
+    struct slice version = amqp_front_version(r->server->amqp);
+    const struct topology *v = api_pin(r);
+    struct row row = {.columns = http_call_parameter(r->call, "columns")};
+
+    row.object = json_pack(
+        "{s:o, s:o, s:s, s:s, s:s, s:s, s:o, s:o, s:o, s:s, s:{}, s:{}, s:b}", "management_version",
+        api_text(version), "rabbitmq_version", api_text(version), "product_name", "GoMsg", "product_version",
+        PACKAGE_VERSION, "erlang_version", "", "erlang_full_version", "", "cluster_name", api_cluster_name(v),
+        "node", api_node_name(v, topology_node_id(r->server->topology)), "exchange_types", exchange_types(v),
+        "rates_mode", "none", "cluster_tags", "node_tags", "is_op_policy_updating_enabled", 1);
+    api_unpin(r);
+    if (row_wants(&row, "queue_totals") || row_wants(&row, "object_totals"))
+        add_totals(r, &row);
+    if (row_wants(&row, "message_stats") || row_wants(&row, "listeners"))
+        add_of_nodes(r, row.object);
+    api_answer_row(r, row.object);
+}
+
+void api_version(struct api_request *r)
+{
+    api_answer(r, 200, api_text(amqp_front_version(r->server->amqp)));
+}
+
+/* Tokens come in the place of the password; no page sends anybody to fetch one. */
+void api_auth(struct api_request *r)
+{
+    api_answer(r, 200, json_pack("{s:b}", "oauth_enabled", 0));
+}
+
+void api_none(struct api_request *r)
+{
+    api_answer(r, 200, json_array());
+}
+
+/* Feature levels are what this server has in their place; they rise by themselves (rule 10, levels). */
+void api_feature_flags(struct api_request *r)
+{
+    uint32_t reached = api_pin(r)->level;
+    json_t *rows = json_array();
+
+    api_unpin(r);
+    for (uint32_t level = 1; level <= EFFECT_LEVEL_MAX; level++)
+        json_array_append_new(rows, json_pack("{s:o, s:s, s:s, s:s, s:s, s:s}", "name",
+                                              json_sprintf("feature_level_%u", level), "desc",
+                                              "Formats that all nodes of the cluster can read", "doc_url", "",
+                                              "state", level <= reached ? "enabled" : "disabled", "stability",
+                                              "stable", "provided_by", "gomsg"));
+    api_answer_rows(r, rows);
+}

@@ -1,0 +1,176 @@
+/* /api/permissions and /api/topic-permissions. The latter are rules of the table (docs/access.md),
+ * which the verbs of gomsgctl read and write. */
+#include "cluster/topology/commands.h"
+#include "server/api/listing.h"
+
+json_t *api_permission_json(const struct topo_permission *p)
+{
+    return json_pack("{s:o, s:o, s:o, s:o, s:o}", "user", api_text(p->user), "vhost", api_text(p->vhost),
+                     "configure", api_text(p->configure), "write", api_text(p->write), "read",
+                     api_text(p->read));
+}
+
+static bool fits(struct slice asked, struct slice name)
+{
+    return asked.data == NULL || slice_eq(asked, name);
+}
+
+static bool user_is_known(struct api_request *r)
+{
+    return r->path.user.data == NULL || api_user_exists(r, r->path.user) || api_not_found(r);
+}
+
+struct permissions {
+    const struct api_path *path;
+    json_t *rows;
+};
+
+static bool add_permission(const struct topo_permission *p, void *arg)
+{
+    struct permissions *ps = arg;
+
+    if (fits(ps->path->user, p->user) && fits(ps->path->vhost, p->vhost))
+        json_array_append_new(ps->rows, api_permission_json(p));
+    return true;
+}
+
+void api_permissions(struct api_request *r)
+{
+    struct permissions ps = {.path = &r->path};
+
+    if (!user_is_known(r))
+        return;
+    ps.rows = json_array();
+    topo_each_permission(api_pin(r), add_permission, &ps);
+    api_unpin(r);
+    api_answer_rows(r, ps.rows);
+}
+
+static json_t *find(struct api_request *r)
+{
+    const struct topo_permission *p = topo_permission_find(api_pin(r), r->path.user, r->path.vhost);
+    json_t *object = p == NULL ? NULL : api_permission_json(p);
+
+    api_unpin(r);
+    return object;
+}
+
+void api_permission_get(struct api_request *r)
+{
+    api_answer_row(r, find(r));
+}
+
+static bool both_exist(struct api_request *r, struct slice vhost, struct slice user)
+{
+    const struct topology *v = api_pin(r);
+    bool both = topo_vhost_find(v, vhost) != NULL && topo_user_find(v, user) != NULL;
+
+    api_unpin(r);
+    return both || api_bad(r, "vhost_or_user_not_found");
+}
+
+static bool read_pattern(struct api_request *r, const json_t *definition, const char *name, struct slice *ret)
+{
+    struct buf why = {0};
+
+    return api_member_text(r, definition, name, ret) &&
+           (rule_regex_check(*ret, &why) || api_bad_take(r, &why));
+}
+
+bool api_put_permission(struct api_request *r, struct slice vhost, struct slice user,
+                        const json_t *definition)
+{
+    struct topo_permission p = {.user = user, .vhost = vhost};
+    struct buf command = {0};
+
+    if (!both_exist(r, vhost, user) || !api_require(r, definition, "configure,write,read") ||
+        !read_pattern(r, definition, "configure", &p.configure) ||
+        !read_pattern(r, definition, "write", &p.write) || !read_pattern(r, definition, "read", &p.read))
+        return false;
+    topo_cmd_permission_put(&command, &p);
+    return api_propose(r, &command);
+}
+
+void api_permission_put(struct api_request *r)
+{
+    json_t *old = find(r);
+
+    if (api_put_permission(r, r->path.vhost, r->path.user, r->body))
+        api_answer_put(r, old != NULL);
+    json_decref(old);
+}
+
+void api_permission_delete(struct api_request *r)
+{
+    struct buf command = {0};
+
+    topo_cmd_permission_delete(&command, r->path.user, r->path.vhost);
+    if (api_propose(r, &command))
+        api_answer(r, 204, NULL);
+}
+
+/* ---- of topics ---- */
+
+static json_t *topic_rows(struct api_request *r, struct slice exchange)
+{
+    json_t *all = admin_permission_list_topic(r->server, r->path.user.data != NULL, &r->path.user, NULL);
+    json_t *rows = json_array();
+
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        json_t *row = json_array_get(all, i);
+
+        if (fits(r->path.vhost, api_slice(json_object_get(row, "vhost"))) &&
+            fits(exchange, api_slice(json_object_get(row, "exchange"))))
+            json_array_append(rows, row);
+    }
+    json_decref(all);
+    return rows;
+}
+
+static bool has_topic_rows(struct api_request *r, struct slice exchange)
+{
+    json_t *rows = topic_rows(r, exchange);
+    bool has = json_array_size(rows) != 0;
+
+    json_decref(rows);
+    return has;
+}
+
+void api_topic_permissions(struct api_request *r)
+{
+    if (r->path.user.data != NULL && r->path.vhost.data != NULL && !has_topic_rows(r, r->path.name))
+        api_not_found(r);
+    else if (user_is_known(r))
+        api_answer_rows(r, topic_rows(r, r->path.name));
+}
+
+bool api_put_topic_permission(struct api_request *r, struct slice vhost, struct slice user,
+                              const json_t *definition)
+{
+    struct slice words[5] = {user, vhost};
+
+    return both_exist(r, vhost, user) && api_require(r, definition, "exchange,write,read") &&
+           api_member_name(r, definition, "exchange", &words[2]) &&
+           api_member_text(r, definition, "write", &words[3]) &&
+           api_member_text(r, definition, "read", &words[4]) &&
+           api_verb(r, "permission.set-topic", admin_permission_set_topic, ARRAY_LEN(words), words);
+}
+
+void api_topic_permission_put(struct api_request *r)
+{
+    bool existed = has_topic_rows(r, SLICE_NONE);
+
+    if (api_put_topic_permission(r, r->path.vhost, r->path.user, r->body))
+        api_answer_put(r, existed);
+}
+
+void api_topic_permission_delete(struct api_request *r)
+{
+    const struct slice words[3] = {r->path.user, r->path.vhost, r->path.name};
+
+    if (!has_topic_rows(r, r->path.name))
+        api_not_found(r);
+    else if (api_verb(r, "permission.clear-topic", admin_permission_clear_topic,
+                      2 + (r->path.name.data != NULL), words))
+        api_answer(r, 204, NULL);
+}

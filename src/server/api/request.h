@@ -1,0 +1,156 @@
+/* A request of the management API, and what its handlers share. Private to src/server/api.
+ *
+ *   dispatch   finds the route (routes.def), the user and its rights
+ *   request    answers, errors, the members of a body
+ *   changes    proposals to the topology, and AMQP methods by a visit
+ *   listing    rows with columns, order and pages
+ *   tables     AMQP's field tables as JSON
+ *   reports    what the nodes say of themselves; counts: of their queues
+ *   the rest   handlers, a file a subject
+ *
+ * A handler runs on a thread that may block. It pins the view while it reads, never while it waits
+ * for another node, a worker or a proposal. A function that returns false or NULL has answered. */
+#ifndef GM_SERVER_API_REQUEST_H
+#define GM_SERVER_API_REQUEST_H
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/topology/audit.h"
+#include "protocols/amqp/visit.h"
+#include "server/api/api.h"
+
+#define SHOWN(s) (int)MIN_OF((s).len, (size_t)255), (s).len == 0 ? "" : (const char *)(s).data
+
+/* What the path names, decoded; data NULL: its route has no such word. */
+struct api_path {
+    struct slice vhost, user, name, queue, connection, component, key;
+    struct slice exchange, destination; /* "amq.default" is the one without a name */
+    bool in_own_form;                   /* the component is the route's, not a word of the path */
+};
+
+enum api_tags { API_MANAGEMENT = 1, API_POLICYMAKER = 2, API_MONITORING = 4, API_ADMINISTRATOR = 8 };
+
+struct api_request {
+    struct server *server;
+    struct http_call *call;
+    const char *route; /* its path in routes.def; NULL: a verb of gomsgctl */
+    struct api_path path;
+    struct slice user;
+    unsigned tags;                /* those that it has, and those that they include */
+    struct access_rights *rights; /* owned; NULL: an administrator's */
+    uint8_t host[16];
+    json_t *body;                /* owned; an object */
+    struct buf reason;           /* of its failure */
+    struct api_changes *changes; /* owned; NULL: each is waited for */
+};
+
+#define ROUTE(method, path, who, handler) void api_##handler(struct api_request *r);
+#include "server/api/routes.def"
+#undef ROUTE
+
+/* ---- dispatch.c ---- */
+/* Runs a handler for a verb of gomsgctl. The text of its answer; NULL: `why` has the reason. */
+json_t *api_run_verb(struct server *s, void (*handler)(struct api_request *r), struct slice vhost,
+                     struct slice body, struct buf *why);
+
+/* ---- request.c ---- */
+static inline const struct topology *api_pin(const struct api_request *r)
+{
+    return topology_pin(r->server->topology);
+}
+static inline void api_unpin(const struct api_request *r)
+{
+    topology_unpin(r->server->topology);
+}
+static inline json_t *api_text(struct slice s)
+{
+    return admin_json_slice(s);
+}
+struct slice api_slice(const json_t *string); /* data NULL: it is none */
+bool api_is(const struct api_request *r, const char *method);
+bool api_flag(const struct api_request *r, const char *parameter); /* of the query: "true" */
+bool api_sees(const struct api_request *r, const struct topology *v, struct slice vhost);
+/* Calls fn for the vhost of the path, or for all that the user sees. */
+void api_each_vhost(const struct api_request *r, const struct topology *v,
+                    void (*fn)(struct slice vhost, void *arg), void *arg);
+struct audit_who api_who(const struct api_request *r);
+
+void api_write(struct api_request *r, json_t *value); /* appends it to the answer; takes it */
+void api_answer(struct api_request *r, unsigned status, json_t *value); /* takes it; NULL: no body */
+void api_answer_put(struct api_request *r, bool existed);
+/* These return false. The first failure of a request stands. */
+bool api_fail(struct api_request *r, unsigned status, const char *error, const char *fmt, ...)
+    __attribute__((format(printf, 4, 5)));
+#define api_bad(r, ...) api_fail(r, 400, "bad_request", __VA_ARGS__)
+bool api_bad_take(struct api_request *r, struct buf *why); /* frees it */
+bool api_not_found(struct api_request *r);
+bool api_refuse(struct api_request *r, const char *reason); /* told to the audit stream */
+bool api_has_failed(const struct api_request *r);
+
+/* Members of an object. One that is absent or null leaves *ret as it is. */
+bool api_require(struct api_request *r, const json_t *object, const char *names); /* "a,b" */
+bool api_member_text(struct api_request *r, const json_t *object, const char *name, struct slice *ret);
+bool api_member_name(struct api_request *r, const json_t *object, const char *name, struct slice *ret);
+bool api_member_flag(struct api_request *r, const json_t *object, const char *name, bool *ret);
+bool api_member_number(struct api_request *r, const json_t *object, const char *name, int64_t max,
+                       int64_t *ret);
+bool api_is_name(struct api_request *r, struct slice name); /* it fits AMQP's short string */
+/* Tags come as a list or with commas between them; this gives the list. NULL: neither. */
+json_t *api_tags_of(const json_t *tags);
+
+/* ---- changes.c ---- */
+bool api_propose(struct api_request *r, struct buf *command); /* takes it */
+/* In between, api_propose does not wait, so that many changes are synced together. */
+void api_changes_begin(struct api_request *r);
+bool api_changes_end(struct api_request *r);
+/* A verb of gomsgctl that changes something. */
+bool api_verb(struct api_request *r, const char *name, admin_handler *handler, unsigned argc,
+              const struct slice *argv);
+void api_visit(struct api_request *r, struct slice vhost, bool all_rights, struct amqp_visit *ret);
+bool api_visit_failed(struct api_request *r, const struct amqp_visit *v);
+/* One method in the vhost of the path, and its answer. Takes the method. */
+bool api_amqp(struct api_request *r, struct buf *method);
+
+/* ---- tables.c ---- */
+json_t *api_table_json(struct slice table);
+bool api_table_of(struct api_request *r, const json_t *object, struct buf *out); /* NULL is empty */
+
+/* ---- what definitions share with the routes of their objects ---- */
+bool api_put_vhost(struct api_request *r, struct slice name, const json_t *definition);
+bool api_put_user(struct api_request *r, struct slice name, const json_t *definition);
+bool api_put_permission(struct api_request *r, struct slice vhost, struct slice user,
+                        const json_t *definition);
+bool api_put_topic_permission(struct api_request *r, struct slice vhost, struct slice user,
+                              const json_t *definition);
+bool api_put_parameter(struct api_request *r, struct slice component, struct slice scope, struct slice name,
+                       const json_t *value);
+bool api_put_policy(struct api_request *r, struct slice component, struct slice vhost, struct slice name,
+                    const json_t *definition);
+/* These append the method that declares it. */
+bool api_queue_method(struct api_request *r, struct slice name, const json_t *definition, struct buf *out);
+bool api_exchange_method(struct api_request *r, struct slice name, const json_t *definition, struct buf *out);
+bool api_binding_method(struct api_request *r, const struct api_path *ends, const json_t *definition,
+                        struct buf *out, struct buf *ret_key);
+
+/* Of what the path names. */
+uint64_t api_queue_id(struct api_request *r); /* 0: there is none */
+bool api_exchange_exists(struct api_request *r);
+bool api_user_exists(struct api_request *r, struct slice name);
+static inline bool api_is_reserved(struct slice name)
+{
+    return name.len >= 4 && memcmp(name.data, "amq.", 4) == 0;
+}
+
+struct topo_parameter;
+json_t *api_vhost_json(const struct topology *v, struct slice name);
+json_t *api_user_json(const struct topology *v, const struct topo_user *u);
+json_t *api_permission_json(const struct topo_permission *p);
+json_t *api_parameter_json(const struct topo_parameter *p, bool in_own_form);
+json_t *api_binding_json(const struct topology *v, const struct topo_binding *b);
+json_t *api_cluster_name(const struct topology *v);
+json_t *api_node_name(const struct topology *v, uint32_t node); /* JSON's null: there is none */
+json_t *api_consumers_of(struct api_request *r, uint64_t queue_id);
+/* Adds the numbers of connections, channels and consumers that the user may see. */
+void api_count_clients(struct api_request *r, json_t *totals);
+
+#endif

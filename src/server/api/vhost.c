@@ -1,0 +1,182 @@
+/* /api/vhosts. Description, tags and the default type of queues are a parameter of the vhost. */
+#include "cluster/topology/commands.h"
+#include "cluster/topology/parameter.h"
+#include "server/api/listing.h"
+#include "server/api/reports.h"
+
+#define PROTECTED "protected_from_deletion"
+
+static const json_t *metadata_of(const struct topology *v, struct slice vhost)
+{
+    const struct topo_parameter *p =
+        topo_parameter_find(v, PARAMETER_VHOST_METADATA, vhost, PARAMETER_NAME_OF_METADATA);
+
+    return p == NULL ? NULL : p->json;
+}
+
+json_t *api_vhost_json(const struct topology *v, struct slice name)
+{
+    const char *type = topo_default_queue_type(v, name);
+    json_t *metadata = json_pack("{s:s, s:[]}", "description", "", "tags");
+
+    json_object_update_new(metadata, json_deep_copy(metadata_of(v, name)));
+    json_object_set_new(metadata, "default_queue_type", json_string(type == NULL ? "classic" : type));
+    return json_pack("{s:o, s:O, s:O, s:O, s:o}", "name", api_text(name), "description",
+                     json_object_get(metadata, "description"), "tags", json_object_get(metadata, "tags"),
+                     "default_queue_type", json_object_get(metadata, "default_queue_type"), "metadata",
+                     metadata);
+}
+
+struct vhosts {
+    const struct api_request *request;
+    const struct topology *view;
+    struct api_counts counts;
+    json_t *rows, *states;
+};
+
+static bool add_state(const struct topo_node *n, void *arg)
+{
+    struct vhosts *vs = arg;
+    json_t *name = api_node_name(vs->view, n->id);
+
+    json_object_set_new(vs->states, json_string_value(name),
+                        json_string(n->state == TOPO_NODE_FENCED ? "nodedown" : "running"));
+    json_decref(name);
+    return true;
+}
+
+static bool add_vhost(const struct topo_vhost *vhost, void *arg)
+{
+    struct vhosts *vs = arg;
+    const struct api_request *r = vs->request;
+    struct api_totals sum = {0};
+    json_t *row;
+
+    if (r->path.vhost.data != NULL ? !slice_eq(vhost->name, r->path.vhost)
+                                   : !(r->tags & API_MONITORING) && !api_sees(r, vs->view, vhost->name))
+        return true;
+    row = api_vhost_json(vs->view, vhost->name);
+    json_object_set_new(
+        row, PROTECTED,
+        json_boolean(json_is_true(json_object_get(metadata_of(vs->view, vhost->name), PROTECTED))));
+    json_object_set_new(
+        row, "tracing",
+        json_boolean(json_is_true(json_object_get(metadata_of(vs->view, vhost->name), "tracing"))));
+    json_object_set(row, "cluster_state", vs->states);
+    if (vs->counts.places != NULL) {
+        api_counts_add(&vs->counts, vs->view, vhost->name, &sum);
+        api_totals_put(&sum, row);
+    }
+    json_array_append_new(vs->rows, row);
+    return true;
+}
+
+void api_vhosts(struct api_request *r)
+{
+    struct vhosts vs = {.request = r, .rows = json_array(), .states = json_object()};
+
+    if (!api_flag(r, "disable_stats"))
+        api_counts_ask(r->server, NULL, 0, &vs.counts);
+    vs.view = api_pin(r);
+    topo_each_node(vs.view, add_state, &vs);
+    topo_each_vhost(vs.view, add_vhost, &vs);
+    api_unpin(r);
+    if (r->path.vhost.data == NULL)
+        api_answer_rows(r, json_incref(vs.rows));
+    else
+        api_answer_row(r, json_incref(json_array_get(vs.rows, 0)));
+    json_decref(vs.rows);
+    json_decref(vs.states);
+    api_counts_fini(&vs.counts);
+}
+
+/* Definitions have the members under "metadata", a PUT beside the name. What is not given stays. */
+static bool merge_metadata(struct api_request *r, json_t *metadata, const json_t *given)
+{
+    static const char *const texts[] = {"description", "default_queue_type"};
+    json_t *tags = api_tags_of(json_object_get(given, "tags"));
+    bool protect = json_is_true(json_object_get(metadata, PROTECTED));
+
+    if (tags != NULL)
+        json_object_set_new(metadata, "tags", tags);
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+        struct slice text = SLICE_NONE;
+
+        if (!api_member_text(r, given, texts[i], &text))
+            return false;
+        if (text.data != NULL && (i == 0 || text.len != 0))
+            json_object_set_new(metadata, texts[i], api_text(text));
+    }
+    if (!api_member_flag(r, given, PROTECTED, &protect))
+        return false;
+    if (json_object_get(given, PROTECTED) != NULL)
+        json_object_set_new(metadata, PROTECTED, json_boolean(protect));
+    return true;
+}
+
+bool api_put_vhost(struct api_request *r, struct slice name, const json_t *definition)
+{
+    const struct topology *v = api_pin(r);
+    bool exists = topo_vhost_find(v, name) != NULL, good;
+    json_t *metadata = json_object();
+    struct buf add = {0}, describe = {0}, why = {0};
+
+    json_object_update_new(metadata, json_deep_copy(metadata_of(v, name)));
+    api_unpin(r);
+    good = api_is_name(r, name) && (name.len != 0 || api_bad(r, "a virtual host needs a name")) &&
+           merge_metadata(r, metadata, definition) &&
+           merge_metadata(r, metadata, json_object_get(definition, "metadata"));
+    if (good && json_object_size(metadata) != 0 &&
+        !parameter_put(&describe, PARAMETER_VHOST_METADATA, name, PARAMETER_NAME_OF_METADATA, metadata, &why))
+        good = api_bad_take(r, &why);
+    if (good && !exists) {
+        topo_cmd_vhost_add(&add, name);
+        good = api_propose(r, &add);
+    }
+    good = good && (describe.len == 0 || api_propose(r, &describe));
+    buf_fini(&describe);
+    json_decref(metadata);
+    return good;
+}
+
+/* As in RabbitMQ, the administrator that makes a vhost may do everything in it. */
+void api_vhost_put(struct api_request *r)
+{
+    bool existed = topo_vhost_find(api_pin(r), r->path.name) != NULL;
+    const struct slice all = SLICE_LIT(".*");
+    struct buf command = {0};
+
+    api_unpin(r);
+    if (!api_put_vhost(r, r->path.name, r->body))
+        return;
+    if (!existed)
+        topo_cmd_permission_put(&command, &(struct topo_permission){r->user, r->path.name, all, all, all});
+    if (existed || api_propose(r, &command))
+        api_answer_put(r, existed);
+}
+
+void api_vhost_delete(struct api_request *r)
+{
+    bool protect = json_is_true(json_object_get(metadata_of(api_pin(r), r->path.vhost), PROTECTED));
+    struct buf command = {0};
+
+    api_unpin(r);
+    if (protect) {
+        api_fail(r, 412, "precondition_failed",
+                 "Refusing to delete virtual host '%.*s' because it is protected from deletion",
+                 SHOWN(r->path.vhost));
+        return;
+    }
+    topo_cmd_vhost_delete(&command, r->path.vhost);
+    if (api_propose(r, &command))
+        api_answer(r, 204, NULL);
+}
+
+void api_vhost_protect(struct api_request *r)
+{
+    json_t *definition = json_pack("{s:b}", PROTECTED, api_is(r, "POST"));
+
+    if (api_put_vhost(r, r->path.vhost, definition))
+        api_answer(r, 204, NULL);
+    json_decref(definition);
+}
