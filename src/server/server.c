@@ -858,6 +858,7 @@ static void stop(struct server *s)
     metrics_gauges_clear();
     admin_stop(s->admin);
     api_stop(s->api);
+    server_policies_stop(s->policies);
     if (s->workers != NULL)
         on_first_worker(s, close_listeners);
     server_audit_leave(s);
@@ -868,6 +869,7 @@ static void stop(struct server *s)
     admin_free(s->admin);
     api_free(s->api);
     topology_close(s->topology);
+    server_policies_free(s->policies);
     server_audit_stop(s);
     replication_free(s->replication); /* what it proposed was answered, or never will be */
     member_free(s->member);
@@ -916,6 +918,7 @@ int server_run(struct config *config, const char *file, int argc, char **argv)
     }
     diag_info("starting", "version=%s pid=%ld data_dir=%s", PACKAGE_VERSION, (long)getpid(), config->node_data_dir);
     limits_check(config, warn_of_limit, NULL);
+    s.policies = server_policies_new(&s);
     err = start(&s);
     if (err == 0)
         err = serve(&s, signals, file, argc, argv);
