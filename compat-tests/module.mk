@@ -30,6 +30,7 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/amqp/pika_client.py %D%/amqp/errors.py %D%/amqp/extensions.py %D%/amqp/tools.py \
 	%D%/kafka/kcat.py %D%/kafka/wire.py %D%/kafka/librdkafka_suite %D%/cross/one_node.py %D%/cross/cluster.py \
 	%D%/README.md \
+	%D%/amqp/http_api.py %D%/lib/management.py \
 	%D%/apps/trial.py \
 	%D%/apps/bullmq/run %D%/apps/bullmq/app.js %D%/apps/bullmq/package.json %D%/apps/bullmq/package-lock.json \
 	%D%/apps/celery/run %D%/apps/celery/app.py %D%/apps/celery/tasks.py %D%/apps/celery/clients.txt \

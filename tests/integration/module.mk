@@ -35,6 +35,7 @@ integration_tests = \
 	%D%/ctl_test.py \
 	%D%/access_test.py \
 	%D%/audit_test.py \
+	%D%/management_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/redis_data_test.py \
 	%D%/resp_server_test.py \

@@ -1,0 +1,237 @@
+#!/usr/bin/env python3
+"""The management API beyond RabbitMQ's answers (compat-tests/amqp/http_api.py has those): this server's rules
+and audit stream, bounds, definitions by gomsgctl, restarts, and a cluster."""
+
+import base64
+import hashlib
+import json
+import os
+import socket
+import sys
+from pathlib import Path
+from urllib.parse import quote
+
+from amqp_cluster import amqp, formed, roles
+from audit_test import events, with_file
+from ctl_test import ctl
+from node import Node, eventually, run_tests
+from secure import Authority, secure_node
+from wire import Amqp, AmqpClosed
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat-tests", "lib"))
+from management import Api
+
+ALL = {"configure": ".*", "write": ".*", "read": ".*"}
+MESSAGE = {"routing_key": "q", "properties": {}, "payload": "m", "payload_encoding": "string"}
+
+
+def user(node, name, tags):
+    ctl(node, "user", "add", name, "s3cret", tags)
+    return Api(node.ports["http"], name, "s3cret")
+
+
+def rules_and_the_audit_stream_hold_as_on_amqp():
+    node, path = with_file()
+    with node.start():
+        root, ada = user(node, "root", "administrator"), user(node, "ada", "management")
+        ada("PUT", "/queues/%2F/q", {}, 201)
+        ctl(node, "acl", "add", "--deny", "ada", "read", "queue:q", "in", "/", "from", "127.0.0.7")
+        assert ada.take("%2F", "q") == []
+        ada.connection.close()
+        ada.connection.source_address = ("127.0.0.7", 0)
+        ada("DELETE", "/queues/%2F/q/contents", status=401)
+        ctl(node, "acl", "add", "--deny", "ada", "use", "vhost:/", "from", "127.0.0.7")
+        assert ada.get("/queues") == [] and ada.get("/vhosts") == []
+        ada.get("/auth/hash_password/s3cret", 401)
+        root("PUT", "/users/bob", {"password": "s3cret", "tags": ""})
+        root("PUT", "/vhosts/shop")
+        root("DELETE", "/permissions/shop/root")
+        root("PUT", "/queues/shop/q", {}, 401)  # an administrator has its permissions, too
+        root("POST", "/definitions/shop", {"queues": [{"name": "q"}]})  # but for imports
+        root("PUT", "/vhosts/other", {}, 401, Sec_Fetch_Site="cross-site")
+        ctl(node, "definitions", "import", "-", stdin='{"users": [{"name": "eve", "password": "s3cret", "tags": ""}]}')
+        node.stop()
+        text = path.read_text()
+        told = events(text.splitlines())
+        for line in (
+            "change | http | ada | queue-declare | queue:q in / | ok",
+            "refusal | http | ada | read | queue:q in / | denied",
+            "verb | http | ada | api | GET /api/auth/hash_password/:name | denied",
+            "change | http | root | user-put | user:bob | ok",
+            "change | http | root | vhost-add | vhost:shop | ok",
+            "change | http | root | queue-declare | queue:q in shop | ok",
+            "change | ctl |  | user-put | user:eve | ok",
+        ):
+            assert line in told, (line, told)
+        assert "s3cret" not in text and '"peer":"127.0.0.7:' in next(x for x in text.splitlines() if "refusal" in x)
+
+
+def nobody_gains_rights():
+    with Node().start() as node:
+        guest = Api(node.ports["http"], "guest", "guest")
+        guest("PUT", "/queues/%2F/q", {}, 201)
+        assert guest.get("/nodes")[0]["running"]
+        assert "another password" in guest("PUT", "/users/mine", {"password": "x", "tags": "administrator"}, 401)["reason"]
+        maker = user(node, "maker", "policymaker")
+        maker("PUT", "/parameters/vhost-limits/%2F/limits", {"value": {"max-queues": 9}}, 401)
+        maker("PUT", "/parameters/user-limits/%2F/limits", {"value": {}}, 400)
+        maker("PUT", "/parameters/vhost-metadata/%2F/metadata", {"value": {}}, 400)
+        client = Amqp(node.ports["amqp"])
+        maker("DELETE", "/connections/username/guest", status=401)
+        user(node, "root", "administrator")("DELETE", "/connections/username//", status=404)
+        client.declare("still-open")
+        ctl(node, "acl", "add", "maker", "run", "verb:*")
+        where = "-s", f"127.0.0.1:{node.ports['resp']}", "-u", "maker"
+        ctl(None, *where, "definitions", "export", "-", code=1, env=dict(os.environ, GOMSG_PASSWORD="s3cret"))
+        ctl(node, "user", "disable", "maker")
+        maker.get("/whoami", 401)
+
+
+def bad_requests_get_clear_answers():
+    with Node().start() as node:
+        api, long = user(node, "root", "administrator"), "n" * 300
+        deep = json.loads("[" * 40 + "]" * 40)
+        for path in (f"/queues/%2F/{long}", f"/exchanges/%2F/{long}", f"/vhosts/{long}", "/queues/%2F/%FF", "/users/a%00"):
+            api("PUT", path, {"tags": ""}, 400)
+        for body in (b"[]", b"\xff", {"durable": 7}, {"arguments": 1}, {"arguments": {"a": deep}}, {"arguments": {long: 1}}):
+            api("PUT", "/queues/%2F/q", body, 400)
+        api("PUT", "/queues/%2F/q", {"arguments": {"a": "x" * 500_000}}, 400)
+        assert "size limit" in api("PUT", "/queues/%2F/q", b" " * (2 << 20), 400)["reason"]
+        for change in ({"routing_key": long}, {"payload": 1}, {"properties": {"priority": -1}}, {"payload_encoding": "base64"}):
+            api("POST", "/exchanges/%2F//publish", {**MESSAGE, **change}, 400)
+        for kind in ("users", "vhosts", "permissions", "parameters", "global_parameters", "policies", "queues", "bindings"):
+            for items in (1, [1], [{}], [{"vhost": "/", "name": long}]):
+                api("POST", "/definitions", {kind: items}, 400)
+        api("PUT", "/users/u", {"tags": "", "password_hash": "AAAA"}, 400)
+        api.get("/" + "a/" * 20, 404)
+        api("PUT", "/queues/%2F/" + "a" * 40 + "b", {})
+        api.get("/queues?page=1&use_regex=true&name=" + quote("(a+)+$"), 400)
+        assert api.get("/queues?columns=,.,name.x,,name&sort=.") == [{"name": "a" * 40 + "b"}]
+        assert api.ask("HEAD", "/overview") == (200, None)
+
+
+def a_slow_reader_holds_nobody_up():
+    """Long answers wait in files: more of them than there are threads, and a stop with all of them open."""
+    with Node().start() as node:
+        api = user(node, "root", "administrator")
+        api("PUT", "/queues/%2F/q", {})
+        api.publish("%2F", "amq.default", "q", "x" * (8 << 20))
+        body = json.dumps({"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"})
+        head = f"POST /api/queues/%2F/q/get HTTP/1.1\r\nHost: h\r\nAuthorization: {api.login['Authorization']}\r\n"
+        readers = []
+        for _ in range(6):
+            readers.append(socket.create_connection(("127.0.0.1", node.ports["http"]), timeout=30))
+            readers[-1].sendall(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
+            assert readers[-1].recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 200"
+        assert "ok" in node.http("/healthz") and api.get("/queues/%2F/q")["messages_ready"] == 1
+        assert not list(Path(node.data).glob("answer.*"))
+        assert len(api.take("%2F", "q")[0]["payload"]) == 8 << 20
+
+
+def definitions_of_rabbitmq(count):
+    """In the form of its export, with what is its own in there."""
+    salted = b"salt" + hashlib.sha256(b"saltword").digest()
+    ada = {"name": "ada", "password_hash": base64.b64encode(salted).decode(), "tags": ["management"]}
+    queue = {"vhost": "shop", "durable": True, "auto_delete": False, "arguments": {"x-queue-type": "classic"}}
+    binding = {"source": "x", "vhost": "shop", "destination_type": "queue", "routing_key": "k", "arguments": {}}
+    names = [f"q{i}" for i in range(count)] + ["amq.gen-left"]
+    return {
+        "rabbit_version": "3.10.8",
+        "users": [{**ada, "hashing_algorithm": "rabbit_password_hashing_sha256", "limits": {"max-channels": 9}}],
+        "vhosts": [{"name": "shop", "limits": [], "metadata": {"description": "d", "tags": []}}],
+        "permissions": [{"user": "ada", "vhost": "shop", **ALL}],
+        "topic_permissions": [{"user": "ada", "vhost": "shop", "exchange": "x", "write": "^k", "read": ".*"}],
+        "parameters": [{"value": {"uri": "amqp://"}, "vhost": "shop", "component": "federation-upstream", "name": "f"}],
+        "global_parameters": [{"name": "internal_cluster_id", "value": "id"}, {"name": "cluster_name", "value": "old"}],
+        "policies": [{"vhost": "shop", "name": "p", "pattern": "^q", "apply-to": "all", "definition": {"max-length": 5}, "priority": 0}],
+        "queues": [{"name": name, **queue} for name in names],
+        "exchanges": [{"name": "x", "vhost": "shop", "type": "topic", "durable": True, "auto_delete": False, "internal": False, "arguments": {}}],
+        "bindings": [{"destination": name, **binding} for name in names],
+    }  # fmt: skip
+
+
+def definitions_move_by_gomsgctl_and_counts_outlive_a_kill():
+    with Node().start() as node, Node().start() as other:
+        file = os.path.join(node.root, "definitions.json")
+        ctl(node, "definitions", "import", "-", stdin=json.dumps(definitions_of_rabbitmq(200)))
+        ada = Api(node.ports["http"], "ada", "word")
+        assert ada.publish("shop", "x", "k", "m")
+        node.kill()
+        node.start()
+        ada.connection.close()
+        eventually(lambda: ada.get("/overview")["queue_totals"].get("messages") == 200)
+        client = Amqp(node.ports["amqp"], "ada", "word", "shop")
+        tag = client.consume("q7")
+        assert [(c["queue"], c["tag"], c["user"]) for c in json.loads(ctl(node, "--json", "consumers"))] == [("q7", tag, "ada")]
+        assert "no such virtual host" in ctl(node, "definitions", "export", file, "nowhere", code=1)
+        assert "line 1" in ctl(node, "definitions", "import", "-", stdin="{x", code=1)
+        ctl(node, "definitions", "export", file)
+        assert os.stat(file).st_mode & 0o077 == 0
+        exported = Path(file).read_bytes()
+        form = b'--b\r\nContent-Disposition: form-data; name="file"; filename="d"\r\n\r\n' + exported + b"\r\n--b--\r\n"
+        root = user(other, "root", "administrator")
+        root("POST", "/definitions", form, Content_Type="multipart/form-data; boundary=b")
+        root("DELETE", "/users/root")
+        copy = json.loads(ctl(other, "definitions", "export", "-"))
+        assert copy == json.loads(exported) and len(copy["bindings"]) == 200 and copy["original_cluster_name"] == "old"
+
+
+def the_tls_port_serves_it():
+    with Authority() as ca, secure_node(ca).start() as node:
+        api = Api(node.ports["http_tls"], "guest", "guest", tls=ca.context())
+        api("PUT", "/queues/%2F/q", {})
+        assert api.publish("%2F", "amq.default", "q", "x" * (2 << 20)) and len(api.take("%2F", "q")[0]["payload"]) == 2 << 20
+        api.get("/health/checks/certificate-expiration/1/days")
+        assert api.get("/health/checks/certificate-expiration/99/years", 503)["expired"]
+
+
+def every_node_answers_for_the_cluster():
+    with formed() as cluster:
+        queue, leader, (asked, third) = roles(cluster)
+        api, path = Api(asked.ports["http"], "rig", "rig", asked.host), f"/queues/%2F/{queue}"
+        api("PUT", path, {"durable": True}, 201)
+        for body in "abc":
+            assert api.publish("%2F", "amq.default", queue, body, delivery_mode=2)
+        assert [m["payload"] for m in api.take("%2F", queue, count=1)] == ["a"]
+        client = amqp(third)
+        client.qos(1)
+        client.consume(queue)
+        client.delivery()
+        own = client.declare("", exclusive=True)[0]
+        seen = api.get(path)
+        assert (seen["messages_ready"], seen["messages_unacknowledged"], seen["consumers"]) == (1, 1, 1), seen
+        assert seen["node"] == "gomsg@" + leader.name and len(seen["online"]) == 3, seen
+        assert seen["consumer_details"][0]["channel_details"]["node"] == "gomsg@" + third.name, seen
+        assert api.get("/queues/%2F/" + own)["messages"] == 0
+        overview = api.get("/overview")
+        assert overview["queue_totals"]["messages"] == 2 and overview["object_totals"]["connections"] == 1, overview
+        assert overview["message_stats"]["publish"] == 3 and len({n["os_pid"] for n in api.get("/nodes")}) == 3, overview
+        api.get("/health/checks/node-is-quorum-critical")
+        api("DELETE", "/connections/" + quote(api.get("/connections")[0]["name"]), status=204)
+        try:
+            client.step()
+            raise AssertionError("it was not closed")
+        except AmqpClosed as closed:
+            assert closed.code == 320
+        client.close()
+        eventually(lambda: api.get(path)["messages_ready"] == 2)
+        leader.kill()
+        assert api.get(path).get("messages", 2) == 2  # right or absent
+        eventually(lambda: api.get(path).get("messages") == 2, 30)
+        assert sorted(n["running"] for n in api.get("/nodes")) == [False, True, True]
+        api.get("/health/checks/node-is-quorum-critical", 503)
+        assert [m["payload"] for m in api.take("%2F", queue)] == ["b", "c"]
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            rules_and_the_audit_stream_hold_as_on_amqp,
+            nobody_gains_rights,
+            bad_requests_get_clear_answers,
+            a_slow_reader_holds_nobody_up,
+            definitions_move_by_gomsgctl_and_counts_outlive_a_kill,
+            the_tls_port_serves_it,
+            every_node_answers_for_the_cluster,
+        ]
+    )
