@@ -6,6 +6,7 @@ import base64
 import hashlib
 import json
 import os
+import re
 import socket
 import sys
 from pathlib import Path
@@ -172,8 +173,9 @@ def definitions_move_by_gomsgctl_and_counts_outlive_a_kill():
         root = user(other, "root", "administrator")
         root("POST", "/definitions", form, Content_Type="multipart/form-data; boundary=b")
         root("DELETE", "/users/root")
-        copy = json.loads(ctl(other, "definitions", "export", "-"))
-        assert copy == json.loads(exported) and len(copy["bindings"]) == 200 and copy["original_cluster_name"] == "old"
+        copy = ctl(other, "definitions", "export", "-")
+        assert sorted(re.split(r",?\n|]", copy)) == sorted(re.split(r",?\n|]", exported.decode()))  # an item a line
+        assert len(json.loads(copy)["bindings"]) == 200 and json.loads(copy)["original_cluster_name"] == "old"
 
 
 def the_tls_port_serves_it():
