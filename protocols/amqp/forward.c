@@ -1,6 +1,9 @@
 #include "protocols/amqp/forward.h"
 
 #include "base/err.h"
+#include "protocols/amqp/death.h"
+
+#define MESSAGE_FILTER 128
 
 void forward_put_head(struct buf *out, const struct forward_head *h)
 {
@@ -40,11 +43,13 @@ static void get_content(struct reader *r, struct slice *exchange, struct slice *
 void forward_put_message(struct buf *out, const struct forward_message *m)
 {
     buf_put_u8(out, (uint8_t)((m->persistent ? QUEUE_MESSAGE_PERSISTENT : 0) | (m->expiration_ms >= 0 ? QUEUE_MESSAGE_EXPIRES : 0) |
-                              (m->priority != 0 ? QUEUE_MESSAGE_PRIORITY : 0)));
+                              (m->priority != 0 ? QUEUE_MESSAGE_PRIORITY : 0) | (m->filter != 0 ? MESSAGE_FILTER : 0)));
     if (m->expiration_ms >= 0)
         buf_put_uvarint(out, (uint64_t)m->expiration_ms);
     if (m->priority != 0)
         buf_put_u8(out, m->priority);
+    if (m->filter != 0)
+        buf_put_uvarint(out, m->filter);
     put_content(out, m->exchange, m->routing_key, m->properties, m->body);
 }
 
@@ -53,11 +58,12 @@ void forward_get_message(struct reader *r, struct forward_message *ret)
     uint8_t flags = reader_u8(r);
     uint64_t ms = flags & QUEUE_MESSAGE_EXPIRES ? reader_uvarint(r) : 0;
 
-    if ((flags & ~QUEUE_MESSAGE_FLAGS) != 0 || ms > INT64_MAX / 4)
+    if ((flags & ~(QUEUE_MESSAGE_FLAGS | MESSAGE_FILTER)) != 0 || ms > INT64_MAX / 4)
         r->bad = 1;
     ret->persistent = (flags & QUEUE_MESSAGE_PERSISTENT) != 0;
     ret->expiration_ms = flags & QUEUE_MESSAGE_EXPIRES ? (int64_t)ms : -1;
     ret->priority = flags & QUEUE_MESSAGE_PRIORITY ? reader_u8(r) : 0;
+    ret->filter = flags & MESSAGE_FILTER ? reader_uvarint(r) : 0;
     get_content(r, &ret->exchange, &ret->routing_key, &ret->properties, &ret->body);
 }
 
@@ -74,11 +80,20 @@ void forward_get_handle(struct reader *r, struct queue_handle *ret)
         r->bad = 1;
 }
 
-void forward_put_delivery(struct buf *out, const struct queue_delivery *d)
+static bool put_delivery(void *out, const struct queue_delivery *d)
 {
     forward_put_handle(out, &d->handle);
     buf_put_u8(out, d->redelivered);
     put_content(out, d->exchange, d->routing_key, d->properties, d->body);
+    return true;
+}
+
+void forward_put_delivery(struct buf *out, const struct queue_delivery *d)
+{
+    if (GM_UNLIKELY(d->returns != 0))
+        amqp_deliver_with_counts(d, put_delivery, out);
+    else
+        put_delivery(out, d);
 }
 
 void forward_get_delivery(struct reader *r, struct queue_delivery *ret)

@@ -3,12 +3,16 @@
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/claims.h"
+#include "protocols/amqp/letters.h"
+#include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/serve.h"
+#include "protocols/amqp/stream.h"
+#include "protocols/amqp/trace.h"
 
 /* The version of RabbitMQ whose behaviour this is: clients parse it (kombu decides about qos by it). */
-#define COMPATIBLE_VERSION "3.12.14"
+#define COMPATIBLE_VERSION "4.2.5"
 
 #define ASSEMBLY_SLACK 64
 enum { FRAME_MAX_MAX = 16 << 20 }; /* of amqp.frame_max_bytes */
@@ -42,6 +46,9 @@ void amqp_front_set_limits(struct amqp_front *f, const struct amqp_limits *l)
     SET(heartbeat_s, l->heartbeat_s, 0);
     SET(handshake_timeout_ms, l->handshake_timeout_ms, 10000u);
     SET(max_message_bytes, l->max_message_bytes, 16ull << 20);
+    SET(consumer_timeout_ms, l->consumer_timeout_ms, 0u);
+    SET(max_queues, l->max_queues, 0u);
+    SET(max_exchanges, l->max_exchanges, 0u);
 #undef SET
 }
 
@@ -78,6 +85,7 @@ int amqp_front_new(const struct amqp_front_options *options, struct amqp_front *
     amqp_ids_init(&f->exclusive);
     mutex_init(&f->unowned.mutex);
     amqp_ids_init(&f->replies);
+    f->usage = amqp_usage_new(f);
     f->workers = mem_calloc(workers_count(options->workers), sizeof(*f->workers));
     for (unsigned i = 0; i < workers_count(options->workers); i++)
         amqp_worker_init(&f->workers[i], f, workers_get(options->workers, i));
@@ -87,6 +95,8 @@ int amqp_front_new(const struct amqp_front_options *options, struct amqp_front *
         f->serve = amqp_serve_new(f);
         f->claims = amqp_claims_new(f);
     }
+    f->couriers = amqp_couriers_new(f);
+    amqp_streams_init(f);
     *ret = f;
     return 0;
 }
@@ -96,6 +106,7 @@ static void leave_cluster(struct worker *w, void *arg)
     struct amqp_front *f = arg;
 
     amqp_remote_stop(&f->workers[worker_index(w)]);
+    amqp_streams_stop(&f->workers[worker_index(w)]);
     amqp_claims_leave(&f->workers[worker_index(w)]);
     if (w == f->o.data) {
         amqp_serve_stop(f->serve);
@@ -115,17 +126,22 @@ void amqp_front_free(struct amqp_front *f)
         return;
     amqp_serve_free(f->serve);
     amqp_claims_free(f->claims);
+    amqp_couriers_free(f->couriers);
     for (unsigned i = 0; i < workers_count(f->o.workers); i++) {
+        amqp_trace_fini(&f->workers[i]);
+        amqp_streams_fini(&f->workers[i]);
         amqp_remote_fini(&f->workers[i]);
         amqp_batch_free(f->workers[i].spare);
         access_cache_fini(&f->workers[i].rights);
         buf_fini(&f->workers[i].scratch);
     }
     mem_free(f->workers);
+    mem_free(f->keeper);
     amqp_ids_fini(&f->exclusive);
     mutex_fini(&f->unowned.mutex);
     buf_fini(&f->unowned.seen);
     amqp_ids_fini(&f->replies);
+    amqp_usage_free(f->usage);
     buf_fini(&f->server_properties);
     MAGIC_FINI(f, AMQP_FRONT_MAGIC);
     mem_free(f);

@@ -182,11 +182,16 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
 /* admin_acl.c */
 admin_handler admin_acl_list, admin_acl_add, admin_acl_delete, admin_acl_explain;
 admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_permission_clear_topic;
+/* admin_policy.c */
+admin_handler admin_policy_list, admin_policy_set, admin_policy_clear, admin_policy_explain;
+admin_handler admin_operator_policy_list, admin_operator_policy_set, admin_operator_policy_clear;
+admin_handler admin_limit_list, admin_limit_change, admin_vhost_queue_type;
 /* admin_change.c */
 json_t *admin_config_get(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_config_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_vhost_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_vhost_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+json_t *admin_vhost_trace(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_vhost_delete(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_user_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -210,6 +215,7 @@ void server_topology_changed(void *arg, const struct topology_change *change); /
 /* A partitions_options.queue_ended: proposes the queue's deletion. Under the partition's lock. */
 void server_queue_ended(void *arg, uint64_t queue_id, uint32_t partition);
 /* A partitions_options.queue_claims. */
+void server_queue_letters(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened, bool exclusive);
 bool server_ask_claims(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened);
 /* Before AMQP opens. On the main thread. */
 void server_open_expiring_queues(struct server *s);

@@ -12,6 +12,7 @@
 #include "cluster/topology/parameter.h"
 #include "cluster/topology/rule.h"
 #include "cluster/topology/state.h"
+#include "cluster/topology/stream_queue.h"
 #include "log/effect.h"
 
 static const uint8_t uuid[16] = "0123456789abcde";
@@ -42,6 +43,7 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_NODE_DRAIN: topo_cmd_node_drain(b, 1, TOPO_DRAIN_NONE); break;
     case TOPO_CMD_NODE_TLS_ENDPOINTS: topo_cmd_node_tls_endpoints(b, 1, 1, n.endpoints); break;
     case TOPO_CMD_VHOST_ADD: topo_cmd_vhost_add(b, s); break;
+    case TOPO_CMD_VHOST_TRACE: topo_cmd_vhost_trace(b, slash, true); break;
     case TOPO_CMD_VHOST_DELETE: topo_cmd_vhost_delete(b, slash); break;
     case TOPO_CMD_USER_PUT: topo_cmd_user_put(b, &user); break;
     case TOPO_CMD_USER_DELETE: topo_cmd_user_delete(b, SLICE_LIT("guest")); break;
@@ -65,6 +67,9 @@ static void encode(enum topo_command kind, struct buf *b)
         break;
     case TOPO_CMD_QUEUE_DECLARE:
         topo_cmd_queue_declare(b, &(struct topo_queue){.vhost = slash, .name = s, .durable = true, .auto_delete = true, .owner_node = 7, .owner_node_epoch = 9, .args = s});
+        break;
+    case TOPO_CMD_STREAM_DECLARE:
+        topo_cmd_stream_declare(b, &(struct topo_queue){.vhost = slash, .name = s, .args = s, .owns_topic = true}, &topic);
         break;
     case TOPO_CMD_QUEUE_DELETE: topo_cmd_queue_delete(b, 1); break;
     case TOPO_CMD_BIND: topo_cmd_bind(b, &(struct topo_binding){.source_id = 1, .kind = TOPO_TO_QUEUE, .destination_id = 2, .routing_key = s, .args = s}); break;
@@ -167,6 +172,7 @@ static const struct {
     {TOPO_CMD_NODE_TLS_ENDPOINTS, 0x7a171b8c},
     {TOPO_CMD_VHOST_ADD, 0xd59031c6},
     {TOPO_CMD_VHOST_DELETE, 0xdf177741},
+    {TOPO_CMD_VHOST_TRACE, 0xc57d5d9f},
     {TOPO_CMD_USER_PUT, 0x60c78b09},
     {TOPO_CMD_USER_DELETE, 0xf238604b},
     {TOPO_CMD_USER_RULES, 0xf86e73cc},
@@ -180,6 +186,7 @@ static const struct {
     {TOPO_CMD_EXCHANGE_DECLARE, 0xb908e941},
     {TOPO_CMD_EXCHANGE_DELETE, 0x49383eaa},
     {TOPO_CMD_QUEUE_DECLARE, 0x42886600},
+    {TOPO_CMD_STREAM_DECLARE, 0x865ada89},
     {TOPO_CMD_QUEUE_DELETE, 0xfbe5b665},
     {TOPO_CMD_BIND, 0x0a1992f0},
     {TOPO_CMD_UNBIND, 0xa80c19c4},
