@@ -38,6 +38,7 @@ integration_tests = \
 	%D%/access_test.py \
 	%D%/stream_queue_test.py \
 	%D%/audit_test.py \
+	%D%/management_test.py \
 	%D%/policy_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/redis_data_test.py \
