@@ -32,6 +32,7 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/amqp/plugins.py %D%/amqp/suite %D%/amqp/pom.xml %D%/amqp/KNOWN.md \
 	%D%/kafka/kcat.py %D%/kafka/wire.py %D%/kafka/librdkafka_suite %D%/cross/one_node.py %D%/cross/cluster.py \
 	%D%/README.md \
+	%D%/amqp/http_api.py %D%/lib/management.py \
 	%D%/apps/trial.py \
 	%D%/apps/bullmq/run %D%/apps/bullmq/app.js %D%/apps/bullmq/package.json %D%/apps/bullmq/package-lock.json \
 	%D%/apps/celery/run %D%/apps/celery/app.py %D%/apps/celery/tasks.py %D%/apps/celery/clients.txt \

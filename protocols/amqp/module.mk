@@ -19,4 +19,5 @@ libamqp_a_SOURCES = \
 	%D%/stream_private.h %D%/stream_read.c %D%/stream_record.c %D%/stream_record.h \
 	%D%/stream_scan.c %D%/stream_write.c \
 	%D%/spec.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/turn.c %D%/tx.c %D%/tx.h \
+	%D%/census.c %D%/census.h %D%/visit.c %D%/visit.h \
 	%D%/unacked.c

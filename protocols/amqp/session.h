@@ -23,7 +23,7 @@
  *     batches    batch deliver trace_send history
  *     methods    reply ending queues queue_args stream_methods publish ack queue exchange consume get commit channel connection
  *     letters    letter_route letter_take courier
- *     node       session turn served serve front */
+ *     node       session turn served serve front visit census */
 #ifndef GM_AMQP_SESSION_H
 #define GM_AMQP_SESSION_H
 
@@ -217,6 +217,7 @@ struct amqp_session {
     bool unread;       /* input is paused: the client does not read what it asked for */
     bool tx_waits;     /* a tx.commit waits until its publishes are committed */
     bool broken;       /* the byte stream makes no sense any more: discard it */
+    bool all_rights;   /* an administrator's import (visit.h): no rule is asked */
     uint16_t channel_max, heartbeat_s;
     uint32_t frame_max;
     struct amqp_front *front;
@@ -228,6 +229,7 @@ struct amqp_session {
     enum amqp_secure secure;
     struct slice user, vhost;       /* owned */
     uint64_t rights_index;          /* of the view by which its consumers were looked at last */
+    struct buf client_properties;   /* as connection.start-ok had them; for people */
     uint8_t host[16];               /* the client's address, for rules */
     struct amqp_channel **channels; /* sorted by number; owned */
     uint32_t channel_count, channel_cap;
