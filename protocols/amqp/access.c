@@ -87,7 +87,8 @@ bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const st
     struct access_question q = {.kind = RULE_TOPIC, .operations = operation, .host = s->host, .by_queue = true};
 
     q.name = topo_stream_topic_name(queue->vhost, queue->name, name);
-    if (v->rules.count == 0 || access_decide(access_cache_get(&s->aw->rights, v, s->user), v, &q).allowed)
+    if (v->rules.count == 0 || s->all_rights ||
+        access_decide(access_cache_get(&s->aw->rights, v, s->user), v, &q).allowed)
         return true;
     audit_refusal(s->conn, s->user, &q);
     amqp_fail(ch, AMQP_ACCESS_REFUSED, "access to topic '%.*s' of %s refused for user '%.*s'", SLICE_FMT(q.name),

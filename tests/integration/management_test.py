@@ -178,6 +178,20 @@ def definitions_move_by_gomsgctl_and_counts_outlive_a_kill():
         assert len(json.loads(copy)["bindings"]) == 200 and json.loads(copy)["original_cluster_name"] == "old"
 
 
+def streams_delays_and_the_firehose_are_shown():
+    with Node().start() as node:
+        api = user(node, "root", "administrator")
+        api("PUT", "/queues/%2F/s", {"durable": True, "arguments": {"x-queue-type": "stream"}}, 201)
+        api("PUT", "/exchanges/%2F/later", {"type": "x-delayed-message", "arguments": {"x-delayed-type": "direct"}})
+        api.publish("%2F", "later", "k", "m", headers={"x-delay": 600_000})
+        assert api.get("/exchanges/%2F/later")["messages_delayed"] == 1
+        assert api.publish("%2F", "amq.default", "s", "m")
+        assert api.get("/queues?columns=name,type,messages") == [{"name": "s", "type": "stream", "messages": 1}]
+        api("POST", "/queues/%2F/s/get", {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}, 400)
+        api("PUT", "/vhosts/%2F", {"tracing": True}, 204)
+        assert api.get("/vhosts/%2F")["tracing"] and [q["name"] for q in api.get("/definitions")["queues"]] == ["s"]
+
+
 def the_tls_port_serves_it():
     with Authority() as ca, secure_node(ca).start() as node:
         api = Api(node.ports["http_tls"], "guest", "guest", tls=ca.context())
@@ -233,6 +247,7 @@ if __name__ == "__main__":
             bad_requests_get_clear_answers,
             a_slow_reader_holds_nobody_up,
             definitions_move_by_gomsgctl_and_counts_outlive_a_kill,
+            streams_delays_and_the_firehose_are_shown,
             the_tls_port_serves_it,
             every_node_answers_for_the_cluster,
         ]

@@ -16,15 +16,11 @@ struct slice api_queue_type(const struct topo_queue *q)
 {
     struct amqp_value type;
 
+    if (q->stream)
+        return SLICE_LIT("stream");
     return q->args.len != 0 && amqp_table_find(q->args, "x-queue-type", &type) && type.type == 'S'
                ? type.bytes
                : SLICE_LIT("classic");
-}
-
-/* A stream is a log of the stream engine: nothing in it is ready or unacknowledged. */
-static bool is_counted(const struct topo_queue *q)
-{
-    return q->args.len == 0 || !slice_eq(api_queue_type(q), SLICE_LIT("stream"));
 }
 
 /* An exclusive queue lives with its connection (rule 18, queues in memory). */
@@ -51,15 +47,6 @@ struct counting {
     bool out_of_time;
 };
 
-static bool choose(const struct topo_queue *q, void *arg)
-{
-    struct counting *c = arg;
-
-    if (q != NULL && is_counted(q) && api_node_of_queue(c->server, c->view, q) == c->node)
-        buf_put(&c->ids[q->partition], &q->id, sizeof(q->id));
-    return true;
-}
-
 static void put_count(struct counting *c, const struct api_count *count)
 {
     uint8_t *record = buf_reserve(c->out, 1 + MEMBERS * VARINT_MAX);
@@ -72,6 +59,27 @@ static void put_count(struct counting *c, const struct api_count *count)
         len += uvarint_put(record + 1 + len, members[i]);
     record[0] = (uint8_t)len;
     buf_advance(c->out, 1 + len);
+}
+
+/* Of a stream, the node tells that leads all partitions of its topic. */
+static void count_stream(struct counting *c, const struct topo_queue *q)
+{
+    struct api_count count = {.id = q->id, .stream = 1};
+    uint64_t bytes;
+
+    if (clock_mono_us() <= c->until_us && amqp_stream_size(c->server->amqp, c->view, q, &count.ready, &bytes))
+        put_count(c, &count);
+}
+
+static bool choose(const struct topo_queue *q, void *arg)
+{
+    struct counting *c = arg;
+
+    if (q != NULL && q->stream)
+        count_stream(c, q);
+    else if (q != NULL && api_node_of_queue(c->server, c->view, q) == c->node)
+        buf_put(&c->ids[q->partition], &q->id, sizeof(q->id));
+    return true;
 }
 
 /* By the newest view, so that a queue that was deleted meanwhile does not come to life again. */
@@ -101,7 +109,7 @@ static bool count_queue(struct counting *c, struct partition *p, uint64_t id)
     if (err == 0) {
         queue_info(q, &i);
         put_count(c, &(struct api_count){id, i.failed != 0, i.ready, i.unacked, i.consumers, i.memory_bytes,
-                                         i.published, i.delivered, i.redelivered, i.acked});
+                                         i.published, i.delivered, i.redelivered, i.acked, 0});
     } else if (err != ERR_NOT_FOUND) {
         put_count(c, &(struct api_count){.id = id, .failed = 1});
     }
@@ -139,13 +147,14 @@ bool api_counts_report(struct server *s, struct reader *ids, struct buf *out)
     if (!server_has_majority(s)) /* others may lead by now */
         return false;
     c.ids = mem_calloc(partitions, sizeof(*c.ids));
+    c.until_us = clock_mono_us() + OPEN_FOR_US;
     c.view = topology_pin(s->topology);
     if (reader_left(ids) == 0)
         topo_each_queue(c.view, SLICE_NONE, choose, &c);
     while (reader_left(ids) > 0)
         (void)choose(topo_queue_by_id(c.view, reader_uvarint(ids)), &c);
     topology_unpin(s->topology);
-    for (c.until_us = clock_mono_us() + OPEN_FOR_US;; usleep(AGAIN_US)) {
+    for (;; usleep(AGAIN_US)) {
         bool done = true;
 
         for (uint32_t i = 0; i < partitions; i++)
@@ -235,7 +244,7 @@ static bool add_queue(const struct topo_queue *q, void *arg)
     if (count != NULL && !count->failed) {
         s->sum->ready += count->ready;
         s->sum->unacked += count->unacked;
-    } else if (q->id < s->counts->next_id && is_counted(q)) {
+    } else if (q->id < s->counts->next_id && !q->stream) {
         s->sum->unknown++;
     }
     return true;

@@ -1,6 +1,7 @@
 /* /api/exchanges. */
 #include "protocols/amqp/policy.h"
 #include "server/api/listing.h"
+#include "server/api/reports.h"
 
 struct exchanges {
     struct listing listing;
@@ -53,15 +54,32 @@ void api_exchanges(struct api_request *r)
     listing_fini(&xs.listing);
 }
 
+/* What waits in a delayed-message exchange is in a hidden queue. */
+static void add_delayed(struct api_request *r, struct row *row, uint64_t queue_id)
+{
+    const struct api_count *count;
+    struct api_counts counts;
+
+    api_counts_ask(r->server, &queue_id, 1, &counts);
+    count = api_counts_find(&counts, queue_id);
+    if (count != NULL && !count->failed)
+        ROW_NUMBER(row, "messages_delayed", count->ready + count->unacked);
+    api_counts_fini(&counts);
+}
+
 void api_exchange_get(struct api_request *r)
 {
     struct exchanges xs = {.view = api_pin(r)};
     const struct topo_exchange *x = topo_exchange_find(xs.view, r->path.vhost, r->path.exchange);
     struct row row = {.object = x == NULL ? NULL : json_object()};
+    const struct topo_queue *delays = x == NULL ? NULL : topo_delays_of(xs.view, x);
+    uint64_t delays_id = delays == NULL ? 0 : delays->id;
 
     if (x != NULL)
         fill_exchange(&row, x, &xs);
     api_unpin(r);
+    if (delays_id != 0)
+        add_delayed(r, &row, delays_id);
     api_answer_row(r, row.object);
 }
 

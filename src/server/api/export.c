@@ -2,7 +2,7 @@
  * and none of the exchanges that every vhost has. That of one vhost does not name it. */
 #include "cluster/topology/parameter.h"
 #include "protocols/amqp/census.h"
-#include "server/api/request.h"
+#include "server/api/reports.h"
 
 struct exporting {
     struct api_request *request;
@@ -63,12 +63,18 @@ static bool put_parameter(const struct topo_parameter *p, void *arg)
     return put_item(arg, api_parameter_json(p, false));
 }
 
+/* With its type, which an import would take from the vhost otherwise. */
 static bool put_queue(const struct topo_queue *q, void *arg)
 {
-    return q->exclusive ||
-           put_item(arg, json_pack("{s:o, s:o, s:b, s:b, s:o}", "name", api_text(q->name), "vhost",
+    json_t *arguments;
+
+    if (q->exclusive)
+        return true;
+    arguments = api_table_json(q->args);
+    json_object_set_new(arguments, "x-queue-type", api_text(api_queue_type(q)));
+    return put_item(arg, json_pack("{s:o, s:o, s:b, s:b, s:o}", "name", api_text(q->name), "vhost",
                                    api_text(q->vhost), "durable", q->durable, "auto_delete", q->auto_delete,
-                                   "arguments", api_table_json(q->args)));
+                                   "arguments", arguments));
 }
 
 static bool put_exchange(const struct topo_exchange *x, void *arg)

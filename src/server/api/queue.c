@@ -63,6 +63,8 @@ static void fill_counts(struct row *row, const struct api_count *c)
     ROW_NUMBER(row, "messages", c->ready + c->unacked);
     ROW_NUMBER(row, "messages_ready", c->ready);
     ROW_NUMBER(row, "messages_unacknowledged", c->unacked);
+    if (c->stream)
+        return;
     ROW_NUMBER(row, "consumers", c->consumers);
     ROW_NUMBER(row, "memory", c->memory);
     ROW(row, "message_stats",
@@ -186,7 +188,8 @@ void api_queue_get(struct api_request *r)
         const struct api_count *count = api_counts_find(&qs.counts, id);
 
         ROW(&row, "consumer_details",
-            count != NULL && count->consumers == 0 ? json_array() : api_consumers_of(r, id));
+            count != NULL && !count->stream && count->consumers == 0 ? json_array()
+                                                                     : api_consumers_of(r, id));
     }
     api_answer_row(r, row.object);
     api_counts_fini(&qs.counts);
@@ -205,8 +208,7 @@ bool api_queue_method(struct api_request *r, struct slice name, const json_t *de
                 api_table_of(r, json_object_get(definition, "arguments"), &arguments);
 
     /* Some releases export the type beside the arguments. */
-    if (good && type.len != 0 && !slice_eq(type, SLICE_LIT("classic")) &&
-        !amqp_table_find(buf_slice(&arguments), "x-queue-type", &given))
+    if (good && type.len != 0 && !amqp_table_find(buf_slice(&arguments), "x-queue-type", &given))
         amqp_table_put_str(&arguments, "x-queue-type", type);
     m.arguments = buf_slice(&arguments);
     if (good)

@@ -31,6 +31,7 @@ void api_reports_fini(struct api_reports *reports);
 struct api_count {
     uint64_t id; /* 0: a free place */
     uint64_t failed, ready, unacked, consumers, memory, published, delivered, redelivered, acked;
+    uint64_t stream; /* not 0: only `ready` is known */
 };
 struct api_counts {
     struct api_count *places; /* owned; by id */

@@ -59,9 +59,7 @@ static bool add_vhost(const struct topo_vhost *vhost, void *arg)
     json_object_set_new(
         row, PROTECTED,
         json_boolean(json_is_true(json_object_get(metadata_of(vs->view, vhost->name), PROTECTED))));
-    json_object_set_new(
-        row, "tracing",
-        json_boolean(json_is_true(json_object_get(metadata_of(vs->view, vhost->name), "tracing"))));
+    json_object_set_new(row, "tracing", json_boolean(vhost->traced));
     json_object_set(row, "cluster_state", vs->states);
     if (vs->counts.places != NULL) {
         api_counts_add(&vs->counts, vs->view, vhost->name, &sum);
@@ -139,15 +137,29 @@ bool api_put_vhost(struct api_request *r, struct slice name, const json_t *defin
     return good;
 }
 
+static bool put_tracing(struct api_request *r, bool on)
+{
+    const struct topo_vhost *vhost = topo_vhost_find(api_pin(r), r->path.name);
+    bool is_on = vhost != NULL && vhost->traced;
+    struct buf command = {0};
+
+    api_unpin(r);
+    if (on == is_on || json_object_get(r->body, "tracing") == NULL)
+        return true;
+    topo_cmd_vhost_trace(&command, r->path.name, on);
+    return api_propose(r, &command);
+}
+
 /* As in RabbitMQ, the administrator that makes a vhost may do everything in it. */
 void api_vhost_put(struct api_request *r)
 {
-    bool existed = topo_vhost_find(api_pin(r), r->path.name) != NULL;
+    bool existed = topo_vhost_find(api_pin(r), r->path.name) != NULL, tracing = false;
     const struct slice all = SLICE_LIT(".*");
     struct buf command = {0};
 
     api_unpin(r);
-    if (!api_put_vhost(r, r->path.name, r->body))
+    if (!api_member_flag(r, r->body, "tracing", &tracing) || !api_put_vhost(r, r->path.name, r->body) ||
+        !put_tracing(r, tracing))
         return;
     if (!existed)
         topo_cmd_permission_put(&command, &(struct topo_permission){r->user, r->path.name, all, all, all});
