@@ -14,6 +14,11 @@ static const json_t *metadata_of(const struct topology *v, struct slice vhost)
     return p == NULL ? NULL : p->json;
 }
 
+static bool is_protected(const struct topology *v, struct slice vhost)
+{
+    return json_is_true(json_object_get(metadata_of(v, vhost), PROTECTED));
+}
+
 json_t *api_vhost_json(const struct topology *v, struct slice name)
 {
     const char *type = topo_default_queue_type(v, name);
@@ -56,9 +61,7 @@ static bool add_vhost(const struct topo_vhost *vhost, void *arg)
                                    : !(r->tags & API_MONITORING) && !api_sees(r, vs->view, vhost->name))
         return true;
     row = api_vhost_json(vs->view, vhost->name);
-    json_object_set_new(
-        row, PROTECTED,
-        json_boolean(json_is_true(json_object_get(metadata_of(vs->view, vhost->name), PROTECTED))));
+    json_object_set_new(row, PROTECTED, json_boolean(is_protected(vs->view, vhost->name)));
     json_object_set_new(row, "tracing", json_boolean(vhost->traced));
     json_object_set(row, "cluster_state", vs->states);
     if (vs->counts.places != NULL) {
@@ -169,7 +172,7 @@ void api_vhost_put(struct api_request *r)
 
 void api_vhost_delete(struct api_request *r)
 {
-    bool protect = json_is_true(json_object_get(metadata_of(api_pin(r), r->path.vhost), PROTECTED));
+    bool protect = is_protected(api_pin(r), r->path.vhost);
     struct buf command = {0};
 
     api_unpin(r);
