@@ -159,6 +159,12 @@ log:
   scrub_interval: 168h
   # Bytes a second read for it at most. Reloadable
   scrub_rate: 16MiB
+  # Compacted topics are looked at once in this time, and cleaned when that is due. Reloadable
+  cleaner_interval: 15s
+  # Bytes a second read and written for it at most. Reloadable
+  cleaner_rate: 64MiB
+  # Memory for the keys of one pass, 48 bytes each; more keys take more passes. Reloadable
+  cleaner_memory: 64MiB
   # Logs kept mapped for fast small appends, at most
   hot_max: 256
 

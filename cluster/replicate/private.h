@@ -150,6 +150,11 @@ struct rpos {
     int64_t hw_sent, start_sent;
     uint64_t piece_us;  /* when it was last given a piece of a long batch, */
     uint64_t piece_end; /* and how much of it it was given so far */
+    struct fresh_copy {
+        bool is;         /* it was empty when this node led in `epoch`, */
+        int32_t epoch;
+        uint32_t purges; /* and log_purges said this */
+    } fresh;
 };
 
 struct rlog {

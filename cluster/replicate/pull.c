@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
+#include "log/clean.h"
 
 #define CALL_TIMEOUT_MS 5000
 #define PATIENCE_US 10000000
@@ -351,6 +352,7 @@ void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request
             } else if (err == 0) {
                 err = span.len == 0 ? 0 : log_span_copy(&span, &bytes);
                 log_span_release(&span);
+                batches_begin_at(bytes.data, bytes.len, pos.end);
             }
         }
     }

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/replicate/private.h"
+#include "log/clean.h"
 #include "metrics/metrics.h"
 
 #define PIECE_PACE_US 250000 /* 4 MiB a second: a follower that is slower is late */
@@ -221,7 +222,7 @@ static void reset_positions(struct rpart *part, struct follower *f, unsigned slo
         list_remove(&pos->ready);
         if (pos->behind)
             ASTOREX(&f->behind, f->behind - 1);
-        *pos = (struct rpos){.log = l, .slot = slot, .hw_sent = -1, .start_sent = -1, .caught_us = f->caught_us, .cold = pos->cold};
+        *pos = (struct rpos){.log = l, .slot = slot, .hw_sent = -1, .start_sent = -1, .caught_us = f->caught_us, .cold = pos->cold, .fresh = pos->fresh};
     }
     __atomic_store_n(&f->main_end, -1, __ATOMIC_RELEASE);
     __atomic_store_n(&f->main_durable, -1, __ATOMIC_RELEASE);
@@ -414,6 +415,55 @@ static bool too_long(struct rpos *pos, const struct log_span *span)
     return true;
 }
 
+/* Whether the follower may lack committed records of a topic, which may be compacted by now. */
+static bool catches_up(const struct rpos *pos)
+{
+    const struct rpart *part = pos->log->part;
+
+    return pos->log->key.kind == LOG_TOPIC && !(part->rec.insync >> part->followers[pos->slot].member & 1);
+}
+
+/* Before the log is read for it. */
+static void note_catching_up(struct rpos *pos, int64_t from)
+{
+    struct log *log = pos->log->log;
+
+    if (!pos->known || pos->ask_epoch < 0 || from <= log_start(log))
+        pos->fresh = (struct fresh_copy){true, pos->log->part->epoch, log_purges(log)};
+    if (from < log_cleaned(log))
+        log_defer_purges(log);
+}
+
+/* Where tombstones or markers were purged from these batches, the follower may hold what they deleted, and would hold it for ever. It is told to cut all that it has, unless all of that came from this log since its last
+ * purge. */
+static bool put_begin_again(struct rpos *pos, struct fetch_log *a, struct slice batches, struct buf *out)
+{
+    struct rlog *l = pos->log;
+
+    if (!catches_up(pos) || (pos->fresh.is && pos->fresh.epoch == l->part->epoch && pos->fresh.purges == log_purges(l->log)) || !batches_were_purged(batches))
+        return false;
+    diag_info("a follower missed tombstones that are gone by now; it copies the log again", "log=\"%s\" node=%u end=%lld", log_dir(l->log), l->part->followers[pos->slot].node_id, (long long)pos->end);
+    pos->read_cold = false;
+    a->status = FETCH_RANGE;
+    a->end = 0;
+    fetch_log_put(out, a);
+    return true;
+}
+
+static bool put_long_or_begin_again(struct session *s, struct rpos *pos, struct fetch_log *a, struct log_span *span, struct buf *out)
+{
+    struct log_span head = *span;
+    struct buf header = {0};
+    bool again;
+
+    head.len = BATCH_HEADER_SIZE;
+    again = catches_up(pos) && log_span_copy(&head, &header) == 0 && put_begin_again(pos, a, buf_slice(&header), out);
+    buf_fini(&header);
+    if (again)
+        log_span_release(span);
+    return again || put_long(s, pos, a, span, out);
+}
+
 /* Data of one log into the answer; false: none now (it is cold, or cannot be read). */
 static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, size_t max, struct buf *out)
 {
@@ -429,10 +479,12 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
         fetch_log_put(out, a);
         return true;
     }
+    if (catches_up(pos))
+        note_catching_up(pos, from);
     err = pos->read_cold ? log_read(l->log, from, end, max, false, &span)
                          : log_read_nowait(l->log, from, LOG_NOWHERE, end, max, false, &span);
     if (err == 0 && span.len > LONG_BYTES && l->part->followers[pos->slot].pieces)
-        return put_long(s, pos, a, &span, out);
+        return put_long_or_begin_again(s, pos, a, &span, out);
     if (err == 0 && too_long(pos, &span)) {
         log_span_release(&span);
         return false;
@@ -454,6 +506,11 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
         buf_fini(&bytes);
         return false;
     }
+    if (put_begin_again(pos, a, buf_slice(&bytes), out)) {
+        buf_fini(&bytes);
+        return true;
+    }
+    batches_begin_at(bytes.data, bytes.len, from);
     fetch_log_put(out, a);
     buf_put_lslice(out, buf_slice(&bytes));
     metrics_add(METRIC_REPLICA_SERVED_BYTES, bytes.len);

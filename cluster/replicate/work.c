@@ -3,7 +3,9 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "cluster/replicate/private.h"
+#include "log/clean.h"
 #include "queue/queue.h"
+#include "stream/stream.h"
 
 /* What of a queue stands for offsets that go must go first. */
 static int prepare_cut(struct rlog *l, bool *ret_gone)
@@ -17,6 +19,16 @@ static int prepare_cut(struct rlog *l, bool *ret_gone)
     if (*ret_gone)
         diag_warn("a queue's log is cut below its checkpoint, which goes with it", "log=\"%s\" to=%lld", log_dir(l->log), (long long)l->cut_to);
     return err;
+}
+
+/* Records that go may have made earlier ones go, so a compacted log goes whole. What comes in its place may be compacted further: nothing that was known of it holds. */
+static int prepare_topic_cut(struct rlog *l)
+{
+    if (l->restart)
+        return 0;
+    if (l->cut_to < log_cleaned(l->log))
+        l->cut_to = log_start(l->log);
+    return l->cut_to > log_start(l->log) ? 0 : stream_table_forget(l->part->r->o.streams, l->part->index, l->log);
 }
 
 static int append_first(struct rlog *l)
@@ -65,6 +77,8 @@ static void run(struct bg_job *job)
             part->work_err = prepare_cut(l, &l->needs_checkpoint);
         else if (l->key.kind == LOG_MAIN)
             part->work_err = partition_prepare_cut(part->p, l->cut_to);
+        else
+            part->work_err = prepare_topic_cut(l);
         if (part->work_err == 0)
             part->work_err = l->restart ? log_restart_at(l->log, l->cut_to) : log_truncate(l->log, l->cut_to);
         if (part->work_err == 0)

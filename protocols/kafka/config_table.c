@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "log/clean.h"
 #include "protocols/kafka/session.h"
 
 /* ConfigType of DescribeConfigs 3. */
@@ -106,6 +107,40 @@ static bool is_word(const char *words, struct slice value)
     return false;
 }
 
+/* Takes the first item off a list with commas, without the blanks around it; behind the last one the list is
+ * none. */
+static struct slice next_item(struct slice *list)
+{
+    const uint8_t *comma = list->len == 0 ? NULL : memchr(list->data, ',', list->len);
+    struct slice item = slice_of(list->data, comma == NULL ? list->len : (size_t)(comma - list->data));
+
+    *list = comma == NULL ? SLICE_NONE : slice_of(comma + 1, list->len - item.len - 1);
+    while (item.len > 0 && item.data[0] == ' ')
+        item = slice_of(item.data + 1, item.len - 1);
+    while (item.len > 0 && item.data[item.len - 1] == ' ')
+        item.len--;
+    return item;
+}
+
+static bool list_has(struct slice list, const char *word)
+{
+    while (list.data != NULL)
+        if (slice_eq(next_item(&list), slice_str(word)))
+            return true;
+    return false;
+}
+
+/* An empty list is fine. */
+static bool has_only_words(const struct kafka_config_row *row, struct slice value)
+{
+    if (row->type != TYPE_LIST)
+        return is_word(row->words, value);
+    for (struct slice list = value.len == 0 ? SLICE_NONE : value; list.data != NULL;)
+        if (!is_word(row->words, next_item(&list)))
+            return false;
+    return true;
+}
+
 /* Nothing, an asterisk, or pairs partition:node with commas between. */
 static bool is_replica_list(struct slice value)
 {
@@ -154,7 +189,7 @@ static int check_value(const struct kafka_config_row *row, struct slice value, s
     } else if (strcmp(row->words, "*") == 0) {
         if (!is_replica_list(value))
             buf_printf(why, "it is * or a list of partition:node, with commas between");
-    } else if (row->words[0] != '\0' && !is_word(row->words, value)) {
+    } else if (row->words[0] != '\0' && !has_only_words(row, value)) {
         buf_printf(why, "String must be one of: ");
         for (const char *c = row->words; *c != '\0'; c++)
             buf_printf(why, *c == ' ' ? ", " : "%c", *c);
@@ -162,7 +197,7 @@ static int check_value(const struct kafka_config_row *row, struct slice value, s
     return why->len == 0 ? 0 : ERR_INVALID;
 }
 
-int kafka_topic_config_check(struct slice name, struct slice value, char *why, size_t size)
+int kafka_topic_config_check(uint32_t level, struct slice name, struct slice value, char *why, size_t size)
 {
     const struct kafka_config_row *row = kafka_topic_config_find(name);
     struct buf text = {0};
@@ -178,6 +213,10 @@ int kafka_topic_config_check(struct slice name, struct slice value, char *why, s
         return ERR_INVALID;
     }
     err = check_value(row, value, &text);
+    if (err == 0 && level < LOG_CLEAN_LEVEL && strcmp(row->name, "cleanup.policy") == 0 && list_has(value, "compact")) {
+        buf_printf(&text, "compaction needs feature level %d: upgrade all nodes", LOG_CLEAN_LEVEL);
+        err = ERR_INVALID;
+    }
     if (err != 0)
         snprintf(why, size, "Invalid value %.*s for configuration %s: %.*s", (int)MIN_OF(value.len, (size_t)60), (const char *)value.data, row->name, (int)text.len,
                  (const char *)text.data);
@@ -199,6 +238,23 @@ int64_t kafka_topic_number(const struct config *cfg, const struct topo_topic *t,
         return node_default(cfg, row->def + 1);
     CHECK(slice_to_i64(slice_str(row->def), &n));
     return n;
+}
+
+double kafka_topic_fraction(const struct topo_topic *t, const char *name)
+{
+    struct slice set = topo_topic_config(t, name);
+    double d;
+
+    if (set.data == NULL || !slice_to_double(set, &d))
+        CHECK(slice_to_double(slice_str(kafka_topic_config_find(slice_str(name))->def), &d));
+    return d;
+}
+
+struct kafka_cleanup kafka_topic_cleanup(const struct topo_topic *t)
+{
+    struct slice policy = kafka_config_pairs_get(t->configs, SLICE_LIT("cleanup.policy"));
+
+    return (struct kafka_cleanup){list_has(policy, "compact"), policy.data == NULL || list_has(policy, "delete")};
 }
 
 bool kafka_topic_is_log_append_time(const struct topo_topic *t)

@@ -17,6 +17,7 @@ struct kafka_config_row {
 };
 
 #define KAFKA_CONFIG_TEXT 64
+#define KAFKA_PRODUCER_IDLE_MS 86400000 /* producer.id.expiration.ms */
 
 unsigned kafka_topic_config_count(void);
 const struct kafka_config_row *kafka_topic_config_row(unsigned i);
@@ -25,9 +26,15 @@ const struct kafka_config_row *kafka_topic_config_find(struct slice name);
 enum kafka_config_source kafka_topic_config_default(const struct config *cfg,
                                                     const struct kafka_config_row *row,
                                                     char ret[KAFKA_CONFIG_TEXT]);
-/* 0, or ERR_INVALID with a phrase in why[size]. */
-int kafka_topic_config_check(struct slice name, struct slice value, char *why, size_t size);
+/* 0, or ERR_INVALID with a phrase in why[size]. `level`: the cluster's feature level. */
+int kafka_topic_config_check(uint32_t level, struct slice name, struct slice value, char *why, size_t size);
 bool kafka_config_is_list(const struct kafka_config_row *row);
+
+struct kafka_cleanup {
+    bool compact, drop; /* the words of cleanup.policy: compact and delete */
+};
+struct kafka_cleanup kafka_topic_cleanup(const struct topo_topic *t);
+double kafka_topic_fraction(const struct topo_topic *t, const char *name); /* a setting of type DOUBLE */
 
 /* A topic's set of settings (struct topo_topic's form: pairs, sorted by name): a copy with one set, or with
  * value.data == NULL removed. */

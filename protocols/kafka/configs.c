@@ -214,7 +214,7 @@ static void change_list(struct buf *out, struct slice was, struct slice words, b
     }
 }
 
-static void apply_one(const struct config *cfg, struct kafka_admin_item *item, struct buf *pairs,
+static void apply_one(const struct config *cfg, uint32_t level, struct kafka_admin_item *item, struct buf *pairs,
                       struct slice name, int8_t op, struct slice value)
 {
     const struct kafka_config_row *row = kafka_topic_config_find(name);
@@ -246,7 +246,7 @@ static void apply_one(const struct config *cfg, struct kafka_admin_item *item, s
         kafka_admin_fail(item, KAFKA_ERR_INVALID_REQUEST, "there is no such operation");
         return;
     }
-    if (kafka_topic_config_check(name, value, why, sizeof(why)) != 0)
+    if (kafka_topic_config_check(level, name, value, why, sizeof(why)) != 0)
         kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s", why);
     else
         kafka_config_pairs_put(pairs, name, value);
@@ -304,7 +304,7 @@ static int alter(struct kafka_session *s, struct kafka_request *rq, bool increme
             int8_t op = incremental ? kin_i8(&in, "ConfigOperation", OP_SET) : (int8_t)OP_SET;
 
             if (item->code == 0)
-                apply_one(s->front->options.config, item, &pairs, key, op, kin_string(&in, "Value"));
+                apply_one(s->front->options.config, kafka_view(s)->level, item, &pairs, key, op, kin_string(&in, "Value"));
         }
         if (item->code == 0 && !validate_only) {
             topo_cmd_topic_configs(&item->proposal.command, name, buf_slice(&pairs));

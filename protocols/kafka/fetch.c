@@ -19,6 +19,7 @@
 #define FETCH_MAX_BYTES (55u << 20) /* Kafka's fetch.max.bytes: the most one answer holds */
 #define OLD_MAX_BYTES (1 << 20)     /* of versions below 4, whose records are made into messages, in memory */
 #define OLD_BATCH_MAX (64u << 20)   /* what may come out of a compressed batch then */
+#define EMPTY_MAX 256               /* batches without records that one read passes over */
 
 /* ---- parts -------------------------------------------------------------------------------------------- */
 
@@ -246,6 +247,20 @@ static bool span_is_cut(struct log *l, const struct log_span *span)
     return true;
 }
 
+/* Compaction leaves batches without records. Some clients take an answer of nothing else for a record that is too
+ * large, or for the log's end, so a span begins behind them where something follows. */
+static int read_records(struct log *l, int64_t offset, int64_t end, size_t max, bool strict, struct log_span *ret)
+{
+    int err = log_read(l, offset, end, max, strict, ret);
+
+    for (unsigned n = 0; err == 0 && ret->len != 0 && ret->empty_to != 0 && ret->empty_to < end && n < EMPTY_MAX; n++) {
+        offset = ret->empty_to;
+        log_span_release(ret);
+        err = log_read(l, offset, end, max, strict, ret);
+    }
+    return err;
+}
+
 /* A span within what is left of the answer; the first one may be larger (KIP-74). */
 static size_t part_read(struct fetch_part *p, size_t left, bool first)
 {
@@ -255,7 +270,7 @@ static size_t part_read(struct fetch_part *p, size_t left, bool first)
     if (max == 0 && !first)
         return 0;
     p->span = (struct log_span){.fd = -1};
-    err = log_read(stream_log(p->stream), p->offset, p->high_watermark, max, !first, &p->span);
+    err = read_records(stream_log(p->stream), p->offset, p->high_watermark, max, !first, &p->span);
     if (err == 0 && span_is_cut(stream_log(p->stream), &p->span)) {
         log_span_release(&p->span);
         err = ERR_CORRUPT;

@@ -36,6 +36,8 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options);
 const struct conn_ops *kafka_front_ops(const struct kafka_front *f);
 /* Starts the timers (sessions of groups, retention) on worker 0: before workers_start or on worker 0. */
 void kafka_front_start(struct kafka_front *f);
+/* Ends the cleaner's thread: before partitions and topology are closed. NULL is fine. */
+void kafka_front_stop(struct kafka_front *f);
 /* The bus reached another node, or lost it, or waits for its answer: what it leads may soon have another leader. */
 void kafka_front_peer(struct kafka_front *f, uint32_t node, bool reachable);
 /* This node's lease has ended: who waits for a commit is sent away. */

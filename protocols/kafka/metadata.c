@@ -70,7 +70,7 @@ static bool create_missing(struct kafka_session *s, const struct kafka_request *
 
         if (name.data != NULL && kafka_topic_name_ok(name) && !kafka_topic_is_reserved(name) &&
             topo_topic_find(v, name) == NULL && kafka_topic_refusal(s, MAY_DESCRIBE, NULL, name) == 0 &&
-            kafka_creation_refusal(s, name) == 0)
+            kafka_creation_refusal(s, name) == 0 && kafka_topic_collision(v, name) == NULL)
             create_topic(s, &all, name);
     }
     return all != NULL;
@@ -215,6 +215,8 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
 
     if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name))
         refusal = kafka_creation_refusal(m->s, name);
+    if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_collision(kafka_view(m->s), name) != NULL)
+        refusal = KAFKA_ERR_INVALID_TOPIC_EXCEPTION;
     if (refusal != 0)
         put_no_topic(m, refusal, by_id ? SLICE_NONE : name, by_id ? uuid : NULL);
     else if (t != NULL)

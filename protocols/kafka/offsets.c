@@ -2,6 +2,7 @@
  * so what is more than a look at a number runs on a background thread over a copy of the request; the reply
  * is encoded there and sent from the worker. */
 #include "protocols/kafka/access.h"
+#include "protocols/kafka/config_table.h"
 #include "protocols/kafka/turns.h"
 
 #include "base/err.h"
@@ -124,6 +125,8 @@ static int gather(struct kafka_session *s, const struct kafka_request *rq, struc
         int16_t code;
         struct stream *st = kafka_walked_stream(s, operation, &g->walk, &g->open, &code);
 
+        if (code == 0 && st != NULL && operation == MAY_DELETE && kafka_topic_cleanup(g->walk.topic).compact && !kafka_topic_cleanup(g->walk.topic).drop)
+            code = KAFKA_ERR_POLICY_VIOLATION;
         add_stream(g->j, st, code);
         if (kafka_turn_is_over(&g->turns))
             return kafka_turns_yield(&g->turns);

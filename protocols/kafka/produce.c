@@ -23,6 +23,7 @@ struct produce_part {
     uint8_t *records; /* NULL: null */
     size_t len;
     bool remade;           /* they were made anew: remake.c */
+    struct slice keyless;  /* of those: kafka_remade */
     bool empty;            /* no part: stands for a topic without any, which is echoed */
     struct stream *stream; /* counted */
     const struct topo_topic *t; /* of the view that the worker looked at last */
@@ -240,6 +241,18 @@ static void append_all(const struct kafka_front *f, int version, const struct pr
     }
 }
 
+/* KIP-467. A batch stands or falls whole; these are the records that made it fall. */
+static void put_record_errors(struct buf *b, const struct kafka_request *rq, const struct produce_part *part)
+{
+    kafka_put_len(b, (int64_t)(part->keyless.len / 4), rq->flexible);
+    for (size_t at = 0; at < part->keyless.len; at += 4) {
+        buf_put(b, part->keyless.data + at, 4);
+        kafka_put_string(b, SLICE_LIT("Compacted topic cannot accept message without key"), rq->flexible);
+        if (rq->flexible)
+            buf_put_u8(b, 0);
+    }
+}
+
 static void put_part(struct kafka_session *s, struct buf *b, const struct kafka_request *rq, struct produce_part *part, size_t reply, struct kafka_hints *hints)
 {
     bool ok = part->code == 0;
@@ -253,7 +266,7 @@ static void put_part(struct kafka_session *s, struct buf *b, const struct kafka_
     if (rq->version >= 5)
         buf_put_be64(b, (uint64_t)(ok ? part->done.start : -1));
     if (rq->version >= 8) {
-        kafka_put_len(b, 0, rq->flexible); /* record errors: a batch stands or falls whole */
+        put_record_errors(b, rq, part);
         kafka_put_string(b, part->why == NULL ? SLICE_NONE : slice_str(part->why), rq->flexible);
     }
     if (rq->version >= 10 && part->code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER && part->t != NULL) { /* KIP-951 */
@@ -402,12 +415,14 @@ static int remake(struct kafka_session *s, const struct kafka_request *rq, struc
             continue;
         if (s->remade == NULL) {
             m = kafka_remake_add(m, s, part->t, rq->version, i, slice_of(part->records, part->len));
-        } else if (kafka_remade(s->remade, i, &batch, &err)) {
+        } else if (kafka_remade(s->remade, i, &batch, &part->keyless, &err)) {
             part->remade = true;
             part->records = batch->data;
             part->len = batch->len;
             if (err != 0)
                 refuse(part, err == ERR_CORRUPT ? KAFKA_ERR_CORRUPT_MESSAGE : kafka_error_of(err), err_text(err));
+            else if (part->keyless.len != 0)
+                refuse(part, KAFKA_ERR_INVALID_RECORD, "One or more records have been rejected");
         } else if (kafka_is_message_set(rq->version, slice_of(part->records, part->len))) {
             /* Its partition came to this node while the others were made: the client asks again. */
             refuse(part, KAFKA_ERR_NOT_LEADER_OR_FOLLOWER, NULL);

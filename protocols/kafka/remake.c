@@ -3,21 +3,28 @@
  *
  * A codec takes milliseconds, in which other connections of the worker would stand still. So they are made
  * anew on a background thread; then the request runs again (KAFKA_RETRY) and takes them from here. As in
- * Kafka, a batch that has the topic's codec already stays as it is, whatever its level. */
+ * Kafka, a batch that has the topic's codec already stays as it is, whatever its level.
+ *
+ * Compacted topics take no records without a key. To find those in a compressed batch takes a codec, too. */
 #include "protocols/kafka/remake.h"
 
 #include "base/budget.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "log/message_set.h"
+#include "protocols/kafka/config_table.h"
+
+#define KEYLESS_MAX 1000 /* of a batch are named in its answer */
 
 struct remade {
     unsigned part;
     bool old;      /* a message set */
     bool keep;     /* the producer's codec */
     uint8_t codec; /* else this one */
+    bool keyed;    /* its topic is compacted */
     int level;
     struct buf in, out; /* owned */
+    struct buf keyless; /* owned: be32 places of records without a key */
     int err;
 };
 
@@ -60,6 +67,38 @@ bool kafka_is_message_set(int version, struct slice records)
     return version < 3 && records.len > 16 && records.data[16] < 2;
 }
 
+/* Notes the first `max` records without a key. */
+static int find_keyless(const struct batch_header *h, struct slice records, size_t max, struct buf *ret)
+{
+    struct record_iter it;
+    struct record r;
+    int rc;
+
+    record_iter_init(&it, h, records);
+    for (uint32_t n = 0; (rc = record_iter_next(&it, &r)) == 1; n++) {
+        if (r.offset != h->base_offset + n)
+            return ERR_MALFORMED;
+        if (r.key.data == NULL && ret->len < max * sizeof(n))
+            buf_put_be32(ret, n);
+    }
+    return rc == 0 ? 0 : ERR_MALFORMED;
+}
+
+/* An uncompressed batch whose records have keys, the usual case, needs no other thread. */
+static bool may_lack_keys(struct slice batch)
+{
+    struct batch_header h;
+    struct buf first = {0};
+    bool lacks;
+
+    if (batch_header_read(batch.data, batch.len, &h) != 0 || h.length != batch.len)
+        return false;
+    lacks = (h.attributes & BATCH_ATTR_CODEC) != BATCH_NONE ||
+            (find_keyless(&h, slice_of(batch.data + BATCH_HEADER_SIZE, batch.len - BATCH_HEADER_SIZE), 1, &first) == 0 && first.len != 0);
+    buf_fini(&first);
+    return lacks;
+}
+
 /* Whether records have to be made anew: message sets, and whole batches in another codec than their topic's.
  * What is neither is refused where all batches are checked. */
 static bool choose(const struct config *cfg, const struct topo_topic *t, int version, struct slice records,
@@ -71,10 +110,12 @@ static bool choose(const struct config *cfg, const struct topo_topic *t, int ver
     if (!ret->old && (t->configs.len == 0 || records.len < BATCH_HEADER_SIZE || records.data[16] != 2))
         return false;
     choose_codec(cfg, t, ret);
+    ret->keyed = kafka_topic_cleanup(t).compact;
     if (ret->old)
         return true;
     codec = records.data[22] & BATCH_ATTR_CODEC;
-    return !ret->keep && codec != ret->codec && codec <= BATCH_ZSTD && (codec != BATCH_ZSTD || version >= 7);
+    ret->keep = ret->keep || codec == ret->codec;
+    return codec <= BATCH_ZSTD && (codec != BATCH_ZSTD || version >= 7) && (!ret->keep || (ret->keyed && may_lack_keys(records)));
 }
 
 struct kafka_remake *kafka_remake_add(struct kafka_remake *m, const struct kafka_session *s,
@@ -129,7 +170,25 @@ static int recode(struct remade *r, size_t max_bytes)
         return ERR_MALFORMED;
     if (!batch_crc_ok(r->in.data, &h))
         return ERR_CORRUPT;
-    return batch_recode(r->in.data, &h, (enum batch_codec)r->codec, r->level, max_bytes, &r->out);
+    if (!r->keep)
+        return batch_recode(r->in.data, &h, (enum batch_codec)r->codec, r->level, max_bytes, &r->out);
+    r->out = r->in;
+    r->in = (struct buf){0};
+    return 0;
+}
+
+static int check_keys(struct remade *r, size_t max_bytes)
+{
+    struct batch_header h;
+    struct buf plain = {0};
+    int err = batch_header_read(r->out.data, r->out.len, &h);
+
+    if (err == 0)
+        err = batch_decompress((enum batch_codec)(h.attributes & BATCH_ATTR_CODEC), slice_of(r->out.data + BATCH_HEADER_SIZE, r->out.len - BATCH_HEADER_SIZE), max_bytes, &plain);
+    if (err == 0)
+        err = find_keyless(&h, buf_slice(&plain), KEYLESS_MAX, &r->keyless);
+    buf_fini(&plain);
+    return err;
 }
 
 static void remake_run(struct bg_job *job)
@@ -141,6 +200,8 @@ static void remake_run(struct bg_job *job)
 
         r->err = r->old ? from_message_set(r, m->max_bytes) : recode(r, m->max_bytes);
         buf_fini(&r->in);
+        if (r->err == 0 && r->keyed)
+            r->err = check_keys(r, m->max_bytes);
         /* Much can come out of each of many small parts. */
         if (r->out.len >= BUDGET_LARGE && !budget_claim(r->out.len)) {
             buf_fini(&r->out);
@@ -172,7 +233,7 @@ int kafka_remake_start(struct kafka_session *s, struct kafka_remake *m)
     return KAFKA_RETRY;
 }
 
-bool kafka_remade(const struct kafka_remake *m, unsigned part, struct buf **ret_batch, int *ret_err)
+bool kafka_remade(const struct kafka_remake *m, unsigned part, struct buf **ret_batch, struct slice *ret_keyless, int *ret_err)
 {
     unsigned low = 0, high = m->count; /* they were added in order */
 
@@ -187,6 +248,7 @@ bool kafka_remade(const struct kafka_remake *m, unsigned part, struct buf **ret_
     if (low == m->count || m->all[low].part != part)
         return false;
     *ret_batch = &m->all[low].out;
+    *ret_keyless = buf_slice(&m->all[low].keyless);
     *ret_err = m->all[low].err;
     return true;
 }
@@ -198,6 +260,7 @@ void kafka_remake_free(struct kafka_remake *m)
     for (unsigned i = 0; i < m->count; i++) {
         buf_fini(&m->all[i].in);
         buf_fini(&m->all[i].out);
+        buf_fini(&m->all[i].keyless);
     }
     mem_free(m->all);
     mem_free(m);

@@ -125,6 +125,7 @@ struct kafka_front {
     struct bg_job upkeep_job;
     bool upkeep_running;   /* on worker 0 */
     unsigned upkeep_count; /* in the job */
+    struct kafka_cleaner *cleaner; /* owned; NULL: it does not run */
     struct metrics_protocol metrics;
 };
 
@@ -217,6 +218,7 @@ int kafka_enter(struct kafka_session *s, uint32_t partition, struct partition_gu
 const struct topology *kafka_view(const struct kafka_session *s);
 bool kafka_topic_name_ok(struct slice name);
 bool kafka_topic_is_reserved(struct slice name);
+const struct topo_topic *kafka_topic_collision(const struct topology *v, struct slice name); /* NULL: none; collide.c */
 uint64_t kafka_segment_bytes(const struct kafka_front *f, const struct topo_topic *t); /* 0: the store's */
 struct stream_place kafka_stream_place(const struct kafka_front *f, uint64_t topic_id, struct slice name, uint32_t index, uint64_t segment_bytes);
 /* An open stream with a reference, or NULL: *ret_code is the protocol's error, or 0 with the place added to

@@ -106,7 +106,7 @@ static int16_t real_factor(const struct kafka_session *s, struct slice topic)
     return l.record == NULL ? 1 : (int16_t)topo_replicas(l.record).count;
 }
 
-static void read_configs(struct kin *in, struct kafka_admin_item *item, struct buf *pairs)
+static void read_configs(uint32_t level, struct kin *in, struct kafka_admin_item *item, struct buf *pairs)
 {
     (void)kin_array(in, "Configs");
     while (kin_item(in)) {
@@ -115,7 +115,7 @@ static void read_configs(struct kin *in, struct kafka_admin_item *item, struct b
 
         if (item->code != 0)
             continue;
-        if (kafka_topic_config_check(name, value, why, sizeof(why)) != 0)
+        if (kafka_topic_config_check(level, name, value, why, sizeof(why)) != 0)
             kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s", why);
         else
             kafka_config_pairs_put(pairs, name, value);
@@ -125,6 +125,8 @@ static void read_configs(struct kin *in, struct kafka_admin_item *item, struct b
 static void check_new_topic(struct kafka_session *s, bool twice, struct kafka_admin_item *item,
                             struct slice name, int32_t partitions, int16_t factor, int32_t assigned)
 {
+    const struct topo_topic *other;
+
     if (kafka_admin_refused(item, kafka_creation_refusal(s, name)))
         return;
     if (!kafka_topic_name_ok(name) || kafka_topic_is_reserved(name))
@@ -135,6 +137,9 @@ static void check_new_topic(struct kafka_session *s, bool twice, struct kafka_ad
     else if (topo_topic_find(kafka_view(s), name) != NULL)
         kafka_admin_fail(item, KAFKA_ERR_TOPIC_ALREADY_EXISTS, "Topic '%.*s' already exists.", (int)name.len,
                          (const char *)name.data);
+    else if ((other = kafka_topic_collision(kafka_view(s), name)) != NULL)
+        kafka_admin_fail(item, KAFKA_ERR_INVALID_TOPIC_EXCEPTION, "Topic '%.*s' collides with existing topic: %.*s", (int)name.len,
+                         (const char *)name.data, (int)other->name.len, (const char *)other->name.data);
     else if (assigned < -1)
         kafka_admin_fail(item, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT, "%s",
                          kafka_error_text(KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT));
@@ -196,7 +201,7 @@ static void create_finish(struct kafka_session *s, const struct kafka_request *r
         kout_i32(o, "NumPartitions", ok ? item->partitions : -1);
         kout_i16(o, "ReplicationFactor", ok ? real_factor(s, name) : -1);
         if (ok) {
-            read_configs(&in, &ignored, &pairs);
+            read_configs(kafka_view(s)->level, &in, &ignored, &pairs);
             put_topic_configs(s, o, buf_slice(&pairs));
         } else {
             kout_array_null(o, "Configs");
@@ -227,7 +232,7 @@ int kafka_handle_create_topics(struct kafka_session *s, struct kafka_request *rq
         struct buf pairs = {0};
 
         check_new_topic(s, named_twice(names, a->count, name), item, name, partitions, factor, assigned);
-        read_configs(&in, item, &pairs);
+        read_configs(kafka_view(s)->level, &in, item, &pairs);
         if (item->code == 0) {
             item->partitions = assigned > 0       ? assigned
                                : partitions == -1 ? (int32_t)KAFKA_CONFIG(s, kafka_num_partitions)

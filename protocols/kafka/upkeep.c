@@ -6,17 +6,17 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/kafka/config_table.h"
 
 #define RETENTION_EVERY 12                    /* upkeeps: a minute */
 #define OFFSETS_EVERY 120                     /* ten minutes */
-#define PRODUCER_IDLE_MS 86400000             /* producer.id.expiration.ms */
 #define OFFSETS_RETENTION_MS (7 * 86400000ll) /* offsets.retention.minutes */
 
 /* ---- producers ---------------------------------------------------------------------------------------- */
 
 static void tend_stream(struct stream *st, void *arg)
 {
-    stream_tend_producers(st, *(int64_t *)arg, PRODUCER_IDLE_MS);
+    stream_tend_producers(st, *(int64_t *)arg, KAFKA_PRODUCER_IDLE_MS);
 }
 
 /* ---- retention ---------------------------------------------------------------------------------------- */
@@ -40,6 +40,8 @@ static bool keep_topic(const struct topo_topic *t, void *arg)
     struct kept_topics *all = arg;
     const struct config *cfg = all->front->options.config;
 
+    if (!kafka_topic_cleanup(t).drop)
+        return true;
     if (all->count == all->cap) {
         all->cap = all->cap == 0 ? 64 : all->cap * 2;
         all->rows = mem_realloc(all->rows, all->cap * sizeof(*all->rows));

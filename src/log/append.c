@@ -447,6 +447,8 @@ static inline __attribute__((always_inline)) int append_bytes(struct log *l, uin
     if (!replica)
         epoch = ALOADX(&l->epoch);
     h = l->hot;
+    if (replica && count > (int64_t)len)
+        h = NULL; /* fillers: make_room sees to it that a segment's offsets fit its index */
     if (GM_LIKELY(h != NULL && len < SMALL_APPEND) && l->pos + len <= l->segment_bytes && !l->store->fp_any &&
         (GM_LIKELY(l->pos + len <= ALOAD(&h->zeroed)) || extend_here(l, h, len))) {
         if (replica) {
@@ -643,7 +645,7 @@ int log_append_replica(struct log *l, const uint8_t *data, size_t len, int64_t *
     if (err == 0)
         err = check_run(l, data, len);
     for (size_t at = 0, n; at < len && err == 0; at += n) {
-        uint64_t room = l->segment_bytes > l->pos ? l->segment_bytes - l->pos : 0;
+        uint64_t pos = ALOAD(&l->pos), room = l->segment_bytes > pos ? l->segment_bytes - pos : 0;
         int64_t next, max_ts = -1, base;
         struct batch_header h, first;
 

@@ -98,10 +98,10 @@ static struct segment *find_sealed(struct log *l, int64_t base)
     int i = segment_find(l, base);
     struct segment *seg = i < 0 ? NULL : seg_at(l, (uint32_t)i);
 
-    return seg != NULL && seg->base == base && (seg->flags & (SEG_SEALED | SEG_GOING)) == SEG_SEALED ? seg : NULL;
+    return seg != NULL && seg->base == base && (seg->flags & (SEG_SEALED | SEG_GOING | SEG_REWRITTEN)) == SEG_SEALED ? seg : NULL;
 }
 
-static void write_index_file(struct log *l, struct segfile *f, uint64_t bytes)
+void segment_write_index(struct log *l, struct segfile *f, uint64_t bytes)
 {
     struct header_walk w;
     struct batch_header h;
@@ -148,7 +148,7 @@ static void seal(struct log_store *s, struct log *l, int64_t base)
         bool summed = segment_sum(f, copy.bytes, &crc) == 0; /* listed in any case: what follows leans on it */
 
         if (summed && l->kind == LOG_TOPIC && !ALOAD(&l->deleted)) /* its directory may be another log's */
-            write_index_file(l, f, copy.bytes);
+            segment_write_index(l, f, copy.bytes);
         mutex_lock(log_stripe(l));
         seg = find_sealed(l, base);
         mutex_lock(&s->mutex);

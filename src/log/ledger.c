@@ -9,7 +9,7 @@
  *               v tail_from, v tail_next, u n, n x segment
  *     3 NAME    u number, u8 kind, u log id, lslice dir
  *     4 MARK    u number, v offset, v segment, u position, v epoch, v last timestamp
- *     5 SEAL    u number, segment
+ *     5 SEAL    u number, segment                                                      one that the cleaner made: in place of all that had its offsets
  *     6 DROP    u number, v base, v next
  *     7 START   u number, v start
  *     8 DELETE  u number
@@ -40,6 +40,7 @@
 #define LEDGER_MAX (1024u << 20)
 #define SECTOR 512u /* what a disk writes whole, or a multiple */
 #define GAP_MIN 8u  /* no entry has so many zeros in a row */
+#define SEG_KEPT (SEG_SEALED | SEG_SUMMED | SEG_REWRITTEN | SEG_CLEANED | SEG_HORIZON) /* the last three from level 3 on */
 
 enum { L_HEAD = 1, L_LOG, L_NAME, L_MARK, L_SEAL, L_DROP, L_START, L_DELETE, L_CUT, L_EPOCHS, L_HW };
 
@@ -57,7 +58,7 @@ static void put_segment(struct buf *b, const struct segment *seg)
     buf_put_varint(b, seg->next);
     buf_put_uvarint(b, seg->bytes);
     buf_put_varint(b, seg->max_ts);
-    buf_put_u8(b, (uint8_t)(seg->flags & (SEG_SEALED | SEG_SUMMED)));
+    buf_put_u8(b, (uint8_t)(seg->flags & SEG_KEPT));
     buf_put_be32(b, seg->crc);
 }
 
@@ -401,7 +402,7 @@ static int read_segment(struct reader *r, struct segment *seg)
     seg->next = reader_varint(r);
     seg->bytes = reader_uvarint(r);
     seg->max_ts = reader_varint(r);
-    seg->flags = (reader_u8(r) & (SEG_SEALED | SEG_SUMMED)) | SEG_LISTED;
+    seg->flags = (reader_u8(r) & SEG_KEPT) | SEG_LISTED;
     seg->crc = reader_be32(r);
     return r->bad || seg->base < 0 || seg->next < seg->base || seg->from > seg->base ? ERR_CORRUPT : 0;
 }
@@ -454,6 +455,8 @@ static void push_segment(struct log *l, const struct segment *seg)
 
         if (i >= 0 && seg_at(l, (uint32_t)i)->base == seg->base)
             *seg_at(l, (uint32_t)i) = *seg;
+        while (i >= 0 && (seg->flags & SEG_REWRITTEN) && (uint32_t)i + 1 < l->seg_count && seg_at(l, (uint32_t)i + 1)->base < seg->next)
+            segment_remove(l, (uint32_t)i + 1);
         return;
     }
     at = segment_push(l, seg->base);

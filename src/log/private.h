@@ -60,7 +60,13 @@ struct log_index {
     struct index_entry e[];
 };
 
-enum { SEG_SEALED = 1, SEG_SUMMED = 2, SEG_LISTED = 4 /* the ledger knows it */, SEG_GOING = 8 /* being cut off: not to be listed any more */ };
+enum { SEG_SEALED = 1, SEG_SUMMED = 2, SEG_LISTED = 4 /* the ledger knows it */, SEG_GOING = 8 /* being cut off or replaced: not to be listed any more */ };
+/* Of sealed segments of a compacted log (clean.c), in the ledger too. */
+enum {
+    SEG_REWRITTEN = 16, /* the cleaner made it, in place of all that had its offsets */
+    SEG_CLEANED = 32,   /* its keys were applied to it and to all in front of it */
+    SEG_HORIZON = 64,   /* something in it waits for its delete horizon */
+};
 
 struct segment {
     int64_t base, next; /* next and bytes of the active one are the log's end and pos */
@@ -142,6 +148,11 @@ struct log {
     struct segment *segs;
     uint32_t seg_first, seg_count, seg_cap; /* the list is segs[seg_first .. seg_first + seg_count) */
     bool suspect; /* atomic: one of them, sealed, differs from its checksum */
+    uint32_t rewrites; /* atomic: how often the cleaner replaced some; what was known of their bytes before is wrong */
+
+    /* compaction */
+    uint32_t purges, purges_from_s; /* atomics: clean.h */
+    struct cleaning *cleaning;      /* owned; the cleaner's. NULL: it never looked */
 
     /* the ledger's view: the sync thread's, and recovery's before it is ready */
     int64_t mark_off, mark_seg; /* -1: none */
@@ -429,6 +440,19 @@ int log_append_file(struct log *l, const struct batch_header *h, const char *fil
 /* The other side: what was marked so far, each with a reference; then, of each, what is published from here on is marked again, and what was before is seen. */
 struct log *dirty_take(struct log_store *s);
 void dirty_end(struct log *l);
+
+/* retain.c */
+/* The append lock and the stripe: whoever changes the list beside appends. */
+void log_list_lock(struct log *l);
+void log_list_unlock(struct log *l);
+void log_drop_passed(struct log *l); /* the sealed segments below the start */
+int ledger_now(struct log_store *s, const struct buf *entries);
+
+/* janitor.c */
+void segment_write_index(struct log *l, struct segfile *f, uint64_t bytes);
+
+/* clean_swap.c: finishes or removes what the cleaner left in the log's directory */
+int swaps_settle(struct log *l, int dirfd);
 
 /* hot.c */
 void hot_promote(struct log *l);             /* under the append lock */

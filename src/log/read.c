@@ -36,14 +36,15 @@ struct view {
     struct index_entry from;  /* to find the offset */
     bool sealed;
     bool has_index;
+    bool rewritten;    /* by the cleaner: hints may be of the file before */
+    uint32_t rewrites; /* the log's */
     bool nowait;
     struct segfile *file; /* counted */
     const uint8_t *map;   /* of a hot log, good from map_from on: what was not given back, so that no read through it goes to the disk */
     uint64_t map_from;
 };
 
-/* The view of the segment that holds `offset`, or of the next one when a hole does. */
-static int view_of(struct log *l, int64_t offset, struct view *v)
+static int try_view(struct log *l, int64_t offset, struct view *v)
 {
     struct segment *seg;
     int64_t end, max_ts;
@@ -51,6 +52,7 @@ static int view_of(struct log *l, int64_t offset, struct view *v)
     int i;
 
     mutex_lock(log_stripe(l));
+    v->rewrites = l->rewrites;
     i = segment_find(l, offset);
     if (i < 0 || ((seg_at(l, (uint32_t)i)->flags & SEG_SEALED) && seg_at(l, (uint32_t)i)->next <= offset))
         i++;
@@ -60,6 +62,7 @@ static int view_of(struct log *l, int64_t offset, struct view *v)
     }
     seg = seg_at(l, (uint32_t)i);
     v->sealed = (seg->flags & SEG_SEALED) != 0;
+    v->rewritten = (seg->flags & SEG_REWRITTEN) != 0;
     v->base = seg->base;
     if (v->sealed) {
         v->next = seg->next;
@@ -88,6 +91,25 @@ static int view_of(struct log *l, int64_t offset, struct view *v)
     return v->file != NULL ? 0 : segment_open(l, v->base, &v->file);
 }
 
+/* The view of the segment that holds `offset`, or of the next one when a hole does. */
+static int view_of(struct log *l, int64_t offset, struct view *v)
+{
+    for (;;) {
+        int err = try_view(l, offset, v);
+
+        if (GM_LIKELY(ALOAD(&l->rewrites) == v->rewrites))
+            return err;
+        if (err == 0) /* the file may be another one than the view's */
+            segfile_unref(v->file);
+    }
+}
+
+/* Under the stripe: the last segment at or below the view's; -1 when the cleaner may have replaced it, whose index is of other bytes. */
+static int segment_of(const struct log *l, const struct view *v)
+{
+    return l->rewrites == v->rewrites ? segment_find(l, v->base) : -1;
+}
+
 /* ---- the index of a sealed segment --------------------------------------------------------------------------------------- */
 
 static void load_index(struct log *l, struct view *v, int64_t offset)
@@ -99,7 +121,7 @@ static void load_index(struct log *l, struct view *v, int64_t offset)
     if (file_read(path, 64u << 20, &b) == 0 && b.len >= 20 && memcmp(b.data, "GMINDEX1", 8) == 0 &&
         be32_get(b.data + b.len - 4) == index_file_sum(b.data, b.len - 4) && be64_get(b.data + 8) == v->bytes) {
         mutex_lock(log_stripe(l));
-        i = segment_find(l, v->base);
+        i = segment_of(l, v);
         if (i >= 0 && seg_at(l, (uint32_t)i)->base == v->base && (seg_at(l, (uint32_t)i)->flags & SEG_SEALED)) {
             struct segment *seg = seg_at(l, (uint32_t)i);
 
@@ -121,7 +143,7 @@ static void learn(struct log *l, const struct view *v, int64_t offset, uint64_t 
     if (l->memory)
         return;
     mutex_lock(log_stripe(l));
-    i = segment_find(l, v->base);
+    i = segment_of(l, v);
     if (i >= 0 && seg_at(l, (uint32_t)i)->base == v->base)
         index_add(seg_at(l, (uint32_t)i), offset, pos, max_ts);
     mutex_unlock(log_stripe(l));
@@ -133,7 +155,7 @@ static struct index_entry index_near(struct log *l, const struct view *v, int64_
     int i;
 
     mutex_lock(log_stripe(l));
-    i = segment_find(l, v->base);
+    i = segment_of(l, v);
     if (i >= 0 && seg_at(l, (uint32_t)i)->base == v->base)
         e = index_before(seg_at(l, (uint32_t)i), offset, pos);
     mutex_unlock(log_stripe(l));
@@ -158,7 +180,7 @@ static int locate(struct log *l, struct view *v, int64_t offset, struct log_plac
     uint64_t last;
     int rc;
 
-    if (hint.segment == v->base && hint.pos < v->bytes) {
+    if (hint.segment == v->base && hint.pos < v->bytes && !v->rewritten) {
         /* Here, or a few batches on: whoever reads as it is written leaves off before batches that it has no use for. */
         int64_t expected = -1;
 
@@ -213,6 +235,7 @@ static int extend(struct log *l, const struct view *v, uint64_t pos, const struc
     ret->base = first->base_offset;
     ret->next = first->base_offset;
     ret->len = 0;
+    ret->empty_to = first->record_count == 0 ? first->base_offset + first->last_offset_delta + 1 : 0;
     if (first->base_offset + first->last_offset_delta >= end)
         return 0;
     if (first->length > max_bytes) {
@@ -434,7 +457,7 @@ static int search_segment(struct log *l, int64_t base, int64_t ts, int64_t *ret_
     if (!v.has_index && l->kind == LOG_TOPIC)
         load_index(l, &v, base);
     mutex_lock(log_stripe(l));
-    i = segment_find(l, v.base);
+    i = segment_of(l, &v);
     if (i >= 0 && seg_at(l, (uint32_t)i)->base == v.base)
         e = index_before_time(seg_at(l, (uint32_t)i), ts);
     mutex_unlock(log_stripe(l));

@@ -159,12 +159,14 @@ static int list_files(struct log *l, int64_t **ret, size_t *ret_n)
     DIR *d = fd < 0 ? NULL : fdopendir(fd);
     int64_t *bases = NULL;
     size_t n = 0, cap = 0;
+    int err;
 
     *ret = NULL;
     *ret_n = 0;
     if (d == NULL)
         return errno == ENOENT ? 0 : err_from_errno(errno);
-    for (struct dirent *e; (e = readdir(d)) != NULL;) {
+    err = l->kind == LOG_TOPIC ? swaps_settle(l, fd) : 0;
+    for (struct dirent *e; err == 0 && (e = readdir(d)) != NULL;) {
         char *end;
         long long base;
 
@@ -186,7 +188,7 @@ static int list_files(struct log *l, int64_t **ret, size_t *ret_n)
         qsort(bases, n, sizeof(*bases), compare_bases);
     *ret = bases;
     *ret_n = n;
-    return 0;
+    return err;
 }
 
 /* A file that stays would pass for a part of the log once that has grown up to it. So where it cannot be unlinked it is emptied, and a disk that refuses both does not hold the log. */

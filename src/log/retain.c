@@ -41,19 +41,19 @@ void log_unlink_later(struct log *l, int64_t base, const char *suffix)
 }
 
 /* Appends read the end of the list without the stripe, and a follower drops segments beside them. */
-static void list_lock(struct log *l) NO_THREAD_SAFETY_ANALYSIS
+void log_list_lock(struct log *l) NO_THREAD_SAFETY_ANALYSIS
 {
     log_append_lock(l);
     mutex_lock(log_stripe(l));
 }
 
-static void list_unlock(struct log *l) NO_THREAD_SAFETY_ANALYSIS
+void log_list_unlock(struct log *l) NO_THREAD_SAFETY_ANALYSIS
 {
     mutex_unlock(log_stripe(l));
     log_append_unlock(l);
 }
 
-/* Segment i, sealed, goes. Under list_lock. */
+/* Segment i, sealed, goes. Under log_list_lock. */
 static void drop(struct log *l, uint32_t i)
 {
     struct log_store *s = l->store;
@@ -99,6 +99,15 @@ int log_seal(struct log *l)
     return err;
 }
 
+/* One that the cleaner is replacing is dropped by the cleaner. */
+void log_drop_passed(struct log *l)
+{
+    log_list_lock(l);
+    while (l->seg_count > 1 && (seg_at(l, 0)->flags & (SEG_SEALED | SEG_GOING)) == SEG_SEALED && seg_at(l, 0)->next <= ALOAD(&l->start))
+        drop(l, 0);
+    log_list_unlock(l);
+}
+
 int log_advance_start(struct log *l, int64_t start)
 {
     int err = log_touch(l);
@@ -114,12 +123,9 @@ int log_advance_start(struct log *l, int64_t start)
     mutex_unlock(log_stripe(l));
     put_start(l, l->start);
     hw_bound(l);
-    if (start == l->end && l->pos >= (l->memory ? MEMORY_CHUNK / 2 : ROLL_EMPTY) && log_seal(l) != 0)
+    if (start == l->end && ALOAD(&l->pos) >= (l->memory ? MEMORY_CHUNK / 2 : ROLL_EMPTY) && log_seal(l) != 0)
         DIAG_EVERY(DIAG_WARN, "an emptied segment cannot be sealed", "log=\"%s\"", l->dir);
-    list_lock(l);
-    while (l->seg_count > 1 && (seg_at(l, 0)->flags & SEG_SEALED) && seg_at(l, 0)->next <= start)
-        drop(l, 0);
-    list_unlock(l);
+    log_drop_passed(l);
     return 0;
 }
 
@@ -130,7 +136,7 @@ int log_drop_segment(struct log *l, int64_t base)
 
     if (err != 0)
         return err;
-    list_lock(l);
+    log_list_lock(l);
     i = segment_find(l, base);
     if (i < 0 || seg_at(l, (uint32_t)i)->base != base) {
         err = ERR_NOT_FOUND;
@@ -143,7 +149,7 @@ int log_drop_segment(struct log *l, int64_t base)
             moved = true;
         }
     }
-    list_unlock(l);
+    log_list_unlock(l);
     if (moved) {
         put_start(l, l->start);
         hw_bound(l);
@@ -203,7 +209,7 @@ static int find_cut(struct log *l, uint32_t i, int64_t end, int64_t *ret_end, ui
 }
 
 /* Writes entries to the ledger at once, behind those that wait for the next round: a segment they list may be one that goes. Under round_mutex. */
-static int ledger_now(struct log_store *s, const struct buf *entries)
+int ledger_now(struct log_store *s, const struct buf *entries)
 {
     struct buf all, later = {0};
     size_t before;
@@ -394,7 +400,7 @@ int log_truncate(struct log *l, int64_t end)
         err = log_failed(l);
     if (err != 0)
         return err;
-    if (end >= l->end || l->seg_count == 0)
+    if (end >= l->end || log_segments(l, NULL, 0) == 0)
         return 0;
     mutex_lock(&l->store->round_mutex); /* a running round would mark what is cut here */
     log_append_lock(l);

@@ -185,8 +185,8 @@ int segment_open(struct log *l, int64_t base, struct segfile **ret)
 {
     struct segfile *f = NULL, *fresh;
     char path[512];
-    uint32_t cuts = ALOAD(&l->cuts);
-    bool active, found;
+    uint32_t cuts = ALOAD(&l->cuts), rewrites = ALOAD(&l->rewrites);
+    bool active, found, stale;
     int i, fd, err;
 
     mutex_lock(log_stripe(l));
@@ -226,7 +226,8 @@ int segment_open(struct log *l, int64_t base, struct segfile **ret)
     fresh = segfile_new(l, base, fd);
     mutex_lock(log_stripe(l));
     i = segment_find(l, base);
-    if (i >= 0 && seg_at(l, (uint32_t)i)->base == base) {
+    stale = l->rewrites != rewrites; /* the cleaner may have replaced the file that was opened */
+    if (!stale && i >= 0 && seg_at(l, (uint32_t)i)->base == base) {
         struct segment *seg = seg_at(l, (uint32_t)i);
 
         if (seg->file != NULL) { /* somebody was faster */
@@ -244,7 +245,7 @@ int segment_open(struct log *l, int64_t base, struct segfile **ret)
         segfile_unref(fresh);
     segfile_evict(l->store);
     if (f == NULL)
-        return ERR_NOT_FOUND;
+        return stale ? segment_open(l, base, ret) : ERR_NOT_FOUND;
     *ret = f;
     return 0;
 }

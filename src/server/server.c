@@ -846,6 +846,7 @@ static void stop(struct server *s)
     __atomic_store_n(&s->state, SERVER_STOPPING, __ATOMIC_RELEASE);
     notify_send("STOPPING=1");
     resp_front_stop(s->resp);
+    kafka_front_stop(s->kafka);
     /* What looks at listeners and partitions from other threads goes first. */
     http_stop(s->http);
     metrics_gauges_clear();

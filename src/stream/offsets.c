@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "log/clean.h"
 
 #define SNAPSHOT_EVERY_BYTES (32u << 20) /* what a restart after a crash reads again, at most and about */
 #define SNAPSHOT_BYTES_MAX (256u << 20)
@@ -17,9 +18,23 @@ int stream_find_time(struct stream *s, int64_t timestamp_ms, int64_t *ret_offset
     return log_find_timestamp(s->log, timestamp_ms, ret_offset, ret_timestamp);
 }
 
+/* Of the records that are left. */
+static int64_t newest_time(struct log *l)
+{
+    size_t n = log_segments(l, NULL, 0);
+    struct log_segment_info *segments = mem_calloc(n + 1, sizeof(*segments));
+    int64_t newest = -1;
+
+    n = MIN_OF(log_segments(l, segments, n), n);
+    for (; n > 0; n--)
+        newest = MAX_OF(newest, segments[n - 1].bytes == 0 ? -1 : segments[n - 1].max_timestamp);
+    mem_free(segments);
+    return newest;
+}
+
 int stream_find_max_time(struct stream *s, int64_t *ret_offset, int64_t *ret_timestamp)
 {
-    int64_t newest = log_last_timestamp(s->log);
+    int64_t newest = log_cleaned(s->log) != 0 ? newest_time(s->log) : log_last_timestamp(s->log);
 
     if (log_end(s->log) == log_start(s->log) || newest < 0)
         return ERR_NOT_FOUND;
@@ -97,12 +112,25 @@ static char *snapshot_path(const struct stream *s)
                       s->topic, s->index);
 }
 
+int stream_table_forget(struct stream_table *t, uint32_t partition, const struct log *l)
+{
+    char *path = mem_printf("%s/%s/producers", stream_table_data_dir(t), log_dir(l));
+    int err;
+
+    stream_table_close_partition(t, partition);
+    err = file_remove(path);
+    mem_free(path);
+    return err;
+}
+
 /* Was the log, as the snapshot saw it, a part of what it is now? A crash or a truncation may have taken its end away, and others may have written there since. */
 static bool snapshot_fits(struct stream *s, int64_t at, int32_t epoch)
 {
     int32_t known;
     int64_t end;
 
+    if (at < log_cleaned(s->log))
+        return false; /* what ended its transactions may be gone; the log has all that still counts */
     return at <= log_end(s->log) && log_epoch_end(s->log, epoch, &known, &end) == 0 && (known == epoch || at <= log_start(s->log)) && at <= end;
 }
 

@@ -66,6 +66,10 @@ void stream_table_admit(struct stream_table *t, uint32_t partition, bool appends
  * that wait end with ERR_NOT_LEADER, waiting fetches are told, who holds one finds it closed and lets go; the logs stay open for whoever else
  * holds them. Called when the partition stopped leading, and again before it begins to lead. Any thread; waits for an append under way. */
 void stream_table_close_partition(struct stream_table *t, uint32_t partition);
+/* A follower's log is about to be cut whole: the partition's streams are closed, and the snapshot beside the log goes. Background threads. */
+int stream_table_forget(struct stream_table *t, uint32_t partition, const struct log *l);
+/* Only the log of a stream, on any replica; to be closed by the caller. Errors as stream_open. Background threads. */
+int stream_open_log(struct stream_table *t, const struct stream_place *place, struct log **ret);
 /* Calls fn for every open stream, holding a reference meanwhile. */
 void stream_table_each(struct stream_table *t, void (*fn)(struct stream *s, void *arg), void *arg);
 uint64_t stream_table_count(struct stream_table *t);

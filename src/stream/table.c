@@ -281,6 +281,25 @@ int stream_open(struct stream_table *t, const struct stream_place *place, struct
     return err;
 }
 
+int stream_open_log(struct stream_table *t, const struct stream_place *place, struct log **ret)
+{
+    struct stripe *st = stripe_of(t, hash_of(place->topic_id, place->index));
+    struct log *l = NULL;
+    int err;
+
+    mutex_lock(&st->opening);
+    if (topic_is_gone(t, place->topic_id))
+        err = ERR_NOT_FOUND;
+    else
+        err = directory_in_use(t, place) ? ERR_BUSY : open_log(t, place, false, &l);
+    mutex_unlock(&st->opening);
+    if (err == 0)
+        *ret = l;
+    else if (l != NULL)
+        log_close(l);
+    return err;
+}
+
 void stream_ref(struct stream *s)
 {
     MAGIC_CHECK(s, STREAM_MAGIC);

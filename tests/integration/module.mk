@@ -36,6 +36,7 @@ integration_tests = \
 	%D%/access_test.py \
 	%D%/audit_test.py \
 	%D%/kafka_producer_test.py \
+	%D%/compaction_test.py \
 	%D%/redis_data_test.py \
 	%D%/resp_server_test.py \
 	%D%/redis_follower_test.py \

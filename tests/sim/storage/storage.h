@@ -3,6 +3,7 @@
  *   storage_sim.c   the command line, seeds, lives and what happens between them
  *   log_life.c      logs: what a process does with a store, and what it may expect to find
  *   log_model.c     what a log holds, may hold and must hold
+ *   clean_life.c    a compacted log, beside its cleaner
  *   queue_life.c    a queue: messages, acknowledgements, checkpoints
  *   kv_life.c       keys in partitions: main logs, snapshots, commands over several
  *   raft_life.c     the Raft store: log, vote, snapshots
@@ -61,7 +62,8 @@ struct subject {
     void (*begin)(struct run *r); /* in a new world: draws what this seed is like */
     void (*live)(struct run *r);  /* one life; returns when it ended in order */
 };
-extern const struct subject log_subject, queue_subject, kv_subject, raft_subject, identity_subject;
+extern const struct subject log_subject, clean_subject, queue_subject, kv_subject, raft_subject,
+    identity_subject;
 
 uint64_t draw(struct run *r, uint64_t below);
 bool chance(struct run *r, unsigned percent);

@@ -24,8 +24,10 @@
 #define LIVES_MAX 6
 #define PATIENCE_S 30 /* of real time: a run takes some milliseconds */
 
-static const struct subject *const subjects[] = {&log_subject, &queue_subject, &kv_subject, &raft_subject,
-                                                 &identity_subject};
+static const struct subject *const subjects[] = {&log_subject,  &queue_subject,    &kv_subject,
+                                                 &raft_subject, &identity_subject, &clean_subject};
+
+#define IN_TURN 5 /* of them share the seeds, which plants count on; the others run by --only */
 
 static struct disk *disk;
 static char *diag_path; /* what the lives write to stderr */
@@ -281,7 +283,7 @@ static const struct subject *subject_of(const struct options *o, uint64_t seed)
         if (strcmp(subjects[i]->name, o->only) == 0)
             return subjects[i];
     }
-    return subjects[seed % ARRAY_LEN(subjects)];
+    return subjects[seed % IN_TURN];
 }
 
 /* A process a seed: runs of the made-up operating system do not mix. */

@@ -1088,8 +1088,13 @@ Test(front, names_and_settings_are_checked)
     cr_assert_eq(create_topic("t", 0, NULL, NULL), KAFKA_ERR_INVALID_PARTITIONS);
     cr_assert_eq(create_topic("t", 1, "no.such.thing", "1"), KAFKA_ERR_INVALID_CONFIG);
     cr_assert_eq(create_topic("t", 1, "retention.ms", "soon"), KAFKA_ERR_INVALID_CONFIG);
-    cr_assert_eq(create_topic("t", 1, "cleanup.policy", "compact"), KAFKA_ERR_INVALID_CONFIG,
-                 "it would promise what is not done");
+    cr_assert_eq(create_topic("t", 1, "cleanup.policy", "compact,shrink"), KAFKA_ERR_INVALID_CONFIG);
+    cr_assert_eq(create_topic("a.b_c", 1, "cleanup.policy", "compact, delete"), 0);
+    cr_assert_eq(create_topic("a_b.c", 1, NULL, NULL), KAFKA_ERR_INVALID_TOPIC_EXCEPTION, "they collide");
+    cr_assert_eq(create_topic("a-b.c", 1, NULL, NULL), 0);
+    cr_assert_eq(create_topic("a..........b", 1, NULL, NULL), 0);
+    cr_assert_eq(create_topic("a.....-....b", 1, NULL, NULL), 0);
+    cr_assert_eq(create_topic("a....._....b", 1, NULL, NULL), KAFKA_ERR_INVALID_TOPIC_EXCEPTION);
     cr_assert_eq(create_topic("t", 1, "retention.ms", "1000"), 0);
     cr_assert_eq(create_topic("t", 1, NULL, NULL), KAFKA_ERR_TOPIC_ALREADY_EXISTS);
     end();

@@ -1,0 +1,197 @@
+/* The cleaner (nice 10): looks at the partitions of compacted topics that this node has a copy of, one after
+ * the other, and rests. A pass may take minutes at its bounded rate, hence a thread of its own. Each replica
+ * cleans its own log (src/log/clean.h). */
+#include "protocols/kafka/cleaner.h"
+
+#include <signal.h>
+#include <sys/resource.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/diag.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "log/clean.h"
+#include "protocols/kafka/config_table.h"
+#include "protocols/kafka/session.h"
+
+#define AHEAD_US 20000  /* it may run so far ahead of its rate before it sleeps */
+#define LOOK_US 1000000 /* whether the interval has become another one */
+
+struct kafka_cleaner {
+    struct kafka_front *front; /* borrowed */
+    pthread_t thread;
+    struct mutex mu;
+    pthread_cond_t wake;
+    bool stopping GUARDED_BY(mu);
+    uint64_t paid_us; /* what was read and written so far may take until then */
+};
+
+struct compacted {
+    uint64_t id;
+    char *name; /* owned */
+    uint32_t partitions;
+    struct log_clean_rules rules;
+};
+
+struct gathering {
+    struct kafka_cleaner *cleaner;
+    struct buf topics; /* struct compacted */
+};
+
+/* False: it is to stop. */
+static bool rest_until(struct kafka_cleaner *c, uint64_t until_us)
+{
+    struct timespec ts = {(time_t)(until_us / 1000000), (long)(until_us % 1000000) * 1000};
+    bool go_on;
+
+    mutex_lock(&c->mu);
+    while (!c->stopping && clock_mono_us() < until_us)
+        pthread_cond_timedwait(&c->wake, &c->mu.m, &ts);
+    go_on = !c->stopping;
+    mutex_unlock(&c->mu);
+    return go_on;
+}
+
+static bool pace(void *arg, size_t bytes)
+{
+    struct kafka_cleaner *c = arg;
+    uint64_t now = clock_mono_us(), rate = (uint64_t)CONFIG_GET(c->front->options.config, log_cleaner_rate);
+
+    c->paid_us = MAX_OF(c->paid_us, now - AHEAD_US) + (uint64_t)bytes * 1000000 / rate;
+    return rest_until(c, c->paid_us > now + AHEAD_US ? c->paid_us : 0);
+}
+
+static bool gather(const struct topo_topic *t, void *arg)
+{
+    struct gathering *g = arg;
+    const struct config *cfg = g->cleaner->front->options.config;
+    struct compacted row = {.id = t->id, .partitions = t->partitions};
+
+    if (!kafka_topic_cleanup(t).compact)
+        return true;
+    row.name = mem_strdup_slice(t->name);
+    row.rules = (struct log_clean_rules){
+        .delete_retention_ms = kafka_topic_number(cfg, t, "delete.retention.ms"),
+        .producer_idle_ms = KAFKA_PRODUCER_IDLE_MS,
+        .min_lag_ms = kafka_topic_number(cfg, t, "min.compaction.lag.ms"),
+        .max_lag_ms = kafka_topic_number(cfg, t, "max.compaction.lag.ms"),
+        .segment_ms = kafka_topic_number(cfg, t, "segment.ms"),
+        .dirty_ratio = kafka_topic_fraction(t, "min.cleanable.dirty.ratio"),
+        .segment_bytes = (uint64_t)kafka_topic_number(cfg, t, "segment.bytes"),
+        .memory_bytes = (size_t)CONFIG_GET(cfg, log_cleaner_memory),
+        .pace = pace,
+        .arg = g->cleaner,
+    };
+    buf_put(&g->topics, &row, sizeof(row));
+    return true;
+}
+
+/* The passes in front of it may have taken long. */
+static bool is_still_compacted(struct kafka_front *f, const struct compacted *t)
+{
+    const struct topo_topic *now = topo_topic_find(topology_pin(f->options.topology), slice_str(t->name));
+    bool still = now != NULL && now->id == t->id && kafka_topic_cleanup(now).compact;
+
+    topology_unpin(f->options.topology);
+    return still;
+}
+
+static void clean_partition(struct kafka_front *f, struct compacted *t, uint32_t index)
+{
+    struct stream_place place = kafka_stream_place(f, t->id, slice_str(t->name), index, 0);
+    struct partition *p = partitions_get(f->options.partitions, place.partition);
+    enum partition_role role = partition_role(p);
+    struct log_clean_result done;
+    struct log *l;
+    int err;
+
+    if ((role != PARTITION_LEADER && role != PARTITION_FOLLOWER) || partition_state(p) != PARTITION_OPEN ||
+        !is_still_compacted(f, t) || stream_open_log(f->options.streams, &place, &l) != 0)
+        return;
+    t->rules.now_ms = clock_wall_ms();
+    t->rules.follows = role == PARTITION_FOLLOWER;
+    err = log_clean(l, &t->rules, &done);
+    log_close(l);
+    metrics_add(METRIC_CLEANER_PASSES, done.passed);
+    metrics_add(METRIC_CLEANER_REMOVED, done.records_removed);
+    if (done.passed)
+        diag_debug("a topic partition was compacted", "topic=%s index=%u removed=%llu bytes=%llu now=%llu",
+                   t->name, index, (unsigned long long)done.records_removed,
+                   (unsigned long long)done.bytes_before, (unsigned long long)done.bytes_after);
+    if (err != 0 && err != ERR_AGAIN && err != ERR_CANCELLED && err != ERR_NOT_FOUND)
+        DIAG_EVERY(DIAG_WARN, "a topic partition cannot be compacted", "topic=%s index=%u error=%s", t->name,
+                   index, err_name(err));
+}
+
+static void clean_all(struct kafka_cleaner *c)
+{
+    struct kafka_front *f = c->front;
+    struct gathering g = {.cleaner = c};
+
+    topo_each_topic(topology_pin(f->options.topology), gather, &g);
+    topology_unpin(f->options.topology);
+    for (size_t at = 0; at < g.topics.len; at += sizeof(struct compacted)) {
+        struct compacted *t = (struct compacted *)(void *)(g.topics.data + at);
+
+        for (uint32_t i = 0; i < t->partitions && rest_until(c, 0); i++)
+            clean_partition(f, t, i);
+        mem_free(t->name);
+    }
+    buf_fini(&g.topics);
+}
+
+static void *cleaner_main(void *arg)
+{
+    struct kafka_cleaner *c = arg;
+    uint64_t last_us = clock_mono_us();
+
+    setpriority(PRIO_PROCESS, (id_t)gettid(), 10);
+    for (;;) {
+        uint64_t due_us =
+            last_us + (uint64_t)CONFIG_GET(c->front->options.config, log_cleaner_interval_ms) * 1000;
+        uint64_t look_us = clock_mono_us() + LOOK_US;
+
+        if (!rest_until(c, MIN_OF(due_us, look_us)))
+            return NULL;
+        if (due_us > look_us)
+            continue;
+        clean_all(c);
+        last_us = clock_mono_us();
+    }
+}
+
+struct kafka_cleaner *kafka_cleaner_start(struct kafka_front *f)
+{
+    struct kafka_cleaner *c = mem_zalloc(sizeof(*c));
+    pthread_condattr_t attr;
+    sigset_t all, old;
+
+    c->front = f;
+    mutex_init(&c->mu);
+    pthread_condattr_init(&attr);
+    pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
+    CHECK(pthread_cond_init(&c->wake, &attr) == 0);
+    pthread_condattr_destroy(&attr);
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &old);
+    CHECK(pthread_create(&c->thread, NULL, cleaner_main, c) == 0);
+    pthread_setname_np(c->thread, "cleaner");
+    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    return c;
+}
+
+void kafka_cleaner_stop(struct kafka_cleaner *c)
+{
+    if (c == NULL)
+        return;
+    mutex_lock(&c->mu);
+    c->stopping = true;
+    pthread_cond_signal(&c->wake);
+    mutex_unlock(&c->mu);
+    pthread_join(c->thread, NULL);
+    pthread_cond_destroy(&c->wake);
+    mutex_fini(&c->mu);
+    mem_free(c);
+}

@@ -1,0 +1,199 @@
+"""Compacted topics with real processes: kills in the midst of passes, and replicas that were away."""
+
+import gzip
+import os
+import random
+import shutil
+import struct
+import subprocess
+import time
+
+from cluster_kafka_test import KafkaCluster
+from node import Node, eventually, run_tests
+from wire import Kafka, crc32c, unvarint, varint
+
+QUICK = "--log.cleaner_interval=20ms"
+EAGER = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
+POLICY_VIOLATION, INVALID_RECORD = 44, 87
+
+
+def nullable(data):
+    return varint(-1) if data is None else varint(len(data)) + data
+
+
+def keyed(pairs, producer=(-1, -1, -1), zipped=False):
+    now, records = int(time.time() * 1000), b""
+    for i, (key, value) in enumerate(pairs):
+        body = b"\0" + varint(0) + varint(i) + nullable(key) + nullable(value) + varint(0)
+        records += varint(len(body)) + body
+    tail = struct.pack(">hiqqqhii", zipped, len(pairs) - 1, now, now, *producer, len(pairs))
+    tail += gzip.compress(records) if zipped else records
+    return struct.pack(">qiibI", 0, len(tail) + 9, -1, 2, crc32c(tail)) + tail
+
+
+def parse(data):
+    """(offset, key, value) of the records in whole batches, and where the last batch ends."""
+    out, at, end = [], 0, None
+    while at + 61 <= len(data):
+        base, length, _, _, _, attributes, delta = struct.unpack(">qiibIhi", data[at : at + 27])
+        if length == 0 or at + 12 + length > len(data):
+            break
+        body, p = data[at + 61 : at + 12 + length], 0
+        body = gzip.decompress(body) if attributes & 7 else body
+        while p < len(body) and not attributes & 32:
+            size, p = unvarint(body, p)
+            _, q = unvarint(body, p + 1)
+            place, q = unvarint(body, q)
+            n, q = unvarint(body, q)
+            key = body[q : q + n]
+            n, q = unvarint(body, q + n)
+            out.append((base + place, key, None if n < 0 else body[q : q + n]))
+            p += size
+        at, end = at + 12 + length, base + delta + 1
+    return out, end
+
+
+def read(k, topic, offset=0):
+    out = []
+    while True:
+        error, hw, data = k.fetch(topic, 0, offset)
+        assert error == 0, error
+        if offset >= hw:
+            return out
+        records, end = parse(data)
+        out += [r for r in records if r[0] >= offset]
+        offset = end
+
+
+def create(k, topic, configs):
+    pairs = b"".join(k.string(name) + k.string(value) for name, value in configs.items())
+    body = struct.pack(">i", 1) + k.string(topic) + struct.pack(">ihii", 1, 1, 0, len(configs))
+    k.request(19, 2, body + pairs + struct.pack(">ib", 10000, 0))
+    assert k.response()[10 + len(topic) : 12 + len(topic)] == b"\0\0"
+
+
+def put(k, topic, *pairs, **how):
+    error, offset = k.produce(topic, 0, keyed(pairs, **how))
+    assert error == 0, error
+    return offset
+
+
+def on_disk(node, topic):
+    """Keys and values of a replica's files, oldest first."""
+    out = []
+    for top, _, names in os.walk(node.data):
+        if top.endswith("/topic/%s-0" % topic):
+            for name in sorted(n for n in names if n.endswith(".log")):
+                with open(os.path.join(top, name), "rb") as f:
+                    out += [r[1:] for r in parse(f.read())[0]]
+    return out
+
+
+def the_last_record_of_each_key_stays():
+    with Node(QUICK) as node:
+        k = Kafka(node.start().ports["kafka"])
+        create(k, "t", {**EAGER, "delete.retention.ms": "0"})
+        put(k, "t", (b"a", b"1"), (b"b", b"1"), producer=(7, 0, 0))
+        put(k, "t", (b"a", b"2"), (b"c", b"1"), (b"b", b"2"), zipped=True)
+        put(k, "t", (b"a", b"3"), (b"c", None), (b"d", b""))
+        want = [(4, b"b", b"2"), (5, b"a", b"3"), (7, b"d", b"")]
+        eventually(lambda: read(k, "t") == want)
+        assert parse(k.fetch("t", 0, 0, max_bytes=1)[2])[0] == want[:1], "it begins with records"
+        assert read(k, "t", 6) == want[2:]
+        if shutil.which("kcat"):
+            at = "127.0.0.1:%d" % node.ports["kafka"]
+            words = ["kcat", "-b", at, "-C", "-t", "t", "-e", "-q", "-f", "%o:%k=%s "]
+            got = subprocess.run(words, capture_output=True, timeout=60, check=True).stdout
+            assert got == b"4:b=2 5:a=3 7:d= ", got
+        node.kill()
+        k = Kafka(node.start().ports["kafka"])
+        assert put(k, "t", (b"a", b"1"), (b"b", b"1"), producer=(7, 0, 0)) == 0, "known as a repeat"
+        assert read(k, "t") == want
+
+
+def what_a_compacted_topic_refuses():
+    with Node() as node:
+        k = Kafka(node.start().ports["kafka"])
+        create(k, "t", {"cleanup.policy": "compact"})
+        create(k, "both", {"cleanup.policy": "compact,delete"})
+        for zipped in (False, True):
+            data = keyed([(b"a", b"1"), (None, b"2"), (b"", b"3"), (None, b"4")], zipped=zipped)
+            body = struct.pack(">hhii", -1, 1, 1000, 1) + k.string("t")
+            k.request(0, 8, body + struct.pack(">iii", 1, 0, len(data)) + data)
+            d = k.response()[15:]
+            error, count, first, n = struct.unpack(">h24xiih", d[:36])
+            assert (error, count, first, d[36 + n : 40 + n]) == (INVALID_RECORD, 2, 1, b"\0\0\0\3"), d
+        for topic, code in (("t", POLICY_VIOLATION), ("both", 0)):
+            assert put(k, topic, (b"a", b"1"), zipped=True) == 0
+            k.request(21, 0, struct.pack(">i", 1) + k.string(topic) + struct.pack(">iiqi", 1, 0, 1, 1000))
+            assert struct.unpack(">h", k.response()[-2:])[0] == code
+
+
+def kills_in_the_midst_of_passes_lose_no_key():
+    with Node("--log.cleaner_interval=10ms") as node:
+        k = Kafka(node.start().ports["kafka"])
+        create(k, "t", {**EAGER, "delete.retention.ms": "0"})
+        table = {}
+        for _ in range(6):
+            while node.metric("gomsg_cleaner_passes_total") < 3:
+                keys = [b"%d" % random.randrange(50) for _ in range(5)]
+                pairs = [(key, random.choice([None, os.urandom(9), os.urandom(90)])) for key in keys]
+                put(k, "t", *pairs, zipped=random.random() < 0.3)
+                table.update(pairs)
+            time.sleep(random.uniform(0, 0.03))
+            node.kill()
+            k = Kafka(node.start().ports["kafka"])
+            found = {key: value for _, key, value in read(k, "t") }
+            assert all(found.get(key) == value for key, value in table.items())
+        live = sorted((pair for pair in table.items() if pair[1] is not None), key=repr)
+        eventually(lambda: sorted(on_disk(node, "t"), key=repr) == live, timeout=20)
+
+
+def replicas_that_were_away_bring_no_deleted_key_back():
+    with KafkaCluster(3, QUICK) as c:
+        create(Kafka(c.ports()[0]), "t", {**EAGER, "delete.retention.ms": "0"})
+        leader = c.member(eventually(lambda: max(c.leaders("t")[0], 0)))
+        away = next(m for m in c.members if m is not leader)
+        k = Kafka(leader.ports["kafka"])
+        eventually(lambda: k.produce("t", 0, keyed([(b"gone", b"1"), (b"kept", b"1")]))[0] == 0)
+
+        def has(member, *pairs):
+            eventually(lambda: on_disk(member, "t") == list(pairs), timeout=30)
+
+        # It ends within what is one filler at its leader, and goes on from there.
+        put(k, "t", (b"x", b"1"))
+        has(away, (b"gone", b"1"), (b"kept", b"1"), (b"x", b"1"))
+        away.kill()
+        put(k, "t", (b"x", b"2"))
+        put(k, "t", (b"x", b"3"))
+        has(leader, (b"gone", b"1"), (b"kept", b"1"), (b"x", b"3"))
+        has(away.start(), (b"gone", b"1"), (b"kept", b"1"), (b"x", b"3"))
+        assert "copies the log again" not in leader.log()
+
+        away.kill()
+        put(k, "t", (b"gone", None))
+        put(k, "t", (b"y", b"1"))
+        rest = [(b"kept", b"1"), (b"x", b"3"), (b"y", b"1")]
+        has(leader, *rest)
+        away.start()
+        for m in c.members:
+            has(m, *rest)
+        eventually(lambda: len(c.metadata("t")["topics"][0]["partitions"][0]["isrs"]) == 3, timeout=20)
+        leader.kill()
+
+        def served():
+            next_leader = c.member(c.leaders("t")[0])
+            return [r[1:] for r in read(Kafka(next_leader.ports["kafka"]), "t")] == rest
+
+        eventually(served, timeout=20)
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            the_last_record_of_each_key_stays,
+            what_a_compacted_topic_refuses,
+            kills_in_the_midst_of_passes_lose_no_key,
+            replicas_that_were_away_bring_no_deleted_key_back,
+        ]
+    )
