@@ -23,6 +23,7 @@ struct entry {
     int32_t epoch;
     uint32_t from, size; /* its value, of `filler` */
     int64_t time;
+    int64_t since; /* no pass that sees it goes by an earlier time */
 };
 
 struct table {
@@ -125,7 +126,7 @@ static const char *why_needed(const struct table *t, const struct found *f, int6
         return NULL;
     if (e->sort == VALUE)
         return "it is the last of its key";
-    if (t->now < e->time + RETENTION_MS)
+    if (t->now < e->since + RETENTION_MS)
         return "its time is not over";
     for (int64_t o = t->start; o < at; o++) {
         if (e->sort == TOMBSTONE && f->record[o] && !is_marker(&t->e[o]) && t->e[o].key == e->key)
@@ -148,7 +149,7 @@ static void check_producer(struct run *r, const struct found *f, unsigned produc
         earlier = earlier || (last >= 0 && f->batch[last]);
         last = at;
     }
-    if (last >= 0 && !f->batch[last] && (earlier || t->now < t->e[last].time + IDLE_MS))
+    if (last >= 0 && !f->batch[last] && (earlier || t->now < t->e[last].since + IDLE_MS))
         violation(r, "the last batch of producer %u, at %lld, is gone", producer, (long long)last);
 }
 
@@ -203,10 +204,11 @@ static bool read_log(struct run *r, int64_t from, int64_t to, struct found *f)
         check_records(r, &h, batch, f);
     }
     log_cursor_fini(&c);
+    if ((rc == 0 || rc == ERR_OFFSET_RANGE) && c.offset < log_start(the_log))
+        return false;
     if (rc == 0)
         violation(r, "the log cannot be read up to %lld", (long long)to);
-    if (rc != ERR_OFFSET_RANGE || c.offset >= log_start(the_log))
-        must(r, rc == 1 ? 0 : rc);
+    must(r, rc == 1 ? 0 : rc);
     return rc == 1;
 }
 
@@ -321,7 +323,8 @@ static void append_built(struct run *r, struct table *t, enum batch_codec codec)
 
     CHECK(batch_header_read(batch.data, batch.len, &h) == 0);
     CHECK(batch_recode(batch.data, &h, codec, BATCH_LEVEL_DEFAULT, batch.len, &bytes) == 0);
-    t->n += h.record_count;
+    for (int32_t i = 0; i < h.record_count; i++)
+        t->e[t->n++].since = beside ? rules.now_ms : t->now;
     r->totals.records += (uint64_t)h.record_count;
     err = log_append_encoded(the_log, bytes.data, bytes.len, &base);
     buf_fini(&bytes);
