@@ -14,8 +14,8 @@ static void put_producer(const struct stream_producer *p, void *arg)
     kout_i32(o, "ProducerEpoch", p->epoch);
     kout_i32(o, "LastSequence", p->last_sequence);
     kout_i64(o, "LastTimestamp", p->last_timestamp);
-    kout_i32(o, "CoordinatorEpoch", -1); /* both belong to transactions */
-    kout_i64(o, "CurrentTxnStartOffset", -1);
+    kout_i32(o, "CoordinatorEpoch", p->coordinator_epoch);
+    kout_i64(o, "CurrentTxnStartOffset", p->txn_first);
 }
 
 static void put_partition(struct kafka_session *s, const struct kafka_walk *w, size_t begin, struct kout *o)

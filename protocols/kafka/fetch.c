@@ -186,6 +186,36 @@ static void part_compare(struct fetch_part *p, struct log *l)
     }
 }
 
+struct catch_up {
+    struct bg_job job;
+    struct stream *stream; /* counted */
+};
+
+static void catch_up_run(struct bg_job *job)
+{
+    struct catch_up *c = CONTAINER_OF(job, struct catch_up, job);
+
+    stream_catch_up(c->stream);
+    stream_unref(c->stream);
+    mem_free(c);
+}
+
+/* A follower reads the transactions in what it has copied only for consumers that ask for committed records. */
+static void catch_up(struct kafka_session *s, struct stream *st)
+{
+    struct catch_up *c = mem_zalloc(sizeof(*c));
+
+    stream_ref(st);
+    c->stream = st;
+    c->job.run = catch_up_run;
+    bg_submit(s->front->options.workers, BG_FREE, &c->job);
+}
+
+static int64_t part_limit(const struct fetch_part *p)
+{
+    return p->fetch->isolation == FETCH_READ_COMMITTED ? p->stable : p->high_watermark;
+}
+
 /* Code and watermarks. True when records wait behind the offset. */
 static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_part *p)
 {
@@ -218,9 +248,12 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
         p->code = kafka_epoch_code(s, partition, p->leader_epoch);
     l = stream_log(p->stream);
     p->start = log_start(l);
+    p->stable = stream_last_stable(p->stream);
     p->high_watermark = stream_high_watermark(p->stream);
     if (p->code != 0)
         return false;
+    if (f->isolation == FETCH_READ_COMMITTED && stream_claim_catch_up(p->stream))
+        catch_up(s, p->stream);
     /* Between high watermark and end it waits: a new leader's watermark may still be behind what its predecessor told. */
     if (p->offset < p->start || p->offset > log_end(l))
         p->code = KAFKA_ERR_OFFSET_OUT_OF_RANGE;
@@ -230,7 +263,7 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
         return false;
     if (f->rack != NULL && kafka_leader_code(s, partition) == 0)
         p->preferred = kafka_preferred_reader(s, partition, slice_str(f->rack));
-    return p->preferred < 0 && p->offset < p->high_watermark;
+    return p->preferred < 0 && p->offset < part_limit(p);
 }
 
 /* A file that somebody shortened: the socket would be promised bytes that never come, and its connection, with all
@@ -255,7 +288,7 @@ static size_t part_read(struct fetch_part *p, size_t left, bool first)
     if (max == 0 && !first)
         return 0;
     p->span = (struct log_span){.fd = -1};
-    err = log_read(stream_log(p->stream), p->offset, p->high_watermark, max, !first, &p->span);
+    err = log_read(stream_log(p->stream), p->offset, part_limit(p), max, !first, &p->span);
     if (err == 0 && span_is_cut(stream_log(p->stream), &p->span)) {
         log_span_release(&p->span);
         err = ERR_CORRUPT;
@@ -431,7 +464,8 @@ static bool register_parts(struct fetch *f)
         if (p->stream == NULL || p->waiter.stream != NULL)
             continue;
         stream_wait(p->stream, &p->waiter);
-        if (stream_high_watermark(p->stream) != p->high_watermark || stream_is_deleted(p->stream) || stream_is_closed(p->stream)) {
+        if (stream_high_watermark(p->stream) != p->high_watermark || stream_last_stable(p->stream) != p->stable ||
+            stream_is_deleted(p->stream) || stream_is_closed(p->stream)) {
             fetch_mark_ready(p);
             moved = true;
         }

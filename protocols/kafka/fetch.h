@@ -14,6 +14,8 @@
 
 struct fetch;
 
+#define FETCH_READ_COMMITTED 1 /* of the isolation levels */
+
 struct fetch_part {
     struct stream_waiter waiter; /* registered while a session holds it, or a fetch waits */
     struct list ready;           /* in fetch->ready, under its mutex */
@@ -34,7 +36,7 @@ struct fetch_part {
     int32_t max_bytes;
     /* what was found now */
     int16_t code;
-    int64_t high_watermark, start;
+    int64_t high_watermark, stable, start;
     int32_t preferred;     /* KIP-392: read there instead; -1: here */
     bool diverges;         /* KIP-320: the client's log is not a part of this one ... */
     int32_t diverge_epoch; /* ... whose newest epoch that it can share is this ... */
@@ -44,7 +46,7 @@ struct fetch_part {
     struct buf *set; /* owned: the span as a message set, for versions below 4; NULL: none */
     int set_err;
     /* what the session's client was told last; -1: nothing */
-    int64_t told_high_watermark, told_start;
+    int64_t told_high_watermark, told_stable, told_start;
 };
 
 struct fetch {

@@ -35,6 +35,30 @@ static void choose(struct answer *a, struct fetch_part *p)
     buf_put(a->chosen, &p, sizeof(p));
 }
 
+static void put_one_aborted(const struct stream_txn *t, void *arg)
+{
+    struct buf *rows = arg;
+
+    buf_put_be64(rows, (uint64_t)t->producer_id);
+    buf_put_be64(rows, (uint64_t)t->first);
+}
+
+/* The transactions whose records in the span the consumer has to drop. */
+static void put_aborted(struct answer *a, const struct fetch_part *p)
+{
+    struct buf rows = {0};
+
+    if (p->has_span)
+        stream_each_aborted(p->stream, p->offset, p->span.next, put_one_aborted, &rows);
+    kafka_put_len(a->text, (int64_t)(rows.len / 16), a->rq->flexible);
+    for (size_t at = 0; at < rows.len; at += 16) {
+        buf_put(a->text, rows.data + at, 16);
+        if (a->rq->flexible)
+            buf_put_u8(a->text, 0);
+    }
+    buf_fini(&rows);
+}
+
 static void put_part_head(struct answer *a, const struct fetch_part *p)
 {
     const struct kafka_request *rq = a->rq;
@@ -46,11 +70,13 @@ static void put_part_head(struct answer *a, const struct fetch_part *p)
     buf_put_be64(text, (uint64_t)(told ? p->high_watermark : -1));
     if (rq->version < 4)
         return;
-    buf_put_be64(text, (uint64_t)(told ? p->high_watermark
-                                       : -1)); /* last stable offset: there are no open transactions */
+    buf_put_be64(text, (uint64_t)(told ? p->stable : -1));
     if (rq->version >= 5)
         buf_put_be64(text, (uint64_t)(told ? p->start : -1));
-    kafka_put_len(text, a->f->isolation == 1 && told ? 0 : -1, rq->flexible); /* aborted transactions */
+    if (a->f->isolation == FETCH_READ_COMMITTED && told)
+        put_aborted(a, p);
+    else
+        kafka_put_len(text, -1, rq->flexible);
     if (rq->version >= 11)
         buf_put_be32(text, (uint32_t)p->preferred); /* KIP-392 */
 }
@@ -133,7 +159,7 @@ static void choose_parts(struct answer *a)
         struct fetch_part *p = LIST_ENTRY(n, struct fetch_part, answer);
 
         if (p->code != 0 || p->has_span || p->diverges || p->preferred >= 0 || p->high_watermark != p->told_high_watermark ||
-            p->start != p->told_start)
+            p->stable != p->told_stable || p->start != p->told_start)
             choose(a, p);
     }
 }
@@ -166,6 +192,7 @@ static void put_topics(struct answer *a)
             (rq->version < 4 ? put_old_part : put_part)(a, chosen[i]);
             kafka_count_error(a->front, chosen[i]->code, 1);
             chosen[i]->told_high_watermark = chosen[i]->code != 0 ? -1 : chosen[i]->high_watermark;
+            chosen[i]->told_stable = chosen[i]->stable;
             chosen[i]->told_start = chosen[i]->code != 0 ? -1 : chosen[i]->start;
         }
         if (rq->flexible)

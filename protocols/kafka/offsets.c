@@ -194,14 +194,15 @@ static bool watermark_is_known(const struct offsets_job *j, struct stream *st)
 
 /* ---- ListOffsets -------------------------------------------------------------------------------------- */
 
-static int16_t find_offset(struct stream *st, int64_t at, int64_t *ret_offset, int64_t *ret_timestamp)
+static int16_t find_offset(struct stream *st, int64_t at, bool committed, int64_t *ret_offset, int64_t *ret_timestamp)
 {
+    int64_t end = committed ? stream_last_stable(st) : stream_high_watermark(st);
     int err = 0;
 
     *ret_offset = *ret_timestamp = -1;
     switch (at) {
     case AT_LATEST:
-        *ret_offset = stream_high_watermark(st);
+        *ret_offset = end;
         return 0;
     case AT_EARLIEST:
     case AT_EARLIEST_LOCAL: /* all of a log is local */
@@ -219,7 +220,7 @@ static int16_t find_offset(struct stream *st, int64_t at, int64_t *ret_offset, i
         err = stream_find_time(st, at, ret_offset, ret_timestamp);
         break;
     }
-    if (err == ERR_NOT_FOUND || (err == 0 && *ret_offset >= stream_high_watermark(st))) {
+    if (err == ERR_NOT_FOUND || (err == 0 && *ret_offset >= end)) {
         *ret_offset = *ret_timestamp = -1;
         return 0;
     }
@@ -247,7 +248,11 @@ static void write_list(struct offsets_job *j, struct kout *o)
 {
     int version = j->async.rq.version;
     struct kafka_walk w;
+    struct kin in;
+    bool committed;
 
+    kin_init(&in, j->async.rq.api->request, version, j->async.rq.body);
+    committed = kin_i8(&in, "IsolationLevel", 0) == 1;
     kout_i32(o, "ThrottleTimeMs", 0);
     kafka_walk_request(&w, &j->async.rq, NULL, o);
     while (kafka_walk_next(&w)) {
@@ -261,7 +266,7 @@ static void write_list(struct offsets_job *j, struct kout *o)
         if (code == 0 && (at >= 0 || at == AT_LATEST || at == AT_MAX_TIMESTAMP) && !watermark_is_known(j, st))
             code = version >= 5 ? KAFKA_ERR_OFFSET_NOT_AVAILABLE : KAFKA_ERR_LEADER_NOT_AVAILABLE;
         if (code == 0)
-            code = find_offset(st, at, &offset, &timestamp);
+            code = find_offset(st, at, committed, &offset, &timestamp);
         kout_i32(o, "PartitionIndex", w.index);
         kout_i16(o, "ErrorCode", code);
         put_old_offset(o, st, code, offset);

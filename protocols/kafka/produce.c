@@ -161,8 +161,6 @@ static int16_t code_of_fault(enum stream_fault f)
         return KAFKA_ERR_CORRUPT_MESSAGE;
     case STREAM_FAULT_TOO_LARGE:
         return KAFKA_ERR_MESSAGE_TOO_LARGE;
-    case STREAM_FAULT_TRANSACTION:
-        return KAFKA_ERR_INVALID_TXN_STATE;
     case STREAM_FAULT_TIMESTAMP:
         return KAFKA_ERR_INVALID_TIMESTAMP;
     }

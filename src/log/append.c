@@ -634,8 +634,14 @@ static int check_run(struct log *l, const uint8_t *data, size_t len)
     return len == 0 ? ERR_MALFORMED : 0;
 }
 
+uint64_t log_txn_news(const struct log *l)
+{
+    return ALOAD(&l->txn_news);
+}
+
 int log_append_replica(struct log *l, const uint8_t *data, size_t len, int64_t *ret_end)
 {
+    uint16_t attributes = 0;
     int err = log_touch(l);
 
     if (err == 0)
@@ -665,10 +671,13 @@ int log_append_replica(struct log *l, const uint8_t *data, size_t len, int64_t *
                 break;
             next = h.base_offset + h.last_offset_delta + 1;
             max_ts = MAX_OF(max_ts, h.max_timestamp);
+            attributes |= h.attributes;
         }
         /* The bytes are only read: they have their offsets. */
         err = append_bytes(l, (uint8_t *)data + at, n, next - l->end, max_ts, true, first.leader_epoch, &base);
     }
+    if (attributes & BATCH_ATTR_TRANSACTIONAL)
+        __atomic_fetch_add(&l->txn_news, 1, __ATOMIC_SEQ_CST);
     *ret_end = ALOAD(&l->end);
     return err;
 }

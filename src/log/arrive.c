@@ -146,6 +146,8 @@ int log_arrival_append(struct log_arrival *a, int64_t *ret_end)
     err = log_append_file(a->log, &a->h, a->file, fd);
     if (err == 0)
         a->file[0] = '\0';
+    if (a->h.attributes & BATCH_ATTR_TRANSACTIONAL)
+        __atomic_fetch_add(&a->log->txn_news, 1, __ATOMIC_SEQ_CST);
     *ret_end = log_end(a->log);
     return err;
 }

@@ -303,6 +303,10 @@ void log_fail_commits(struct log *l, int err);
 /* Appends whole batches as a leader has them: offsets and epochs stay, every CRC is checked. The first must begin at log_end, or above it in a main or queue log that has holes there (LOG_QUEUE; the hole is recorded and explained to
  * recovery); epochs must not go down. ERR_MALFORMED, ERR_OUT_OF_ORDER, ERR_NOSPACE, ERR_IO. */
 int log_append_replica(struct log *l, const uint8_t *data, size_t len, int64_t *ret_end);
+/* Grows when a replica has appended batches of transactions, before the high watermark passes them;
+ * and by LOG_NEWS_CUT when the log was cut. Any thread. */
+#define LOG_NEWS_CUT (1ull << 40)
+uint64_t log_txn_news(const struct log *l);
 /* A batch of a leader that is too long to be sent or appended in one piece (arrive.c). It gathers in a file of its own beside the log, whose end does not move before all of it is there; then that file is a segment.
  * `header`: the batch's first BATCH_HEADER_SIZE bytes as the leader has them. ERR_MALFORMED, ERR_NOSPACE, ERR_IO. */
 struct log_arrival;

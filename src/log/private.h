@@ -120,6 +120,7 @@ struct log {
     uint32_t seq;  /* atomic */
     uint32_t cuts; /* atomic: odd while files lose what the list still has (log_was_cut_since) */
     int failed;    /* atomic */
+    uint64_t txn_news; /* atomic: log_txn_news */
     int64_t end;   /* atomic */
     uint64_t pos;  /* atomic: bytes of the active segment */
     int64_t seg_max_ts; /* atomic: max timestamp in the active segment */

@@ -407,6 +407,7 @@ int log_truncate(struct log *l, int64_t end)
     if (err == 0)
         err = cut_files(l, (uint32_t)i, at, pos, max_ts);
     log_cut_end(l);
+    __atomic_fetch_add(&l->txn_news, LOG_NEWS_CUT, __ATOMIC_SEQ_CST);
     if (err != 0 && err != ERR_NOSPACE) /* no room in the ledger: nothing was cut yet */
         log_fail(l, err, "truncation", end);
     log_append_unlock(l);
@@ -520,6 +521,7 @@ int log_restart_at(struct log *l, int64_t start)
     if (l->hot != NULL)
         hot_demote(l, false);
     fresh = l->number == 0;
+    __atomic_fetch_add(&l->txn_news, LOG_NEWS_CUT, __ATOMIC_SEQ_CST);
     err = drop_files(l, start);
     if (err == 0)
         empty(l, start);

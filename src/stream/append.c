@@ -70,8 +70,8 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
         return fault(STREAM_FAULT_INVALID, "the batch's record count and last offset differ", why);
     if (h->attributes & BATCH_ATTR_CONTROL)
         return fault(STREAM_FAULT_INVALID, "clients write no control batches", why);
-    if (h->attributes & BATCH_ATTR_TRANSACTIONAL)
-        return fault(STREAM_FAULT_TRANSACTION, "transactions are not served by this version", why);
+    if ((h->attributes & BATCH_ATTR_TRANSACTIONAL) && h->producer_id < 0)
+        return fault(STREAM_FAULT_INVALID, "a batch of a transaction has a producer id", why);
     if ((h->attributes & BATCH_ATTR_CODEC) > BATCH_ZSTD)
         return fault(STREAM_FAULT_INVALID, "the batch names an unknown codec", why);
     if (h->producer_id >= 0 && (h->base_sequence < 0 || h->producer_epoch < 0))
@@ -87,7 +87,7 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
     return STREAM_OK;
 }
 
-static int append_locked(struct stream *s, uint8_t *data, const struct batch_header *h, int64_t now_ms,
+static int append_locked(struct stream *s, uint8_t *data, const struct batch_header *h, int64_t voucher, int64_t now_ms,
                          struct log_commit *commit, struct stream_appended *ret) REQUIRES(s->mu)
 {
     const struct producer_batch *repeated = NULL;
@@ -111,7 +111,10 @@ static int append_locked(struct stream *s, uint8_t *data, const struct batch_hea
     } else if (err != 0) {
         return err;
     } else {
-        err = log_append_encoded(s->log, data, h->length, &ret->base);
+        if (GM_UNLIKELY(h->attributes & BATCH_ATTR_TRANSACTIONAL))
+            err = stream_append_txn_batch(s, data, h, voucher, &ret->base);
+        else
+            err = log_append_encoded(s->log, data, h->length, &ret->base);
         if (err != 0)
             return err;
         ret->next = ret->base + h->record_count;
@@ -129,14 +132,14 @@ static int append_locked(struct stream *s, uint8_t *data, const struct batch_hea
     return 0;
 }
 
-int stream_append(struct stream *s, uint8_t *data, const struct batch_header *h, int64_t now_ms,
-                  struct log_commit *commit, struct stream_appended *ret)
+int stream_append_vouched(struct stream *s, uint8_t *data, const struct batch_header *h, int64_t voucher,
+                          int64_t now_ms, struct log_commit *commit, struct stream_appended *ret)
 {
     int err;
 
     MAGIC_CHECK(s, STREAM_MAGIC);
     mutex_lock(&s->mu);
-    err = append_locked(s, data, h, now_ms, commit, ret);
+    err = append_locked(s, data, h, voucher, now_ms, commit, ret);
     mutex_unlock(&s->mu);
     return err;
 }

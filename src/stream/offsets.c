@@ -106,8 +106,8 @@ static bool snapshot_fits(struct stream *s, int64_t at, int32_t epoch)
     return at <= log_end(s->log) && log_epoch_end(s->log, epoch, &known, &end) == 0 && (known == epoch || at <= log_start(s->log)) && at <= end;
 }
 
-/* *ret_from: where the log goes on behind it. One below the start is as good as one at it, for the producers themselves. */
-static int read_snapshot(struct stream *s, int64_t *ret_from) NO_THREAD_SAFETY_ANALYSIS
+/* *ret_at: the offset as of which it is; 0 when there is none. */
+static int read_snapshot(struct stream *s, struct producers *ps, struct txn_index *x, int64_t *ret_at)
 {
     char *path = snapshot_path(s);
     struct buf bytes = {0};
@@ -116,39 +116,125 @@ static int read_snapshot(struct stream *s, int64_t *ret_from) NO_THREAD_SAFETY_A
     int err = 0;
 
     if (file_read(path, SNAPSHOT_BYTES_MAX, &bytes) == 0 &&
-        producers_decode(&s->producers, buf_slice(&bytes), &at, &epoch) == 0 && !snapshot_fits(s, at, epoch)) {
-        producers_fini(&s->producers);
+        txn_index_decode(x, ps, buf_slice(&bytes), &at, &epoch) == 0 && !snapshot_fits(s, at, epoch)) {
+        producers_fini(ps);
+        txn_index_fini(x);
         err = file_remove(path); /* it would fit again when the log has grown */
         at = 0;
     }
     buf_fini(&bytes);
     mem_free(path);
-    *ret_from = MAX_OF(at, log_start(s->log));
+    *ret_at = at;
     return err;
 }
 
-/* Before the stream is published, hence without its mutex. */
-int stream_load_producers(struct stream *s) NO_THREAD_SAFETY_ANALYSIS
+/* The log from producers_end on, into `x`, which readers may be looking at. Below the start is as good as at it,
+ * for the producers themselves. */
+static int read_log(struct stream *s, struct txn_index *x, int64_t hw) REQUIRES(s->mu)
 {
     struct batch_header h;
     struct log_cursor c;
     struct slice batch;
-    int64_t from;
+    int64_t start = log_start(s->log);
     int got;
 
-    got = read_snapshot(s, &from); /* also of an empty log: the file may be from before a power cut that took all */
-    s->producers_end = from;
-    if (got != 0 || from >= log_end(s->log))
-        return got;
-    log_cursor_init(&c, s->log, from, 1u << 20);
+    if (s->producers_end < start) {
+        mutex_lock(&s->txn_mu);
+        txn_index_forget_open(x, &s->producers);
+        mutex_unlock(&s->txn_mu);
+        s->producers_end = start;
+    }
+    if (s->producers_end >= log_end(s->log))
+        return 0;
+    log_cursor_init(&c, s->log, s->producers_end, 1u << 20);
     while ((got = log_cursor_next(&c, &h, &batch)) == 1) {
         /* Not the batch's timestamp: that is the client's, who may send again what is years old. */
         producers_note(&s->producers, &h, PRODUCER_LOADED);
+        if ((h.attributes & BATCH_ATTR_TRANSACTIONAL) && h.producer_id >= 0) {
+            mutex_lock(&s->txn_mu);
+            s->transactional = true;
+            stream_replay_txn(&s->producers, x, &h, batch);
+            txn_index_trim(x, start, hw);
+            mutex_unlock(&s->txn_mu);
+        }
         s->producers_end = h.base_offset + h.last_offset_delta + 1;
         s->bytes_since_snapshot += h.length;
     }
     log_cursor_fini(&c);
     return got;
+}
+
+/* All from the beginning. Readers go on with the index that was until the new one is whole. */
+static int read_again(struct stream *s, int64_t hw) REQUIRES(s->mu)
+{
+    struct txn_index x = {0}, old;
+    int err;
+
+    producers_fini(&s->producers);
+    /* Also of an empty log: the file may be from before a power cut that took all. */
+    err = read_snapshot(s, &s->producers, &x, &s->producers_end);
+    for (uint32_t i = 0; i < s->producers.bucket_count; i++)
+        for (const struct producer *p = s->producers.buckets[i]; p != NULL; p = p->next)
+            if (p->decided_ms != 0)
+                s->transactional = true;
+    if (x.unstable.count + x.aborted.count != 0)
+        s->transactional = true;
+    if (err == 0)
+        err = read_log(s, &x, hw);
+    if (err == 0) {
+        mutex_lock(&s->txn_mu);
+        old = s->txns;
+        s->txns = x;
+        mutex_unlock(&s->txn_mu);
+        x = old;
+    }
+    txn_index_fini(&x);
+    return err;
+}
+
+/* `again`: what is known is not to be built on. */
+static int learn(struct stream *s, bool again) NO_THREAD_SAFETY_ANALYSIS
+{
+    int64_t hw = log_hw(s->log);
+    uint64_t news = log_txn_news(s->log);
+    int err;
+
+    mutex_lock(&s->mu);
+    if (again || news / LOG_NEWS_CUT != s->news_seen / LOG_NEWS_CUT)
+        err = read_again(s, s->known_hw == 0 ? hw : s->known_hw);
+    else
+        err = read_log(s, &s->txns, s->known_hw);
+    if (err == 0) {
+        s->known_hw = hw;
+        s->news_seen = news;
+    }
+    mutex_unlock(&s->mu);
+    return err;
+}
+
+int stream_load_producers(struct stream *s)
+{
+    return learn(s, true);
+}
+
+/* After a failure it is still behind, and the next reader has it tried again. */
+void stream_catch_up(struct stream *s)
+{
+    int err = learn(s, false);
+
+    s->catching_up = false;
+    if (err == 0)
+        stream_notify(s);
+}
+
+static void encode_snapshot(struct stream *s, struct buf *out) REQUIRES(s->mu) NO_THREAD_SAFETY_ANALYSIS
+{
+    if (log_txn_news(s->log) != s->news_seen)
+        return;
+    if (s->transactional) /* whoever changes the index holds `mu`, too */
+        txn_index_encode(&s->txns, &s->producers, s->producers_end, log_last_epoch(s->log), out);
+    else
+        producers_encode(&s->producers, s->producers_end, log_last_epoch(s->log), out);
 }
 
 /* Not of a stream that was read on a follower while its log grew: the snapshot would vouch for batches that these
@@ -163,7 +249,7 @@ int stream_save_producers(struct stream *s)
     mutex_lock(&s->mu);
     since = s->bytes_since_snapshot;
     if (since != 0 && !s->deleted && !s->closed && log_failed(s->log) == 0 && s->producers_end == log_end(s->log))
-        producers_encode(&s->producers, log_end(s->log), log_last_epoch(s->log), &bytes);
+        encode_snapshot(s, &bytes);
     mutex_unlock(&s->mu);
     if (bytes.len == 0)
         return 0;
@@ -186,6 +272,9 @@ void stream_tend_producers(struct stream *s, int64_t now_ms, int64_t max_idle_ms
 
     mutex_lock(&s->mu);
     (void)producers_expire(&s->producers, now_ms - max_idle_ms, now_ms);
+    mutex_lock(&s->txn_mu);
+    txn_index_trim(&s->txns, log_start(s->log), s->known_hw);
+    mutex_unlock(&s->txn_mu);
     save = s->bytes_since_snapshot >= SNAPSHOT_EVERY_BYTES;
     mutex_unlock(&s->mu);
     err = save ? stream_save_producers(s) : 0;
@@ -215,9 +304,12 @@ void stream_each_producer(struct stream *s, void (*fn)(const struct stream_produ
                 .epoch = p->epoch,
                 .last_sequence = last == NULL ? -1 : last->last_sequence,
                 .last_timestamp = last == NULL ? -1 : last->timestamp,
+                .coordinator_epoch = p->coordinator_epoch,
+                .txn_first = p->txn_first,
             };
 
-            fn(&told, arg);
+            if (p->epoch >= 0)
+                fn(&told, arg);
         }
     mutex_unlock(&s->mu);
 }

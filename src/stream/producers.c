@@ -1,4 +1,4 @@
-/* See producers.h. A chained hash table that doubles when it is full; a node is 160 bytes. */
+/* See producers.h. A chained hash table that doubles when it is full; a node is 192 bytes. */
 #include "stream/producers.h"
 
 #include "base/check.h"
@@ -63,7 +63,7 @@ static void grow(struct producers *ps)
     *ps = bigger;
 }
 
-static struct producer *find_or_add(struct producers *ps, int64_t id)
+struct producer *producers_get(struct producers *ps, int64_t id)
 {
     struct producer *p = find(ps, id), **head;
 
@@ -73,6 +73,8 @@ static struct producer *find_or_add(struct producers *ps, int64_t id)
         grow(ps);
     p = mem_zalloc(sizeof(*p));
     p->id = id;
+    p->epoch = p->asked_epoch = -1;
+    p->txn_first = p->coordinator_epoch = -1;
     head = &ps->buckets[bucket_of(ps, id)];
     p->next = *head;
     *head = p;
@@ -93,8 +95,12 @@ int producers_check(const struct producers *ps, const struct batch_header *h,
 
     if (p == NULL)
         return 0; /* retention or expiry may have taken what came before */
+    if (p->epoch < 0)
+        return h->producer_epoch == p->asked_epoch && h->base_sequence > p->asked_sequence ? ERR_OUT_OF_ORDER : 0;
     if (h->producer_epoch < p->epoch)
         return ERR_FENCED;
+    if (p->txn_first >= 0 && !(h->attributes & BATCH_ATTR_TRANSACTIONAL))
+        return ERR_MISMATCH;
     if (h->producer_epoch > p->epoch)
         return h->base_sequence == 0 ? 0 : ERR_OUT_OF_ORDER;
     for (unsigned i = 0; i < p->count; i++)
@@ -102,8 +108,8 @@ int producers_check(const struct producers *ps, const struct batch_header *h,
             *ret_repeated = &p->batches[i];
             return ERR_DUPLICATE;
         }
-    if (p->count == 0)
-        return 0;
+    if (p->count == 0) /* a marker began the epoch */
+        return h->base_sequence == 0 ? 0 : ERR_OUT_OF_ORDER;
     return h->base_sequence == producer_sequence_add(p->batches[p->count - 1].last_sequence, 1)
                ? 0
                : ERR_OUT_OF_ORDER;
@@ -115,7 +121,7 @@ void producers_note(struct producers *ps, const struct batch_header *h, int64_t 
 
     if (h->producer_id < 0 || (h->attributes & BATCH_ATTR_CONTROL))
         return;
-    p = find_or_add(ps, h->producer_id);
+    p = producers_get(ps, h->producer_id);
     if (h->producer_epoch != p->epoch) {
         p->epoch = h->producer_epoch;
         p->count = 0;
@@ -139,7 +145,7 @@ unsigned producers_expire(struct producers *ps, int64_t before_ms, int64_t now_m
         for (struct producer **at = &ps->buckets[i], *p; (p = *at) != NULL;) {
             if (p->last_ms == PRODUCER_LOADED)
                 p->last_ms = now_ms;
-            if (p->last_ms >= before_ms) {
+            if (p->last_ms >= before_ms || p->txn_first >= 0) {
                 at = &p->next;
                 continue;
             }
@@ -198,7 +204,7 @@ int producers_decode(struct producers *ps, struct slice bytes, int64_t *ret_offs
 
         if (r.bad || id < 0 || find(ps, id) != NULL)
             break;
-        p = find_or_add(ps, id);
+        p = producers_get(ps, id);
         p->epoch = (int16_t)reader_be16(&r);
         p->last_ms = (int64_t)reader_be64(&r);
         p->count = reader_u8(&r);

@@ -25,9 +25,14 @@ struct producer_batch {
 struct producer {
     struct producer *next; /* in its bucket */
     int64_t id;
-    int16_t epoch;
+    int16_t epoch; /* -1: nothing of it was appended */
     uint8_t count; /* batches known of this epoch */
     int64_t last_ms; /* when it last appended, by this node's clock; PRODUCER_LOADED: before this node looked, its idle time begins when it is first looked for */
+    int64_t txn_first;  /* where its open transaction begins; -1: it has none */
+    int64_t decided_ms; /* of its last marker; 0 */
+    int32_t coordinator_epoch; /* of that marker; -1 */
+    int16_t asked_epoch; /* of a first batch for which the coordinator was asked; -1 */
+    int32_t asked_sequence;
     struct producer_batch batches[PRODUCER_BATCHES]; /* oldest first */
 };
 
@@ -38,13 +43,15 @@ struct producers {
 
 void producers_fini(struct producers *ps);
 const struct producer *producers_find(const struct producers *ps, int64_t id);
+struct producer *producers_get(struct producers *ps, int64_t id); /* adds one that is not there */
 /* What a batch of a producer means: 0 it is next; ERR_DUPLICATE with the batch it repeats; ERR_OUT_OF_ORDER;
- * ERR_FENCED (older epoch). */
+ * ERR_FENCED (older epoch); ERR_MISMATCH (no part of the transaction that is open). */
 int producers_check(const struct producers *ps, const struct batch_header *h,
                     const struct producer_batch **ret_repeated);
 /* Notes an appended batch (h->base_offset is final). Batches without a producer are ignored. */
 void producers_note(struct producers *ps, const struct batch_header *h, int64_t now_ms);
-/* Forgets who last appended before `before_ms`; those that were loaded are taken to have appended at `now_ms`. */
+/* Forgets who last appended before `before_ms`; those that were loaded are taken to have appended at `now_ms`.
+ * A producer with an open transaction stays. */
 unsigned producers_expire(struct producers *ps, int64_t before_ms, int64_t now_ms);
 /* The sequence `n` behind `first`, wrapping from 2^31-1 to 0. */
 int32_t producer_sequence_add(int32_t first, int32_t n);

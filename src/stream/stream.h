@@ -75,7 +75,7 @@ struct slice stream_topic(const struct stream *s);
 uint32_t stream_partition(const struct stream *s); /* that owns it */
 struct log *stream_log(const struct stream *s); /* for reading; lives as long as the reference */
 bool stream_is_deleted(const struct stream *s);
-/* On a node alone whatever is appended can be read: start, high watermark and last stable offset. */
+/* On a node alone whatever is appended can be read: the high watermark is the end. */
 int64_t stream_start(const struct stream *s);
 int64_t stream_high_watermark(const struct stream *s);
 
@@ -94,7 +94,6 @@ enum stream_fault {
     STREAM_FAULT_INVALID, /* not exactly one batch, counts, base offset, sequence, control bit, records that
                              do not parse */
     STREAM_FAULT_TOO_LARGE,
-    STREAM_FAULT_TRANSACTION, /* the transactional bit */
     STREAM_FAULT_TIMESTAMP,
 };
 /* What a client's batch must hold before anything is locked; the records of a compressed batch stay opaque.
@@ -111,9 +110,53 @@ struct stream_appended {
 };
 /* Appends a checked batch: base offset and epoch are written into `data`. With `commit`, adds what must be
  * committed (of a repeat too). ERR_FENCED (older producer epoch), ERR_OUT_OF_ORDER, ERR_NOSPACE, ERR_IO,
- * ERR_NOT_FOUND (deleted meanwhile), ERR_NOT_LEADER (closed). */
-int stream_append(struct stream *s, uint8_t *data, const struct batch_header *h, int64_t now_ms,
-                  struct log_commit *commit, struct stream_appended *ret);
+ * ERR_NOT_FOUND (deleted meanwhile), ERR_NOT_LEADER (closed), ERR_MISMATCH (its producer has a transaction open,
+ * of which it is no part), ERR_UNKNOWN_PRODUCER (it would begin a transaction, and has no voucher that holds). */
+int stream_append_vouched(struct stream *s, uint8_t *data, const struct batch_header *h, int64_t voucher,
+                          int64_t now_ms, struct log_commit *commit, struct stream_appended *ret);
+#define STREAM_NO_VOUCHER (-1)
+static inline int stream_append(struct stream *s, uint8_t *data, const struct batch_header *h, int64_t now_ms,
+                                struct log_commit *commit, struct stream_appended *ret)
+{
+    return stream_append_vouched(s, data, h, STREAM_NO_VOUCHER, now_ms, commit, ret);
+}
+
+/* ---- transactions: stream/transactions.c ---------------------------------------------------------------
+ * A transaction begins here only when its coordinator has vouched that it is open and has this partition,
+ * or no marker would ever end it (KIP-890). A voucher is the `decided_ms` of the producer's transaction
+ * before; a marker that was decided later makes it void. */
+bool stream_needs_voucher(struct stream *s, const struct batch_header *h, int64_t now_ms);
+
+struct stream_marker {
+    int64_t producer_id;
+    int16_t producer_epoch;
+    bool commit;
+    bool by_hand; /* an administrator's: it ends what is open, and has no `decided_ms` */
+    int32_t coordinator_epoch;
+    int64_t decided_ms; /* above 0, and greater for each transaction of a producer */
+};
+/* Appends the marker, unless it or a later one is there; adds what must be committed either way. ERR_FENCED
+ * (older producer epoch), ERR_LOCKED (older coordinator epoch), and those of stream_append. */
+int stream_end_txn(struct stream *s, const struct stream_marker *m, int64_t now_ms, struct log_commit *commit);
+/* False: this whole batch is no marker. Pure. */
+bool stream_read_marker(const struct batch_header *h, struct slice batch, struct stream_marker *ret);
+
+/* Every transaction with records below it has its marker below the high watermark. Not below the start. */
+int64_t stream_last_stable(struct stream *s);
+struct stream_txn {
+    int64_t producer_id, first, marker;
+    int64_t stable; /* no transaction that ends later began below it */
+};
+/* The aborted transactions that reach into [from, to), by marker; `to` is not above the last stable offset.
+ * `fn` runs under a lock that appends take. A consumer drops a producer's batches from `first` until it reads
+ * the marker, so the marker of an aborted transaction must stay in the log as long as its start is not above it. */
+void stream_each_aborted(struct stream *s, int64_t from, int64_t to,
+                         void (*fn)(const struct stream_txn *t, void *arg), void *arg);
+/* A follower's log grows without its stream, and its last stable offset stands still from the first
+ * transactional batch that came so. True: that is the case, and the caller has to run stream_catch_up on a
+ * background thread, which tells the waiters. */
+bool stream_claim_catch_up(struct stream *s);
+void stream_catch_up(struct stream *s);
 
 /* ---- offsets and retention: stream/offsets.c ---------------------------------------------------------- */
 /* The first record at or after the time; ERR_NOT_FOUND. May read the disk. */
@@ -138,6 +181,8 @@ struct stream_producer {
     int16_t epoch;
     int32_t last_sequence;  /* -1: it appended nothing in this epoch */
     int64_t last_timestamp; /* of its last batch; -1 then */
+    int32_t coordinator_epoch; /* of its last marker; -1 */
+    int64_t txn_first;         /* of its open transaction; -1 */
 };
 /* Calls fn for each producer that is remembered, in no order, under the stream's mutex. */
 void stream_each_producer(struct stream *s, void (*fn)(const struct stream_producer *p, void *arg),

@@ -7,6 +7,7 @@
 #include "base/mutex.h"
 #include "stream/producers.h"
 #include "stream/stream.h"
+#include "stream/txn_index.h"
 
 #define STREAM_MAGIC 0x5354524du
 
@@ -24,6 +25,12 @@ struct stream {
     struct mutex mu;
     struct producers producers GUARDED_BY(mu);
     int64_t producers_end GUARDED_BY(mu); /* they are known up to here; a follower's log grows without them */
+    struct mutex txn_mu; /* behind mu, and never held while the disk is used: readers take it */
+    struct txn_index txns GUARDED_BY(txn_mu);
+    _Atomic bool transactional; /* it has met a transaction */
+    _Atomic uint64_t news_seen; /* log_txn_news, as of which `txns` is right ... */
+    _Atomic int64_t known_hw;   /* ... and below which it is, whatever came since */
+    _Atomic bool catching_up;
     struct mutex wait_mu; /* behind mu and the log's own locks */
     struct list waiters GUARDED_BY(wait_mu);
     uint64_t bytes_since_snapshot GUARDED_BY(mu); /* appended since the producers' snapshot was written */
@@ -34,6 +41,11 @@ bool stream_table_admits(const struct stream_table *t, uint32_t partition); /* a
 const char *stream_table_data_dir(const struct stream_table *t);
 /* Reads the snapshot and the batch headers behind it. */
 int stream_load_producers(struct stream *s);
+/* A transactional batch that is read from the log, behind producers_note. */
+void stream_replay_txn(struct producers *ps, struct txn_index *x, const struct batch_header *h, struct slice batch);
+/* log_append_encoded for a transactional batch that is next in its sequence. */
+int stream_append_txn_batch(struct stream *s, uint8_t *data, const struct batch_header *h, int64_t voucher,
+                            int64_t *ret_base) REQUIRES(s->mu);
 /* Writes the snapshot now, if anything was appended since the last. */
 int stream_save_producers(struct stream *s);
 

@@ -127,6 +127,8 @@ static void stream_destroy(struct stream *s)
 {
     MAGIC_FINI(s, STREAM_MAGIC);
     producers_fini(&s->producers);
+    txn_index_fini(&s->txns);
+    mutex_fini(&s->txn_mu);
     mutex_fini(&s->mu);
     mutex_fini(&s->wait_mu);
     mem_free(s->topic);
@@ -184,6 +186,7 @@ static int make_stream(struct stream_table *t, const struct stream_place *place,
 
     MAGIC_INIT(s, STREAM_MAGIC);
     mutex_init(&s->mu);
+    mutex_init(&s->txn_mu);
     mutex_init(&s->wait_mu);
     s->refs = 1;
     s->table = t;
