@@ -45,6 +45,11 @@ int64_t log_cleaned(const struct log *l)
     return cleaned;
 }
 
+uint32_t log_rewrites(const struct log *l)
+{
+    return ALOAD(&l->rewrites);
+}
+
 uint32_t log_purges(const struct log *l)
 {
     return ALOAD(&l->purges);

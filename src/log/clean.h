@@ -48,6 +48,8 @@ int log_clean(struct log *l, const struct log_clean_rules *rules, struct log_cle
 /* Below this offset no record of an aborted transaction is left, and markers may be gone. 0 when the log
  * was never cleaned. It stays through restarts. Any thread. */
 int64_t log_cleaned(const struct log *l);
+/* Changes before a cleaned segment can be read. Any thread. */
+uint32_t log_rewrites(const struct log *l);
 
 /* ---- for those who copy the log: any thread ---- */
 

@@ -4,7 +4,7 @@
  * The model is all that was ever written. Whatever the log has must be in it, and whatever it lacks must have
  * had a reason to go, in what the log still has after any crash. */
 #include <pthread.h>
-#include <string.h>
+#include <unistd.h>
 
 #include "log/clean.h"
 #include "storage.h"
@@ -47,7 +47,8 @@ static struct log_store *store;
 static struct log *the_log;
 static struct batch_builder builder;
 static pthread_t cleaner, reader;
-static bool beside; /* these two run */
+static bool beside;        /* these two run */
+static _Atomic bool ended; /* the first has ended */
 static struct log_clean_rules rules;
 
 static void begin(struct run *r)
@@ -262,6 +263,7 @@ static void *clean_once(void *arg)
     if (err != ERR_AGAIN && !(err == ERR_NOSPACE && r->small) &&
         !(err == ERR_IO && r->failing && log_failed(the_log) == 0))
         must(r, err);
+    ended = true;
     return NULL;
 }
 
@@ -271,9 +273,12 @@ static void *read_often(void *arg)
     struct run *r = arg;
     const struct table *t = r->model;
 
-    for (unsigned n = 0; n < 6 && t->start < t->hw; n++) {
+    for (unsigned n = 0; n < 12 && !ended; n++) {
         struct found f;
 
+        usleep((useconds_t)draw(r, 2000)); /* about as long as a sync takes */
+        if (t->start >= t->hw)
+            break;
         (void)read_log(r, t->start + (int64_t)draw(r, (uint64_t)(t->hw - t->start)), t->hw, &f);
     }
     return NULL;
@@ -304,6 +309,7 @@ static void do_clean(struct run *r, struct table *t)
         .segment_bytes = t->opt.segment_bytes,
         .memory_bytes = t->memory_bytes,
     };
+    ended = false;
     CHECK(pthread_create(&cleaner, NULL, clean_once, r) == 0 &&
           pthread_create(&reader, NULL, read_often, r) == 0);
     beside = true;
