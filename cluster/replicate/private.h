@@ -151,9 +151,10 @@ struct rpos {
     uint64_t piece_us;  /* when it was last given a piece of a long batch, */
     uint64_t piece_end; /* and how much of it it was given so far */
     struct fresh_copy {
-        bool is;         /* it was empty when this node led in `epoch`, */
-        int32_t epoch;
-        uint32_t purges; /* and log_purges said this */
+        bool is;             /* it said that it was empty: */
+        int32_t epoch;       /* to this leadership, */
+        uint64_t node_epoch; /* in this start of its node (a copy that has failed says so, too), */
+        uint32_t purges;     /* when log_purges said this */
     } fresh;
 };
 

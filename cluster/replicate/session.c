@@ -423,29 +423,33 @@ static bool catches_up(const struct rpos *pos)
     return pos->log->key.kind == LOG_TOPIC && !(part->rec.insync >> part->followers[pos->slot].member & 1);
 }
 
-/* Before the log is read for it. */
-static void note_catching_up(struct rpos *pos, int64_t from)
+/* Before the log is read for it. False: it has not named this compacted log, and is to tell first whether it is empty or just not open. */
+static bool note_catching_up(const struct session *s, struct rpos *pos, int64_t from)
 {
     struct log *log = pos->log->log;
 
-    if (!pos->known || pos->ask_epoch < 0 || from <= log_start(log))
-        pos->fresh = (struct fresh_copy){true, pos->log->part->epoch, log_purges(log)};
-    if (from < log_cleaned(log))
-        log_defer_purges(log);
+    if (pos->known && (pos->ask_epoch < 0 || from <= log_start(log)))
+        pos->fresh = (struct fresh_copy){true, pos->log->part->epoch, s->node_epoch, log_purges(log)};
+    if (from >= log_cleaned(log))
+        return true;
+    log_defer_purges(log);
+    return pos->known;
 }
 
 /* Where tombstones or markers were purged from these batches, the follower may hold what they deleted, and would hold it for ever. It is told to cut all that it has, unless all of that came from this log since its last
  * purge. */
-static bool put_begin_again(struct rpos *pos, struct fetch_log *a, struct slice batches, struct buf *out)
+static bool put_begin_again(const struct session *s, struct rpos *pos, struct fetch_log *a, struct slice batches, struct buf *out)
 {
     struct rlog *l = pos->log;
+    const struct fresh_copy *fresh = &pos->fresh;
 
-    if (!catches_up(pos) || (pos->fresh.is && pos->fresh.epoch == l->part->epoch && pos->fresh.purges == log_purges(l->log)) || !batches_were_purged(batches))
+    if (!catches_up(pos) || (fresh->is && fresh->epoch == l->part->epoch && fresh->node_epoch == s->node_epoch && fresh->purges == log_purges(l->log)) || !batches_were_purged(batches))
         return false;
-    diag_info("a follower missed tombstones that are gone by now; it copies the log again", "log=\"%s\" node=%u end=%lld", log_dir(l->log), l->part->followers[pos->slot].node_id, (long long)pos->end);
+    if (pos->known)
+        diag_info("a follower missed tombstones that are gone by now; it copies the log again", "log=\"%s\" node=%u end=%lld", log_dir(l->log), s->peer->node_id, (long long)pos->end);
     pos->read_cold = false;
     a->status = FETCH_RANGE;
-    a->end = 0;
+    a->end = pos->known ? 0 : log_end(l->log); /* or only asked for its position */
     fetch_log_put(out, a);
     return true;
 }
@@ -457,7 +461,7 @@ static bool put_long_or_begin_again(struct session *s, struct rpos *pos, struct 
     bool again;
 
     head.len = BATCH_HEADER_SIZE;
-    again = catches_up(pos) && log_span_copy(&head, &header) == 0 && put_begin_again(pos, a, buf_slice(&header), out);
+    again = catches_up(pos) && log_span_copy(&head, &header) == 0 && put_begin_again(s, pos, a, buf_slice(&header), out);
     buf_fini(&header);
     if (again)
         log_span_release(span);
@@ -473,14 +477,12 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
     int64_t from = pos->known ? pos->end : 0, end = log_end(l->log);
     int err;
 
-    if (from < log_start(l->log) || from > end) {
+    if (from < log_start(l->log) || from > end || (catches_up(pos) && !note_catching_up(s, pos, from))) {
         a->status = FETCH_RANGE;
         a->end = end;
         fetch_log_put(out, a);
         return true;
     }
-    if (catches_up(pos))
-        note_catching_up(pos, from);
     err = pos->read_cold ? log_read(l->log, from, end, max, false, &span)
                          : log_read_nowait(l->log, from, LOG_NOWHERE, end, max, false, &span);
     if (err == 0 && span.len > LONG_BYTES && l->part->followers[pos->slot].pieces)
@@ -506,7 +508,7 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
         buf_fini(&bytes);
         return false;
     }
-    if (put_begin_again(pos, a, buf_slice(&bytes), out)) {
+    if (put_begin_again(s, pos, a, buf_slice(&bytes), out)) {
         buf_fini(&bytes);
         return true;
     }

@@ -143,7 +143,7 @@ def kills_in_the_midst_of_passes_lose_no_key():
             time.sleep(random.uniform(0, 0.03))
             node.kill()
             k = Kafka(node.start().ports["kafka"])
-            found = {key: value for _, key, value in read(k, "t") }
+            found = {key: value for _, key, value in read(k, "t")}
             assert all(found.get(key) == value for key, value in table.items())
         live = sorted((pair for pair in table.items() if pair[1] is not None), key=repr)
         eventually(lambda: sorted(on_disk(node, "t"), key=repr) == live, timeout=20)
@@ -188,6 +188,25 @@ def replicas_that_were_away_bring_no_deleted_key_back():
         eventually(served, timeout=20)
 
 
+def a_new_replica_copies_a_purged_log_once():
+    with KafkaCluster(3, QUICK) as c:
+        sizes = {"segment.bytes": str(1 << 20), "max.message.bytes": str(2 << 20)}
+        create(Kafka(c.ports()[0]), "t", {**EAGER, **sizes, "delete.retention.ms": "0"})
+        leader = c.member(eventually(lambda: max(c.leaders("t")[0], 0)))
+        late = next(m for m in c.members if m is not leader)
+        late.kill()
+        k = Kafka(leader.ports["kafka"])
+        big = (b"big", b"x" * (1 << 20))  # it is a segment and a fetch by itself
+        eventually(lambda: k.produce("t", 0, keyed([big]))[0] == 0, timeout=20)
+        for pair in ((b"gone", b"1"), (b"gone", None)):
+            put(k, "t", pair)
+        eventually(lambda: on_disk(leader, "t") == [big], timeout=20)
+        put(k, "t", (b"last", b"1"))
+        late.start()
+        eventually(lambda: on_disk(late, "t") == [big, (b"last", b"1")], timeout=20)
+        assert "copies the log again" not in leader.log()
+
+
 if __name__ == "__main__":
     run_tests(
         [
@@ -195,5 +214,6 @@ if __name__ == "__main__":
             what_a_compacted_topic_refuses,
             kills_in_the_midst_of_passes_lose_no_key,
             replicas_that_were_away_bring_no_deleted_key_back,
+            a_new_replica_copies_a_purged_log_once,
         ]
     )

@@ -88,6 +88,8 @@ enum disk_call { DISK_READ, DISK_WRITE, DISK_SYNC, DISK_NAMES };
 /* Called in front of each call, without locks: where a scheduler lets others run or time pass.
  * `bytes`: how much a write or a sync has to write. */
 void disk_set_pause(void (*fn)(void *arg, enum disk_call call, size_t bytes), void *arg);
+/* The same in front of and behind this thread's opening of a file that is there; else that takes no time. */
+void disk_set_open_pause(void (*fn)(void));
 /* Each call a line on stderr. */
 void disk_set_trace(bool on);
 

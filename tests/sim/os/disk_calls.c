@@ -278,6 +278,25 @@ static int cut(int fd, off_t size)
     return end(last, rc);
 }
 
+static __thread void (*open_pause)(void);
+
+void disk_set_open_pause(void (*fn)(void))
+{
+    open_pause = fn;
+}
+
+static int open_slowly(int dirfd, const char *path, int flags)
+{
+    int fd, why;
+
+    open_pause();
+    fd = __real_openat(dirfd, path, flags, 0);
+    why = errno;
+    open_pause();
+    errno = why;
+    return fd;
+}
+
 static int open_at(int dirfd, const char *path, int flags, mode_t mode)
 {
     struct place at;
@@ -287,7 +306,7 @@ static int open_at(int dirfd, const char *path, int flags, mode_t mode)
     if (disk != NULL && strcmp(path, "/proc/sys/kernel/random/boot_id") == 0)
         return __real_open(disk->boot_id, flags);
     if (disk == NULL || (flags & (O_CREAT | O_TRUNC)) == 0)
-        return __real_openat(dirfd, path, flags, mode);
+        return open_pause != NULL ? open_slowly(dirfd, path, flags) : __real_openat(dirfd, path, flags, mode);
     pause_here(DISK_NAMES, 0);
     fd = __real_openat(dirfd, path, flags & ~(O_CREAT | O_EXCL | O_TRUNC), mode);
     if (fd >= 0 && (flags & O_EXCL)) {

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "log/clean.h"
+#include "sched.h"
 #include "storage.h"
 
 #define DIR "p-0007/topic/table-3"
@@ -41,6 +42,8 @@ struct table {
 struct found {
     bool record[OFFSETS_MAX], batch[OFFSETS_MAX];
 };
+
+static const struct log_options log_options = {.kind = LOG_TOPIC, .dir = DIR, .log_id = 1};
 
 /* Of this life. */
 static struct log_store *store;
@@ -267,16 +270,23 @@ static void *clean_once(void *arg)
     return NULL;
 }
 
+/* Long enough for a segment to be replaced meanwhile. */
+static void dawdle(void)
+{
+    usleep((useconds_t)sched_below(12000));
+}
+
 /* What is committed is not cut while it runs. */
 static void *read_often(void *arg)
 {
     struct run *r = arg;
     const struct table *t = r->model;
 
+    disk_set_open_pause(dawdle);
     for (unsigned n = 0; n < 12 && !ended; n++) {
         struct found f;
 
-        usleep((useconds_t)draw(r, 2000)); /* about as long as a sync takes */
+        usleep((useconds_t)draw(r, n == 0 ? 1 : 2000)); /* about as long as a sync takes */
         if (t->start >= t->hw)
             break;
         (void)read_log(r, t->start + (int64_t)draw(r, (uint64_t)(t->hw - t->start)), t->hw, &f);
@@ -309,6 +319,10 @@ static void do_clean(struct run *r, struct table *t)
         .segment_bytes = t->opt.segment_bytes,
         .memory_bytes = t->memory_bytes,
     };
+    if (chance(r, 50)) { /* which closes its files */
+        log_close(the_log);
+        must(r, log_open(store, &log_options, &the_log));
+    }
     ended = false;
     CHECK(pthread_create(&cleaner, NULL, clean_once, r) == 0 &&
           pthread_create(&reader, NULL, read_often, r) == 0);
@@ -488,7 +502,7 @@ static void open_log(struct run *r, struct table *t)
 {
     int64_t end;
 
-    must(r, log_open(store, &(struct log_options){.kind = LOG_TOPIC, .dir = DIR, .log_id = 1}, &the_log));
+    must(r, log_open(store, &log_options, &the_log));
     must(r, log_recover(the_log));
     end = log_end(the_log);
     if (end > t->n || end < (r->before == END_POWER ? t->synced : t->done) || log_start(the_log) > t->start)
