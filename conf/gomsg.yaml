@@ -66,6 +66,10 @@ kafka:
   max_request_bytes: 100MiB
   # A client that logged in by SASL has to do so again within this time; 0: only when its token expires. Reloadable
   max_reauth: 0
+  # Longest timeout that a producer may ask for its transactions. Reloadable, the same on all nodes
+  transaction_max_timeout: 15m
+  # A transactional id without a transaction is forgotten after this time. Reloadable, the same on all nodes
+  transactional_id_expiration: 168h
   # Longest record batch of a topic that sets no max.message.bytes. Reloadable, the same on all nodes
   message_max_bytes: 1048588
   # Partitions of a topic created without a count. Reloadable, the same on all nodes

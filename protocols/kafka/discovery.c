@@ -1,6 +1,7 @@
 /* How clients find their way: ApiVersions 0-4, FindCoordinator 0-6, DescribeCluster 0-2; Metadata is in metadata.c. Who serves what is
  * cluster.c's; on a node alone every answer names it. */
 #include "protocols/kafka/access.h"
+#include "protocols/kafka/txn.h"
 
 #include "base/err.h"
 
@@ -17,6 +18,35 @@ static bool software_name_ok(struct slice s)
             return false;
     }
     return s.len != 0;
+}
+
+/* KIP-584: the tagged fields in place of their count of 0, with which the reply has ended. By
+ * transaction.version 2 a producer knows that it need not add its partitions itself (KIP-890). */
+static void put_features(struct kafka_reply *r)
+{
+    static const struct {
+        const char *name;
+        uint16_t level;
+    } features[] = {{"transaction.version", 2}};
+    struct buf *b = r->out.b, list = {0};
+
+    kafka_put_len(&list, ARRAY_LEN(features), true);
+    for (size_t i = 0; i < ARRAY_LEN(features); i++) {
+        kafka_put_string(&list, slice_str(features[i].name), true);
+        buf_put_be16(&list, features[i].level);
+        buf_put_be16(&list, features[i].level);
+        buf_put_u8(&list, 0);
+    }
+    b->data[b->len - 1] = 3;
+    buf_put_u8(b, 0); /* SupportedFeatures */
+    buf_put_lslice(b, buf_slice(&list));
+    buf_put_u8(b, 1); /* FinalizedFeaturesEpoch */
+    buf_put_u8(b, 8);
+    buf_put_be64(b, TXN_LEVEL);
+    buf_put_u8(b, 2); /* FinalizedFeatures */
+    buf_put_lslice(b, buf_slice(&list));
+    be32_put(b->data + r->at, (uint32_t)(b->len - r->at - 4));
+    buf_fini(&list);
 }
 
 int kafka_handle_api_versions(struct kafka_session *s, struct kafka_request *rq)
@@ -42,6 +72,8 @@ int kafka_handle_api_versions(struct kafka_session *s, struct kafka_request *rq)
     kout_array_end(o);
     kout_i32(o, "ThrottleTimeMs", 0);
     kafka_reply_end(s, &r);
+    if (ok && rq->flexible && kafka_has_transactions(s))
+        put_features(&r);
     return KAFKA_DONE;
 }
 
@@ -49,14 +81,14 @@ int kafka_handle_api_versions(struct kafka_session *s, struct kafka_request *rq)
 
 enum { COORDINATOR_GROUP, COORDINATOR_TRANSACTION };
 
-/* Transactions are not served, and the producer has to fail at once instead of asking until its timeout. librdkafka asks with versions up to 2 and gives up on a refused
+/* While a node of the cluster knows no transactions, the producer has to fail at once instead of asking until its timeout. librdkafka asks with versions up to 2 and gives up on a refused
  * authorization only; the Java client gives up on any error it does not know and shows our words. */
 static int16_t no_transactions_code(int version)
 {
     return version <= 2 ? KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED : KAFKA_ERR_UNSUPPORTED_VERSION;
 }
 
-static int16_t coordinator_code(int version, int8_t type, struct slice key, const char **ret_why)
+static int16_t coordinator_code(const struct kafka_session *s, int version, int8_t type, struct slice key, const char **ret_why)
 {
     *ret_why = NULL;
     if (type == COORDINATOR_GROUP && key.len != 0)
@@ -65,8 +97,10 @@ static int16_t coordinator_code(int version, int8_t type, struct slice key, cons
         *ret_why = kafka_error_text(KAFKA_ERR_INVALID_GROUP_ID);
         return KAFKA_ERR_INVALID_GROUP_ID;
     }
+    if (type == COORDINATOR_TRANSACTION && kafka_has_transactions(s))
+        return 0;
     if (type == COORDINATOR_TRANSACTION) {
-        *ret_why = kafka_error_text(KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+        *ret_why = "transactions need feature level 3";
         return no_transactions_code(version);
     }
     *ret_why = "there is no coordinator of this type";
@@ -86,7 +120,7 @@ static void find_coordinator(struct kafka_session *s, int version, int8_t type, 
     if (key.data != NULL && (type == COORDINATOR_GROUP || type == COORDINATOR_TRANSACTION))
         ret->code = kafka_refusal(s, type == COORDINATOR_GROUP ? RULE_GROUP : RULE_TRANSACTIONAL_ID, MAY_DESCRIBE, key);
     if (ret->code == 0)
-        ret->code = coordinator_code(version, type, key, &ret->why);
+        ret->code = coordinator_code(s, version, type, key, &ret->why);
     if (ret->code != 0)
         return;
     ret->node = kafka_leadership_of(s, kafka_group_partition(s, key)).leader;

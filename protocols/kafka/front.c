@@ -1,6 +1,6 @@
 /* The front end's life: made after recovery, its timers on worker 0 (deadlines of groups ten times a second,
  * upkeep), freed when no worker runs. See front.h. */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/txn.h"
 
 #include "base/check.h"
 #include "base/mem.h"
@@ -40,14 +40,19 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options)
     mutex_init(&f->away_mu);
     f->partition_count = partitions_count(options->partitions);
     f->parts = mem_calloc(f->partition_count, sizeof(*f->parts));
+    f->txn_parts = mem_calloc(f->partition_count, sizeof(*f->txn_parts));
     for (uint32_t i = 0; i < f->partition_count; i++) {
+        f->txn_parts[i].epoch = -1;
         groups_init(&f->parts[i].groups, &kafka_group_ops, options->group_initial_rebalance_delay_ms);
         list_init(&f->parts[i].ready);
         f->parts[i].deadline_ms = UINT64_MAX;
     }
     f->scratch = mem_calloc(workers_count(options->workers), sizeof(*f->scratch));
-    for (unsigned i = 0; i < workers_count(options->workers); i++)
+    for (unsigned i = 0; i < workers_count(options->workers); i++) {
         list_init(&f->scratch[i].sessions);
+        list_init(&f->scratch[i].errands);
+    }
+    kafka_errands_serve(f);
     rand_secure(&first_session, sizeof(first_session));
     f->next_fetch_session = first_session;
     register_metrics(f);
@@ -64,6 +69,7 @@ static void group_tick_timer(struct worker *w, struct io_timer *t)
     struct kafka_front *f = CONTAINER_OF(t, struct kafka_front, group_timer);
 
     kafka_groups_tick(f, w);
+    kafka_txns_tick(f, w);
     kafka_away_tick(f);
 }
 
@@ -91,6 +97,7 @@ void kafka_front_free(struct kafka_front *f)
     }
     mem_free(f->scratch);
     mem_free(f->parts);
+    mem_free(f->txn_parts);
     mutex_fini(&f->ids_mu);
     kafka_away_fini(f);
     MAGIC_FINI(f, KAFKA_FRONT_MAGIC);

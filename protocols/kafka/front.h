@@ -17,6 +17,7 @@
 #include "io/conn.h"
 #include "partition/partition.h"
 
+struct bus;
 struct kafka_front;
 
 struct kafka_front_options {
@@ -27,6 +28,7 @@ struct kafka_front_options {
     struct topology_store *topology;
     struct logins *logins;
     struct log_store *logs;
+    struct bus *bus; /* NULL: a node alone. The front is made before bus_start */
     uint32_t group_initial_rebalance_delay_ms; /* members that start together join one generation; Kafka's default is 3000 */
     uint32_t farewell_ms; /* Metadata goes on naming a node that was fenced for so long */
 };
@@ -40,6 +42,8 @@ void kafka_front_start(struct kafka_front *f);
 void kafka_front_peer(struct kafka_front *f, uint32_t node, bool reachable);
 /* This node's lease has ended: who waits for a commit is sent away. */
 void kafka_front_lease_ended(struct kafka_front *f);
+/* Transactions are taken no further here. Not on a worker, while they run, before bus_close. NULL is fine. */
+void kafka_front_stop(struct kafka_front *f);
 /* No worker runs any more. */
 void kafka_front_free(struct kafka_front *f);
 

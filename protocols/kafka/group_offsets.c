@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "stream/txn_offsets.h"
 
 #define METADATA_MAX 4096 /* offset.metadata.max.bytes */
 
@@ -25,6 +26,18 @@ static int16_t partition_code(struct kafka_session *s, const struct kafka_walk *
     return metadata.len > METADATA_MAX ? KAFKA_ERR_OFFSET_METADATA_TOO_LARGE : 0;
 }
 
+bool kafka_offset_read(struct kafka_session *s, const struct kafka_walk *w, int64_t now_ms, struct group_offset *ret)
+{
+    ret->commit_ms = now_ms;
+    ret->offset = kin_i64(w->in, "CommittedOffset", -1);
+    ret->leader_epoch = kin_i32(w->in, "CommittedLeaderEpoch", -1);
+    ret->metadata = kin_string(w->in, "CommittedMetadata");
+    if (partition_code(s, w, ret->metadata) != 0)
+        return false;
+    ret->topic_id = w->topic->id;
+    return true;
+}
+
 /* Stores every offset of the request that may be. */
 static void store_offsets(struct kafka_session *s, const struct kafka_request *rq, struct partition_guard *g,
                           struct slice group)
@@ -33,19 +46,14 @@ static void store_offsets(struct kafka_session *s, const struct kafka_request *r
 
     kafka_walk_request(&w, rq, kafka_view(s), NULL);
     while (kafka_walk_next(&w)) {
-        struct group_offset o = {.commit_ms = g->kv.now_ms};
+        struct group_offset o;
 
-        o.offset = kin_i64(w.in, "CommittedOffset", -1);
-        o.leader_epoch = kin_i32(w.in, "CommittedLeaderEpoch", -1);
-        o.metadata = kin_string(w.in, "CommittedMetadata");
-        if (partition_code(s, &w, o.metadata) != 0)
-            continue;
-        o.topic_id = w.topic->id;
-        group_offset_put(&g->kv, group, w.topic->name, (uint32_t)w.index, &o);
+        if (kafka_offset_read(s, &w, g->kv.now_ms, &o))
+            group_offset_put(&g->kv, group, w.topic->name, (uint32_t)w.index, &o);
     }
 }
 
-static void put_committed(struct kafka_session *s, const struct kafka_request *rq, int16_t group_code)
+void kafka_put_committed(struct kafka_session *s, const struct kafka_request *rq, int16_t group_code)
 {
     struct kafka_reply r;
     struct kafka_walk w;
@@ -55,7 +63,8 @@ static void put_committed(struct kafka_session *s, const struct kafka_request *r
     kafka_walk_request(&w, rq, kafka_view(s), o);
     while (kafka_walk_next(&w)) {
         struct slice metadata = kin_string(w.in, "CommittedMetadata");
-        int16_t own = group_code == KAFKA_ERR_GROUP_AUTHORIZATION_FAILED ? 0 : partition_code(s, &w, metadata);
+        bool refused = group_code == KAFKA_ERR_GROUP_AUTHORIZATION_FAILED || group_code == KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+        int16_t own = refused ? 0 : partition_code(s, &w, metadata);
 
         kout_i32(o, "PartitionIndex", w.index);
         kout_i16(o, "ErrorCode", own != 0 ? own : group_code);
@@ -84,7 +93,7 @@ int kafka_handle_offset_commit(struct kafka_session *s, struct kafka_request *rq
     if (entered == KAFKA_RETRY)
         return KAFKA_RETRY;
     if (entered != 0) {
-        put_committed(s, rq, kafka_coordinator_code(entered));
+        kafka_put_committed(s, rq, kafka_coordinator_code(entered));
         return KAFKA_DONE;
     }
     group = kafka_group_get(s, &g, partition, id);
@@ -104,7 +113,7 @@ int kafka_handle_offset_commit(struct kafka_session *s, struct kafka_request *rq
         err = GROUP_ERR_NOT_AVAILABLE;
     else if (g.wrote)
         kafka_hold_for(s, g.main, g.end, g.mark);
-    put_committed(s, rq, kafka_group_code(err));
+    kafka_put_committed(s, rq, kafka_group_code(err));
     return KAFKA_DONE;
 }
 
@@ -116,6 +125,7 @@ struct fetched {
     struct kout *o;
     struct slice group;
     struct kv_ctx *kv;
+    bool require_stable;   /* KIP-447: no offset is told that an open transaction may replace */
     struct log_hold *hold; /* what is shown is committed when it is told (rule 14) */
 };
 
@@ -128,13 +138,24 @@ static void put_offset(struct kout *o, int32_t index, const struct group_offset 
     kout_i16(o, "ErrorCode", code);
 }
 
+static void put_stable(struct fetched *x, struct slice topic, int32_t index, const struct group_offset *at)
+{
+    if (x->require_stable && txn_offsets_unstable(x->kv, x->group, topic, (uint32_t)index))
+        put_offset(x->o, index, NULL, KAFKA_ERR_UNSTABLE_OFFSET_COMMIT);
+    else
+        put_offset(x->o, index, at, 0);
+}
+
 static void put_asked(struct fetched *x, const struct kafka_walk *w)
 {
     struct group_offset at;
     int16_t refusal = kafka_topic_refusal(x->s, MAY_DESCRIBE, w->topic, w->ref.name);
     bool found = refusal == 0 && w->topic != NULL && w->index >= 0 && group_offset_get(x->kv, x->group, w->topic->name, (uint32_t)w->index, &at) && at.topic_id == w->topic->id;
 
-    put_offset(x->o, w->index, found ? &at : NULL, refusal == 0 && w->ref.uuid != NULL ? w->code : refusal);
+    if (refusal == 0 && w->topic != NULL)
+        put_stable(x, w->topic->name, w->index, found ? &at : NULL);
+    else
+        put_offset(x->o, w->index, NULL, refusal == 0 && w->ref.uuid != NULL ? w->code : refusal);
 }
 
 /* All offsets of a group, gathered so that those of a topic stand together. */
@@ -192,7 +213,7 @@ static void put_all_topics(struct fetched *x)
         kout_array(x->o, "Partitions");
         for (; i < n; i++) {
             kout_item(x->o);
-            put_offset(x->o, (int32_t)a.rows[i].index, &a.rows[i].at, 0);
+            put_stable(x, t->name, (int32_t)a.rows[i].index, &a.rows[i].at);
         }
         kout_array_end(x->o);
     }
@@ -245,6 +266,8 @@ int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
     struct kin in;
     int err = 0;
 
+    kin_init(&in, rq->api->request, rq->version, rq->body);
+    x.require_stable = kin_bool(&in, "RequireStable", false);
     log_hold_begin(x.hold);
     x.o = kafka_reply_begin(s, rq, &r);
     kout_i32(x.o, "ThrottleTimeMs", 0);

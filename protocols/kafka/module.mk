@@ -11,6 +11,10 @@ libkafka_a_SOURCES = \
 	%D%/messages/heartbeat.c %D%/messages/incremental_alter_configs.c %D%/messages/init_producer_id.c %D%/messages/join_group.c \
 	%D%/messages/leave_group.c %D%/messages/list_groups.c %D%/messages/list_offsets.c %D%/messages/metadata.c \
 	%D%/messages/offset_commit.c %D%/messages/offset_delete.c %D%/messages/offset_fetch.c %D%/messages/offset_for_leader_epoch.c \
+	%D%/errand_steps.c %D%/errands.c %D%/errands.h %D%/txn.h %D%/txn_admin.c %D%/txn_ending.c \
+	%D%/txn_offset_commit.c %D%/txn_requests.c %D%/messages/add_partitions_to_txn.c \
+	%D%/messages/add_offsets_to_txn.c %D%/messages/end_txn.c %D%/messages/write_txn_markers.c \
+	%D%/messages/txn_offset_commit.c %D%/messages/describe_transactions.c %D%/messages/list_transactions.c \
 	%D%/messages/alter_user_scram_credentials.c %D%/messages/describe_user_scram_credentials.c \
 	%D%/messages/describe_client_quotas.c %D%/messages/sasl_authenticate.c %D%/messages/sasl_handshake.c \
 	%D%/messages/produce.c %D%/messages/sync_group.c

@@ -1,4 +1,4 @@
-/* Produce, versions 0 to 11: hand-written, since this is where the bytes are. One pass parses, one resolves
+/* Produce, versions 0 to 13: hand-written, since this is where the bytes are. One pass parses, one resolves
  * the streams (opening what has not been touched yet, then the request runs again), one checks and appends
  * each batch where it lies in the input buffer, and the answer echoes the topics in their order.
  *
@@ -8,6 +8,7 @@
  * before KIP-98, which are made into batches first (remake.c). */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/remake.h"
+#include "protocols/kafka/txn.h"
 
 #include "base/check.h"
 #include "base/diag.h"
@@ -18,7 +19,7 @@
 #define HANDOVER_LOOK_MS 5
 
 struct produce_part {
-    struct slice topic; /* of the first part of a topic; data NULL: as the one before */
+    struct slice topic; /* of the first part of a topic, its name or its id; data NULL: as the one before */
     int32_t index;
     uint8_t *records; /* NULL: null */
     size_t len;
@@ -28,6 +29,7 @@ struct produce_part {
     const struct topo_topic *t; /* of the view that the worker looked at last */
     struct stream_rules rules;
     bool enough; /* replicas in sync */
+    int64_t voucher; /* of its transaction's coordinator */
     int16_t code;
     const char *why; /* the error message of version 8 */
     struct stream_appended done;
@@ -36,6 +38,7 @@ struct produce_part {
 
 struct produce {
     int16_t acks;
+    bool by_id; /* topics are named so: version 13 */
     int32_t timeout_ms;
     struct slice transactional_id; /* data NULL: none */
     struct buf *store;          /* the worker's, reused */
@@ -53,7 +56,7 @@ static struct produce_part *add_part(struct produce *p)
     buf_advance(p->store, sizeof(*part));
     p->parts = (struct produce_part *)(void *)p->store->data;
     part = &p->parts[p->count++];
-    *part = (struct produce_part){.done = {.base = -1, .append_time = -1, .start = -1}};
+    *part = (struct produce_part){.voucher = STREAM_NO_VOUCHER, .done = {.base = -1, .append_time = -1, .start = -1}};
     return part;
 }
 
@@ -65,13 +68,14 @@ static int parse(const struct kafka_request *rq, struct produce *p)
 
     if (rq->version >= 3)
         p->transactional_id = kafka_read_string(&r, flexible);
+    p->by_id = rq->version >= 13;
     p->acks = (int16_t)reader_be16(&r);
     p->timeout_ms = (int32_t)reader_be32(&r);
     topics = kafka_read_len(&r, flexible);
     if (topics < 0)
         return ERR_MALFORMED;
     for (; topics > 0 && !r.bad; topics--) {
-        struct slice name = kafka_read_string(&r, flexible);
+        struct slice name = p->by_id ? reader_slice(&r, 16) : kafka_read_string(&r, flexible);
 
         parts = kafka_read_len(&r, flexible);
         if (parts < 0 || name.data == NULL)
@@ -117,6 +121,11 @@ int kafka_produce_check(const struct kafka_request *rq)
     return err;
 }
 
+static const struct topo_topic *find_topic(const struct topology *v, const struct produce *p, struct slice topic)
+{
+    return p->by_id ? topo_topic_by_uuid(v, topic.data) : topo_topic_find(v, topic);
+}
+
 /* Finds every stream; those not open yet are gathered in *open. KAFKA_RETRY: one of them hands over, and the request waits for the end of it. That keeps a producer's batches in order: were one refused and the next one taken
  * after the handover was given up, a producer nothing is known of yet would have its first batch behind its second. */
 static int resolve(struct kafka_session *s, struct produce *p, struct kafka_open **open)
@@ -131,15 +140,17 @@ static int resolve(struct kafka_session *s, struct produce *p, struct kafka_open
         struct produce_part *part = &p->parts[i];
 
         if (part->topic.data != NULL) {
-            t = topo_topic_find(v, part->topic);
-            refusal = of_id != 0 ? of_id : kafka_topic_refusal(s, MAY_WRITE, t, part->topic);
+            t = find_topic(v, p, part->topic);
+            refusal = of_id != 0 ? of_id : kafka_topic_refusal(s, MAY_WRITE, t, p->by_id ? SLICE_NONE : part->topic);
+            if (refusal == 0 && t == NULL && p->by_id)
+                refusal = KAFKA_ERR_UNKNOWN_TOPIC_ID;
         }
         part->t = t;
         if (part->empty)
             continue;
         if (refusal != 0)
             part->code = refusal;
-        else if (part->topic.data != NULL && kafka_topic_is_reserved(part->topic))
+        else if (part->topic.data != NULL && !p->by_id && kafka_topic_is_reserved(part->topic))
             part->code = KAFKA_ERR_INVALID_TOPIC_EXCEPTION;
         else
             part->stream = kafka_stream_of(s, t, part->index, open, &part->code);
@@ -173,6 +184,62 @@ static void refuse(struct produce_part *part, int16_t code, const char *why)
     part->why = why;
 }
 
+/* NOT_ENOUGH_REPLICAS is what Kafka says to make a producer of any age send a batch again. */
+static void refuse_unvouched(struct produce_part *part, int16_t code, int version)
+{
+    if (errand_may_pass(code))
+        refuse(part, KAFKA_ERR_NOT_ENOUGH_REPLICAS, "the transaction's coordinator has not vouched for the batch");
+    else if (code == KAFKA_ERR_INVALID_TXN_STATE)
+        refuse(part, version >= 11 ? KAFKA_ERR_TRANSACTION_ABORTABLE : code, "the partition is not part of an open transaction");
+    else
+        refuse(part, code, kafka_error_text(code));
+}
+
+static void ask_coordinator(struct kafka_session *s, int version, const struct produce *p, unsigned nth)
+{
+    struct produce_part *part = &p->parts[nth];
+    struct batch_header h;
+    int16_t code;
+
+    if (part->empty || part->code != 0 || part->records == NULL || batch_header_read(part->records, part->len, &h) != 0 ||
+        !(h.attributes & BATCH_ATTR_TRANSACTIONAL) || h.producer_id < 0)
+        return;
+    code = kafka_txn_refusal(s, MAY_WRITE, p->transactional_id);
+    if (code != 0)
+        refuse(part, code, kafka_error_text(code));
+    else if (stream_needs_voucher(part->stream, &h, worker_wall_ms(s->conn->worker)))
+        kafka_ask_add(s, &(struct errand_order){
+                             .kind = version >= 12 ? ERRAND_ADD : ERRAND_VERIFY,
+                             .id = p->transactional_id,
+                             .target = {part->t->name, part->t->id, (uint32_t)part->index},
+                             .marker = {.producer_id = h.producer_id, .producer_epoch = h.producer_epoch},
+                             .nth = nth,
+                         });
+}
+
+/* KIP-890: a transaction's first batch in a partition waits for its coordinator's word. KAFKA_RETRY: it does. */
+static int vouch(struct kafka_session *s, int version, struct produce *p)
+{
+    if (s->asked == NULL) {
+        for (unsigned i = 0; i < p->count; i++)
+            ask_coordinator(s, version, p, i);
+        if (kafka_ask_start(s) != 0)
+            return KAFKA_RETRY;
+    }
+    for (unsigned i = 0; s->asked != NULL && i < s->asked->errands.count; i++) {
+        const struct errand_result *r = s->asked->errands.results[i];
+        struct produce_part *part = &p->parts[r->order.nth];
+
+        if (part->code != 0 || part->t->id != r->order.target.topic_id)
+            continue;
+        if (r->code != 0)
+            refuse_unvouched(part, r->code, version);
+        else
+            part->voucher = r->voucher;
+    }
+    return 0;
+}
+
 /* What the topic asks for; the rest of it needs no view of the topology. */
 static void look_up_rules(const struct kafka_session *s, const struct produce *p, struct produce_part *part)
 {
@@ -192,10 +259,6 @@ static void append_part(const struct kafka_front *f, int version, const struct p
     enum stream_fault fault;
     int err;
 
-    if (p->transactional_id.data != NULL) {
-        refuse(part, KAFKA_ERR_INVALID_TXN_STATE, "transactions are not served by this version");
-        return;
-    }
     if (part->records == NULL) {
         refuse(part, KAFKA_ERR_INVALID_RECORD, "a partition's data holds no batch");
         return;
@@ -209,6 +272,10 @@ static void append_part(const struct kafka_front *f, int version, const struct p
         refuse(part, KAFKA_ERR_UNSUPPORTED_COMPRESSION_TYPE, "zstd needs Produce 7 or newer");
         return;
     }
+    if ((h.attributes & BATCH_ATTR_TRANSACTIONAL) && p->transactional_id.data == NULL) {
+        refuse(part, KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED, "a batch of a transaction comes with its transactional id");
+        return;
+    }
     if (!log_store_may_grow(f->options.logs)) {
         refuse(part, KAFKA_ERR_KAFKA_STORAGE_ERROR, "the disk is full");
         return;
@@ -217,9 +284,13 @@ static void append_part(const struct kafka_front *f, int version, const struct p
         refuse(part, KAFKA_ERR_NOT_ENOUGH_REPLICAS, kafka_error_text(KAFKA_ERR_NOT_ENOUGH_REPLICAS));
         return;
     }
-    err = stream_append(part->stream, part->records, &h, now_ms, commit, &part->done);
+    err = stream_append_vouched(part->stream, part->records, &h, part->voucher, now_ms, commit, &part->done);
     if (err == ERR_NOT_FOUND)
         part->code = KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
+    else if (err == ERR_MISMATCH)
+        refuse(part, KAFKA_ERR_INVALID_TXN_STATE, "the producer has a transaction open, and the batch is no part of it");
+    else if (err == ERR_UNKNOWN_PRODUCER) /* its transaction ended a moment ago; sent again, it hears why */
+        refuse_unvouched(part, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE, version);
     else if (err != 0)
         refuse(part, kafka_error_of(err), err_text(err));
     if (err == 0 && !part->done.duplicate) {
@@ -278,7 +349,10 @@ static void answer(struct kafka_session *s, const struct kafka_request *rq, cons
 
         while (n < p->count && p->parts[n].topic.data == NULL)
             n++;
-        kafka_put_string(b, p->parts[i].topic, rq->flexible);
+        if (p->by_id)
+            buf_put_slice(b, p->parts[i].topic);
+        else
+            kafka_put_string(b, p->parts[i].topic, rq->flexible);
         kafka_put_len(b, p->parts[i].empty ? 0 : n - i, rq->flexible);
         for (; i < n; i++)
             if (!p->parts[i].empty)
@@ -475,7 +549,7 @@ static void aside_end(struct produce_aside *a)
 
         for (unsigned i = 0; i < a->p.count; i++) {
             if (a->p.parts[i].topic.data != NULL)
-                t = topo_topic_find(kafka_view(s), a->p.parts[i].topic);
+                t = find_topic(kafka_view(s), &a->p, a->p.parts[i].topic);
             a->p.parts[i].t = t;
         }
         outcome = finish(s, &a->rq, &a->p, a->wait);
@@ -612,7 +686,7 @@ int kafka_handle_produce(struct kafka_session *s, struct kafka_request *rq)
         let_go(&p);
         return kafka_open_start(s, open);
     }
-    if (remake(s, rq, &p) != 0) {
+    if (remake(s, rq, &p) != 0 || (p.transactional_id.data != NULL && vouch(s, rq->version, &p) != 0)) {
         let_go(&p);
         return KAFKA_RETRY;
     }

@@ -1,6 +1,7 @@
 /* InitProducerId 0-5 (KIP-98): ids come from the topology in blocks of a thousand a node and are never given
- * twice (rule 14). Transactional ids are refused with the code that every client takes for final (see FindCoordinator). */
+ * twice (rule 14). A transactional id is its coordinator's matter (txn_requests.c). */
 #include "protocols/kafka/access.h"
+#include "protocols/kafka/txn.h"
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -31,8 +32,9 @@ static void block_arrived(struct topology_proposal *p)
     mem_free(b);
 }
 
-static int64_t take_id(struct kafka_front *f)
+int64_t kafka_take_producer_id(void *front)
 {
+    struct kafka_front *f = front;
     int64_t id = -1;
 
     mutex_lock(&f->ids_mu);
@@ -42,10 +44,13 @@ static int64_t take_id(struct kafka_front *f)
     return id;
 }
 
-static int ask_for_block(struct kafka_session *s)
+int kafka_ask_producer_ids(struct kafka_session *s)
 {
-    struct id_block *b = mem_zalloc(sizeof(*b));
+    struct id_block *b;
 
+    if (s->retried && s->retry_err != 0)
+        return 0;
+    b = mem_zalloc(sizeof(*b));
     kafka_retry_later(s, &b->async);
     b->front = s->front;
     b->proposal.worker = s->conn->worker;
@@ -55,35 +60,36 @@ static int ask_for_block(struct kafka_session *s)
     return KAFKA_RETRY;
 }
 
-int kafka_handle_init_producer_id(struct kafka_session *s, struct kafka_request *rq)
+int kafka_put_producer_id(struct kafka_session *s, const struct kafka_request *rq, int16_t code, struct txn_producer p)
 {
     struct kafka_reply r;
-    struct kin in;
-    struct kout *o;
-    struct slice transactional_id;
-    int16_t code = 0;
-    int64_t id = -1;
+    struct kout *o = kafka_reply_begin(s, rq, &r);
 
-    kin_init(&in, rq->api->request, rq->version, rq->body);
-    transactional_id = kin_string(&in, "TransactionalId");
-    if (transactional_id.data != NULL) {
-        code = kafka_refusal(s, RULE_TRANSACTIONAL_ID, MAY_WRITE, transactional_id);
-        if (code == 0)
-            code = transactional_id.len == 0 ? KAFKA_ERR_INVALID_REQUEST : KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
-    } else if ((code = kafka_idempotence_refusal(s)) == 0) {
-        id = take_id(s->front);
-        if (id < 0 && (!s->retried || s->retry_err == 0))
-            return ask_for_block(s);
-        if (id < 0)
-            code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
-    }
-    o = kafka_reply_begin(s, rq, &r);
     kout_i32(o, "ThrottleTimeMs", 0);
     kout_i16(o, "ErrorCode", code);
-    kout_i64(o, "ProducerId", id);
-    kout_i16(o, "ProducerEpoch", code == 0 ? 0 : -1);
+    kout_i64(o, "ProducerId", code == 0 ? p.id : -1);
+    kout_i16(o, "ProducerEpoch", code == 0 ? p.epoch : -1);
     kout_i64(o, "OngoingTxnProducerId", -1);
     kout_i16(o, "OngoingTxnProducerEpoch", -1);
     kafka_reply_end(s, &r);
     return KAFKA_DONE;
+}
+
+int kafka_handle_init_producer_id(struct kafka_session *s, struct kafka_request *rq)
+{
+    struct kin in;
+    int16_t code;
+    int64_t id = -1;
+
+    kin_init(&in, rq->api->request, rq->version, rq->body);
+    if (kin_string(&in, "TransactionalId").data != NULL)
+        return kafka_txn_init(s, rq);
+    if ((code = kafka_idempotence_refusal(s)) == 0) {
+        id = kafka_take_producer_id(s->front);
+        if (id < 0 && kafka_ask_producer_ids(s) != 0)
+            return KAFKA_RETRY;
+        if (id < 0)
+            code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
+    }
+    return kafka_put_producer_id(s, rq, code, (struct txn_producer){id, 0});
 }

@@ -1,5 +1,6 @@
 /* Sessions: bytes into requests, requests to handlers, and the three ways of answering (session.h). */
 #include "protocols/kafka/access.h"
+#include "protocols/kafka/errands.h"
 #include "protocols/kafka/remake.h"
 #include "protocols/kafka/turns.h"
 
@@ -347,6 +348,8 @@ static int handle_frame(struct kafka_session *s, uint8_t *data, size_t len)
     outcome = rq.api->handle(s, &rq);
     if (outcome == KAFKA_RETRY)
         return outcome;
+    if (GM_UNLIKELY(s->asked != NULL))
+        kafka_ask_drop(s);
     s->retried = false;
     s->retry_err = 0;
     s->election_us = 0;
@@ -495,6 +498,7 @@ static void session_closed(struct conn *c, int reason)
     }
     kafka_fetch_session_free(s->fetch_session);
     kafka_remake_free(s->remade);
+    kafka_ask_drop(s);
     kafka_access_free(s->access);
     kafka_turns_drop(s);
     login_fini(&s->login);

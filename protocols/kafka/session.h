@@ -32,6 +32,7 @@
 #define KAFKA_FRONT_MAGIC 0x4b46524eu
 
 struct kafka_access;
+struct kafka_asked;
 struct kafka_async;
 struct fetch;
 struct fetch_session;
@@ -64,6 +65,7 @@ struct kafka_session {
     struct fetch_session *fetch_session; /* KIP-227, owned; NULL: none */
     struct kafka_access *access;         /* owned: decisions that are remembered (access.c); NULL: none */
     struct kafka_remake *remade;         /* owned: what the produce request that runs again appends instead (remake.h); NULL: nothing */
+    struct kafka_asked *asked;           /* owned: what leaders told the request that runs again (errands.h); NULL: nothing */
     struct list node;                    /* of its worker's sessions */
     struct list holds;                   /* log_hold.node: answers that wait for the log */
     struct io_timer hold_timer;          /* runs while one of them has a deadline */
@@ -92,11 +94,19 @@ struct kafka_group_part { /* of one partition; under its lock unless atomic */
     _Atomic uint64_t deadline_ms; /* when the tick has to look here; UINT64_MAX: never */
 };
 
+struct kafka_txn_part { /* of one partition: txn_ending.c */
+    _Atomic int64_t due_ms; /* when the tick has to look here; changed under the partition's lock */
+    int32_t epoch;          /* of the leadership at which it last did, or -1; on worker 0, as ... */
+    uint64_t resume_us;     /* ... the time from which it takes up endings again */
+};
+
 /* What belongs to one worker: arrays that are used within one call and kept for the next, and its sessions. */
 struct kafka_scratch {
     struct buf text, pieces, chosen, parts;
     struct access_cache rights;
     struct list sessions; /* struct kafka_session */
+    struct list errands;  /* struct kafka_errands that are under way */
+    bool errands_ended;   /* kafka_front_stop */
 };
 
 struct kafka_away { /* another node: away.c */
@@ -112,6 +122,7 @@ struct kafka_front {
     struct conn_ops ops;
     uint32_t partition_count;
     struct kafka_group_part *parts;
+    struct kafka_txn_part *txn_parts;
     struct kafka_scratch *scratch; /* one a worker */
     struct mutex ids_mu;
     int64_t ids_next GUARDED_BY(ids_mu), ids_end
@@ -311,6 +322,10 @@ struct group *kafka_group_get(struct kafka_session *s, struct partition_guard *g
 int kafka_group_leave(struct kafka_front *f, struct partition_guard *g, uint32_t partition,
                       struct group *group);
 uint64_t kafka_now_ms(const struct kafka_session *s);
+/* The offset at which the walk of an OffsetCommit or TxnOffsetCommit is; false: it is refused. */
+bool kafka_offset_read(struct kafka_session *s, const struct kafka_walk *w, int64_t now_ms, struct group_offset *ret);
+/* The answer to either. */
+void kafka_put_committed(struct kafka_session *s, const struct kafka_request *rq, int16_t group_code);
 extern const struct group_ops kafka_group_ops;
 /* Under the partition's lock: forgets groups that are in memory from a former leadership, and loads all that
  * are stored there. */

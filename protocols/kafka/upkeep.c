@@ -1,5 +1,5 @@
 /* What happens by itself on a background thread: the producers' snapshots, retention and forgotten groups. */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/txn.h"
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -158,6 +158,8 @@ static void upkeep_run(struct bg_job *job)
         retain_all(f, now_ms);
     if (f->upkeep_count % OFFSETS_EVERY == 0)
         forget_groups(f, now_ms);
+    if (f->upkeep_count % OFFSETS_EVERY == 0)
+        kafka_txns_forget(f);
 }
 
 static void upkeep_done(struct bg_job *job)

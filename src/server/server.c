@@ -572,6 +572,7 @@ static int open_fronts(struct server *s)
         .logins = s->logins,
         .config = s->config,
         .logs = s->logs,
+        .bus = s->bus,
         .group_initial_rebalance_delay_ms = 250,
         .farewell_ms = 10000,
     };

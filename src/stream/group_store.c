@@ -261,6 +261,15 @@ static struct slice field_of(struct offset_field *f, struct slice topic, uint32_
     return f->field;
 }
 
+void group_offset_encode(const struct group_offset *o, struct buf *out)
+{
+    buf_put_be64(out, o->topic_id);
+    buf_put_be64(out, (uint64_t)o->offset);
+    buf_put_be32(out, (uint32_t)o->leader_epoch);
+    buf_put_be64(out, (uint64_t)o->commit_ms);
+    buf_put_slice(out, o->metadata);
+}
+
 void group_offset_put(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t partition,
                       const struct group_offset *o)
 {
@@ -270,11 +279,7 @@ void group_offset_put(struct kv_ctx *c, struct slice group, struct slice topic, 
     struct slice pair[2];
     uint64_t added;
 
-    buf_put_be64(&bytes, o->topic_id);
-    buf_put_be64(&bytes, (uint64_t)o->offset);
-    buf_put_be32(&bytes, (uint32_t)o->leader_epoch);
-    buf_put_be64(&bytes, (uint64_t)o->commit_ms);
-    buf_put_slice(&bytes, o->metadata);
+    group_offset_encode(o, &bytes);
     pair[0] = field_of(&f, topic, partition);
     pair[1] = buf_slice(&bytes);
     (void)kv_hash_set(c, key_of(&k, group), pair, 1, &added);
@@ -282,7 +287,7 @@ void group_offset_put(struct kv_ctx *c, struct slice group, struct slice topic, 
     buf_fini(&bytes);
 }
 
-static bool read_offset(struct slice value, struct group_offset *ret)
+bool group_offset_decode(struct slice value, struct group_offset *ret)
 {
     struct reader r = reader_of(value);
 
@@ -301,7 +306,7 @@ bool group_offset_get(struct kv_ctx *c, struct slice group, struct slice topic, 
     struct group_key k;
     struct slice value;
     bool found = kv_hash_get(c, key_of(&k, group), field_of(&f, topic, partition), &value) == 0 &&
-                 read_offset(value, ret);
+                 group_offset_decode(value, ret);
 
     key_fini(&k);
     return found;
@@ -329,7 +334,7 @@ static void each_field(struct slice field, struct slice value, void *arg)
     struct offset_walk *w = arg;
     struct group_offset o;
 
-    if (field.len < 5 || field.data[0] != 'o' || !read_offset(value, &o))
+    if (field.len < 5 || field.data[0] != 'o' || !group_offset_decode(value, &o))
         return;
     w->fn(slice_of(field.data + 5, field.len - 5), be32_get(field.data + 1), &o, w->arg);
 }

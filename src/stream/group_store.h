@@ -35,6 +35,8 @@ void group_erase(struct kv_ctx *c, struct slice id);
 
 void group_offset_put(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t partition,
                       const struct group_offset *o);
+void group_offset_encode(const struct group_offset *o, struct buf *out);
+bool group_offset_decode(struct slice value, struct group_offset *ret);
 /* False: none. */
 bool group_offset_get(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t partition,
                       struct group_offset *ret);

@@ -18,6 +18,7 @@ integration_tests = \
 	%D%/cluster_damage_test.py \
 	%D%/cluster_disk_test.py \
 	%D%/cluster_kafka_test.py \
+	%D%/cluster_txn_test.py \
 	%D%/cluster_amqp_test.py \
 	%D%/cluster_settle_test.py \
 	%D%/cluster_handover_test.py \
@@ -35,6 +36,7 @@ integration_tests = \
 	%D%/ctl_test.py \
 	%D%/access_test.py \
 	%D%/audit_test.py \
+	%D%/kafka_txn_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/redis_data_test.py \
 	%D%/resp_server_test.py \
@@ -43,4 +45,5 @@ integration_tests = \
 	%D%/resp_test.py
 TESTS += $(integration_tests)
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
+EXTRA_DIST += %D%/txn_wire.py
 EXTRA_DIST += %D%/access_wire.py

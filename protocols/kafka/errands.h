@@ -1,0 +1,76 @@
+/* Errands: the steps of a transaction that lead from one log to another (rule 15). Each is done by
+ * the leader of a partition, this node or another, and is over when what it wrote or saw is
+ * committed there. Doing one twice, or late, does no harm.
+ *
+ *   kafka_errands_init -> _add ... -> _start -> done -> the results are read -> _fini
+ *
+ * All on one worker. */
+#ifndef GM_KAFKA_ERRANDS_H
+#define GM_KAFKA_ERRANDS_H
+
+#include "protocols/kafka/session.h"
+#include "stream/txn.h"
+
+#define ERRAND_PATIENCE_MS 2000 /* for so long an errand that was turned away is tried again */
+
+/* The first three go over the bus by these numbers. */
+enum errand_kind {
+    ERRAND_VERIFY,   /* the coordinator: has the open transaction this target? Gives a voucher. */
+    ERRAND_ADD,      /* the same, after adding it (KIP-890, part 2) */
+    ERRAND_MARK,     /* the target's leader: the marker */
+    ERRAND_DECIDED,  /* this node, as coordinator at the marker's epoch: the decision is committed */
+    ERRAND_COMPLETE, /* the same: all markers are */
+};
+
+struct errand_order {
+    enum errand_kind kind;
+    struct slice id; /* the transactional id */
+    struct txn_target target;
+    struct stream_marker marker; /* of the first two, the producer only */
+    unsigned nth;                /* for the caller */
+};
+
+struct errand_result {
+    struct errand_order order;
+    int16_t code; /* with errand_may_pass, the outcome is unknown */
+    int64_t voucher;
+};
+
+struct kafka_errands {
+    struct kafka_front *front; /* borrowed */
+    struct worker *worker;
+    void (*done)(struct kafka_errands *all);
+    bool only_here;                 /* other nodes are not asked */
+    struct errand_result **results; /* owned */
+    unsigned count;
+    /* inside */
+    unsigned left;
+    struct list node; /* of its worker's, while some are left */
+};
+
+void kafka_errands_init(struct kafka_errands *all, struct kafka_front *f, struct worker *w,
+                        void (*done)(struct kafka_errands *all));
+void kafka_errands_add(struct kafka_errands *all, const struct errand_order *order); /* copies it */
+/* True: all are over already, and `done` is not called. No partition may be held. */
+bool kafka_errands_start(struct kafka_errands *all);
+/* Gives up those that are left, without `done`; more may be added then. */
+void kafka_errands_fini(struct kafka_errands *all);
+bool errand_may_pass(int16_t code);
+void kafka_errands_serve(struct kafka_front *f); /* those of other nodes; before bus_start */
+
+/* Errands whose results the request being handled needs: they are in s->asked until it is over. */
+struct kafka_asked {
+    struct kafka_async async;
+    struct kafka_errands errands;
+};
+void kafka_ask_add(struct kafka_session *s, const struct errand_order *order);
+int kafka_ask_start(struct kafka_session *s); /* 0: they are over. KAFKA_RETRY: hand it up. */
+void kafka_ask_drop(struct kafka_session *s);
+
+/* ---- what an errand does where it belongs: errand_steps.c ---------------------------------- */
+uint32_t errand_partition(const struct kafka_front *f, const struct errand_order *order);
+/* Fills in the result, which holds once `commit` is done. `open`: a stream that is not open is to
+ * be opened. */
+void errand_perform(struct kafka_front *f, struct errand_result *r, bool open, struct log_commit *commit);
+
+#endif

@@ -1,0 +1,172 @@
+"""Kafka's transactions in a cluster of three whose nodes are killed and paused; --long for more."""
+
+import collections
+import concurrent.futures
+import itertools
+import random
+import signal
+import sys
+import threading
+
+from cluster_kafka_test import KafkaCluster
+from node import eventually, run_tests
+from txn_wire import UNSTABLE, Brokers, Consumer, Producer, ask
+
+ACCOUNTS = 6
+FAULTS = ["kill", "pause", "stop"] * 5 if "--long" in sys.argv else ["kill", "pause"]
+
+
+class Teller:
+    """Transfer n is a debit, a credit and the offset n + 1, from which a new instance goes on."""
+
+    def __init__(self, ports, name, renews):
+        self.brokers, self.name = Brokers(ports, timeout=1), name
+        self.producer = Producer(self.brokers, name, renews)
+        self.acknowledged, self.unwanted, self.attempts = set(), set(), itertools.count()
+
+    def begin(self):
+        assert self.producer.init(timeout_ms=4000) == 0
+        code, offset = self.brokers.offset(self.name, "bank")
+        assert code == 0, "the transaction of the instance before is over"
+        return max(offset, 0)
+
+    def transfer(self, n):
+        """Whether it is committed; None: unknown."""
+        p, attempt, fate = self.producer, f"{self.name}-{next(self.attempts)}", random.random()
+        if fate < 0.25:
+            self.unwanted.add(attempt)
+        for account, amount in zip(random.sample(range(ACCOUNTS), 2), (-n - 1, n + 1), strict=True):
+            if p.send("bank", account, f"{self.name} {n} {attempt} {amount}") != 0:
+                return None
+        if p.send_offset(self.name, "bank", n + 1) != 0 or fate < 0.05 or p.end(fate >= 0.25) != 0:
+            return None
+        if fate >= 0.25:
+            self.acknowledged.add(attempt)
+        return fate >= 0.25
+
+    def work(self, stop):
+        n = self.begin()
+        while not stop.wait(0.01):
+            done = self.transfer(n)
+            n = self.begin() if done is None else n + done
+        return self.begin()
+
+
+def audit(ports, stop):
+    """Reads all the while, from leaders and followers in turn."""
+    brokers, consumers = Brokers(ports, timeout=0.5), [Consumer("bank", i) for i in range(ACCOUNTS)]
+    while not stop.wait(0.02):
+        port = random.choice(ports)
+        try:
+            random.choice(consumers).poll(brokers.at(port), max_bytes=random.choice((300, 1 << 20)))
+        except (OSError, EOFError):
+            brokers.open.pop(port, None)
+    return consumers
+
+
+def check(tellers, counts, records):
+    halves = collections.defaultdict(list)
+    for record in records:
+        name, n, attempt, amount = record.split()
+        halves[name, int(n), attempt].append(int(amount))
+    torn = {t: amounts for t, amounts in halves.items() if sorted(amounts) != [-t[1] - 1, t[1] + 1]}
+    assert not torn, ("torn or doubled", torn)
+    for teller, count in zip(tellers, counts, strict=True):
+        mine = [t for t in halves if t[0] == teller.name]
+        attempts = {t[2] for t in mine}
+        assert not attempts & teller.unwanted, ("dirty", attempts & teller.unwanted)
+        assert teller.acknowledged <= attempts, ("lost", teller.acknowledged - attempts)
+        assert sorted(t[1] for t in mine) == list(range(count)), ("not each once", teller.name, count)
+
+
+def hurt(member, fault, go_on):
+    if fault == "pause":
+        member.signal(signal.SIGSTOP)
+        try:
+            go_on()
+        finally:
+            member.signal(signal.SIGCONT)
+    else:
+        member.kill() if fault == "kill" else member.stop()
+        go_on()
+        member.begin()
+    eventually(member.is_ready, timeout=30)
+    go_on()
+
+
+def whole(c):
+    return all(len(p["isrs"]) == 3 for p in c.metadata("bank")["topics"][0]["partitions"])
+
+
+def transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators():
+    with KafkaCluster() as c, concurrent.futures.ThreadPoolExecutor(5) as pool:
+        c.create("bank", ACCOUNTS)
+        ports, stop = c.ports(), threading.Event()
+        tellers = [Teller(ports, f"teller{i}", renews=i % 2 == 1) for i in range(4)]
+        works, auditor = [pool.submit(t.work, stop) for t in tellers], pool.submit(audit, ports, stop)
+
+        def go_on():
+            goals = [len(t.acknowledged) + 3 for t in tellers]
+
+            def reached():
+                return all(len(t.acknowledged) >= goal for t, goal in zip(tellers, goals, strict=True))
+
+            eventually(lambda: reached() or any(w.done() for w in works), timeout=60)
+
+        try:
+            go_on()
+            for fault in FAULTS:
+                hurt(c.member(c.coordinator(random.choice(tellers).name)), fault, go_on)
+                eventually(lambda: whole(c), timeout=30, every=0.2)
+        finally:
+            stop.set()
+        counts, b, records = [w.result() for w in works], Brokers(ports), []
+        for live in auditor.result():
+            end = b.latest("bank", live.index, False)
+            assert b.latest("bank", live.index, True) == end, "a transaction hangs"
+            seen = []
+            for port in ports:
+                replica = Consumer("bank", live.index)
+                eventually(lambda: replica.poll(b.at(port))[0] == 0 and replica.offset == end)  # noqa: B023
+                seen.append(replica.values)
+            assert seen[0] == seen[1] == seen[2] and live.values == seen[0][: len(live.values)]
+            records += seen[0]
+        check(tellers, counts, records)
+        print(f"{sum(counts)} transfers, {len(FAULTS)} faults")
+
+
+def the_next_coordinator_ends_what_was_decided_and_what_times_out_unasked():
+    with KafkaCluster() as c:
+        c.create("bank", ACCOUNTS)
+        b, leaders = Brokers(c.ports(), timeout=2), c.leaders("bank")
+        home = c.coordinator("slow")
+        name = next(n for n in (f"decided{i}" for i in range(99)) if c.coordinator(n) == home)
+        far = next(i for i, node in leaders.items() if node != home)
+        decided, slow = Producer(b, name), Producer(b, "slow")
+        assert (decided.init(), decided.send("bank", far, "kept"), decided.send_offset("g", "bank", 7)) == (0, 0, 0)
+        assert (slow.init(timeout_ms=2000), slow.send("bank", far, "lost")) == (0, 0)
+        assert b.offset("g", "bank")[0] == UNSTABLE
+        # The marker's leader is dead when the decision is made, and the coordinator behind it.
+        c.member(leaders[far]).kill()
+        port = c.member(home).ports["kafka"]
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            pool.submit(ask, Brokers([port]).at(port), 26, 2, "sqhb", (*decided.who(), 1), "ih")
+            eventually(lambda: b.describe(name)[2] != "Ongoing", every=0.001)
+            c.member(home).kill()
+        for node in (home, leaders[far]):
+            c.member(node).begin()
+        # Nobody was told of the decision, so it may have been lost with its coordinator.
+        assert b.describe(name)[2] in ("Ongoing", "PrepareCommit", "CompleteCommit")
+        if b.describe(name)[2] == "Ongoing":
+            assert decided.end(True) == 0
+        eventually(lambda: b.latest("bank", far, True) == 4 and b.offset("g", "bank") == (0, 7), timeout=30)
+        assert Consumer("bank", far).read(b) == ["kept"]
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators,
+            the_next_coordinator_ends_what_was_decided_and_what_times_out_unasked,
+        ]
+    )
