@@ -425,9 +425,65 @@ static void acls_are_made_listed_enforced_and_deleted(const struct compat_target
     rd_kafka_destroy(rk);
 }
 
+static void expect_done(rd_kafka_error_t *e)
+{
+    if (e)
+        FAIL("transaction: %s", rd_kafka_error_string(e));
+}
+
+static rd_kafka_t *new_transactional(const struct compat_target *t, const char *id)
+{
+    rd_kafka_t *rk = new_producer(t, "transactional.id", id);
+
+    expect_done(rd_kafka_init_transactions(rk, 60000));
+    expect_done(rd_kafka_begin_transaction(rk));
+    return rk;
+}
+
+static void transactions_commit_abort_and_fence(const struct compat_target *t)
+{
+    char topic[128];
+    rd_kafka_t *old, *rk, *c;
+    rd_kafka_topic_partition_list_t *l = rd_kafka_topic_partition_list_new(1);
+    rd_kafka_consumer_group_metadata_t *group;
+    rd_kafka_error_t *e;
+
+    topic_name(topic, sizeof(topic), "transactions");
+    old = new_transactional(t, topic);
+    send_many(old, topic, 0, 100, 10);
+    expect_done(rd_kafka_abort_transaction(old, 30000));
+    expect_done(rd_kafka_begin_transaction(old));
+    send_many(old, topic, 0, 200, 10);
+    rk = new_transactional(t, topic);
+    e = rd_kafka_commit_transaction(old, 30000);
+    EXPECT(e != NULL && rd_kafka_error_is_fatal(e));
+    EXPECT_INT(rd_kafka_error_code(e), RD_KAFKA_RESP_ERR__FENCED);
+    rd_kafka_error_destroy(e);
+    rd_kafka_destroy(old);
+
+    c = new_consumer(t, topic);
+    group = rd_kafka_consumer_group_metadata(c);
+    send_many(rk, topic, 0, 0, 10);
+    rd_kafka_topic_partition_list_add(l, topic, 0)->offset = 4;
+    expect_done(rd_kafka_send_offsets_to_transaction(rk, l, group, 30000));
+    expect_done(rd_kafka_commit_transaction(rk, 30000));
+    assign_one(c, topic, 0, 0);
+    for (int i = 0; i < 10; i++)
+        EXPECT_INT(next_value(c, 30000, NULL, NULL), i);
+    l->elems[0].offset = -1;
+    EXPECT_INT(rd_kafka_committed(c, l, 30000), RD_KAFKA_RESP_ERR_NO_ERROR);
+    EXPECT_INT(l->elems[0].offset, 4);
+    rd_kafka_consumer_group_metadata_destroy(group);
+    rd_kafka_topic_partition_list_destroy(l);
+    rd_kafka_consumer_close(c);
+    rd_kafka_destroy(c);
+    rd_kafka_destroy(rk);
+}
+
 static const struct compat_test tests[] = {
     {"delivery_reports_carry_offsets", delivery_reports_carry_offsets},
     {"idempotent_producer_in_order", idempotent_producer_in_order},
+    {"transactions_commit_abort_and_fence", transactions_commit_abort_and_fence},
     {"watermarks_seek_and_times", watermarks_seek_and_times},
     {"headers_come_back", headers_come_back},
     {"committed_offsets_are_kept", committed_offsets_are_kept},

@@ -44,6 +44,19 @@ def commit(k, group, topic):
     return k.code(8, 2, "isii", group, -1, "", i64(-1), [(topic, [(0, i64(0), "")])])
 
 
+def add_partition(k, name, topic):
+    return k.code(24, 0, "iisii", name, i64(0), b"\0\0", [(topic, [0])])
+
+
+def commit_in_transaction(k, name, group, topic):
+    return k.code(28, 0, "iisii", name, group, i64(0), b"\0\0", [(topic, [(0, i64(0), "")])])
+
+
+def listed_transactions(k):
+    k.request(66, 0, b"\0\1\1\0")
+    return k.response()
+
+
 def create(k, topic):
     return k.code(19, 2, "iis", [(topic, 1, b"\0\1", [], [])], 5000, i8(1))
 
@@ -60,6 +73,8 @@ MATRIX = {
     "topic": ("topic:m.*", f"topic:{T}", [
         ("write", lambda k: write(k, T)),
         ("write", lambda k: write(k, "m.missing")),
+        ("write", lambda k: add_partition(k, "open", T)),
+        ("read", lambda k: commit_in_transaction(k, "open", "open", T)),
         ("read", lambda k: k.fetch(T, 0, 0)[0]),
         ("read", lambda k: commit(k, "open", T)),
         ("read", lambda k: delete_offset(k, "open", T)),
@@ -81,6 +96,8 @@ MATRIX = {
     ]),
     "group": ("group:m.*", f"group:{G}", [
         ("read", lambda k: commit(k, G, "open")),
+        ("read", lambda k: commit_in_transaction(k, "open", G, "open")),
+        ("read", lambda k: k.code(25, 0, "i", "open", i64(0), b"\0\0", G)),
         ("read", lambda k: k.code(11, 0, "", G, 10000, "nobody", "consumer", [("range", 0)])),
         ("read", lambda k: k.code(12, 0, "", G, 1, "nobody")),
         ("read", lambda k: k.code(13, 0, "", G, "nobody")),
@@ -109,6 +126,13 @@ MATRIX = {
     ]),
     "transactional-id": ("transactional-id:m.*", "transactional-id:m.t", [
         ("write", lambda k: write(k, "open", "m.t")),
+        ("write", lambda k: k.code(22, 0, "i", "m.t", 1000)),
+        ("write", lambda k: add_partition(k, "m.t", "open")),
+        ("write", lambda k: k.code(25, 0, "i", "m.t", i64(0), b"\0\0", "open")),
+        ("write", lambda k: k.code(26, 0, "i", "m.t", i64(0), b"\0\0\0")),
+        ("write", lambda k: commit_in_transaction(k, "m.t", "open", "open")),
+        ("describe", lambda k: k.code(65, 0, "bib", b"\0\2", compact("m.t"), b"\0")),
+        ("describe", lambda k: 0 if b"m.t" in listed_transactions(k) else 53),
         ("describe", lambda k: k.code(10, 3, "bi", b"\0", compact("m.t"), i8(1, 0))),
     ]),
     "key": ("key:m.*", "key:m.k", [
@@ -199,6 +223,9 @@ def check_kind(node, admin, kind):
             root.code(20, 1, "iis", ["m.auto"], 5000)
         for i, (needs, request) in enumerate(requests):
             assert is_done(node, kind, user, request, kafka) == (set(needs.split()) <= expected), (user, i, needs)
+        if kind == "cluster":  # WriteTxnMarkers takes either
+            marker = b"\0\2", i64(0), b"\0\0\0\2", compact("open"), b"\2", 0, b"\0", 0, b"\0\0"
+            assert kafka.code(27, 1, "bbqbcbi", *marker) == (0 if expected & {"alter", "cluster-action"} else 31), user
         if kind in ("topic", "group") and "describe" in expected:
             told = kafka.topics([T])[0][T][1] if kind == "topic" else kafka.ask(15, 3, "iihssssii", [G], i8(1))[-1]
             assert told == sum(1 << NUMBERS[one] for one in expected & set(KINDS[kind])), user
@@ -215,6 +242,7 @@ def every_request_goes_by_the_rules():
         root, rabbit = Client(node, "root"), Rabbit(node, "root", "v")
         assert (root.create_topic(T, 1), root.create_topic("open", 1)) == (0, 0)
         assert (commit(root, "kept", T), commit(root, "open", "open"), commit(root, G, "open")) == (0, 0, 0)
+        assert root.code(22, 0, "i", "m.t", 1000) == 0
         rabbit.declare("m.q")
         rabbit.declare_exchange("m.x")
         for kind in sorted(MATRIX, key=lambda k: k == "cluster"):

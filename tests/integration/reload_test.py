@@ -11,6 +11,7 @@ import time
 import urllib.request
 
 from node import BUILD, Node, eventually, run_tests
+from txn_wire import Brokers, Producer
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, Stream, batch, longstr, shortstr
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
@@ -48,6 +49,13 @@ def idle_client_is_closed(node):
     c = Resp(node.ports["resp"], timeout=3)
     assert c.call("PING") == b"PONG"
     return closes(c)
+
+
+def idle_transactional_id_is_forgotten(node):
+    brokers = Brokers([node.ports["kafka"]])
+    assert Producer(brokers, "idle").init() == 0
+    time.sleep(0.02)
+    return brokers.describe("idle")[0] == 105
 
 
 def metric(node, name):
@@ -171,6 +179,8 @@ ROWS = {
     "resp.script_max_time": ("200ms", lambda n: resp_refuses(n, "EVAL", HALF_A_SECOND, 0)),
     # A node alone has all its databases: cluster_resp_test.py looks for the effect.
     "resp.cluster_databases": ("4", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "cluster-databases")[1] == b"4"),
+    "kafka.transaction_max_timeout": ("1h", lambda n: Producer(Brokers([n.ports["kafka"]]), "long").init(3600000) == 0),
+    "kafka.transactional_id_expiration": ("1ms", idle_transactional_id_is_forgotten),
     "kafka.message_max_bytes": ("2000", long_batch_is_refused),
     "kafka.num_partitions": ("9", lambda n: made_by_metadata(n)["partitions"] == 9),
     "kafka.auto_create_topics": ("false", lambda n: made_by_metadata(n) is None),

@@ -46,9 +46,11 @@ static int16_t find_coordinator(int version)
     return kin_i16(&c.in, "ErrorCode", 0);
 }
 
-Test(producers, a_transactional_one_gets_an_error_that_its_library_takes_for_final)
+Test(producers, a_transactional_one_gets_an_error_that_its_library_takes_for_final_below_level_3)
 {
     begin();
+    cr_assert_eq(find_coordinator(2), 0);
+    log_store_set_level(n.logs, 2);
     cr_assert_eq(find_coordinator(2), KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     cr_assert_eq(find_coordinator(4), KAFKA_ERR_UNSUPPORTED_VERSION);
     client_begin(&c, &out, &o, KAFKA_API_INIT_PRODUCER_ID, 1);
@@ -59,7 +61,7 @@ Test(producers, a_transactional_one_gets_an_error_that_its_library_takes_for_fin
     kout_bool(&o, "Enable2Pc", false);
     kout_bool(&o, "KeepPreparedTxn", false);
     exchange(KAFKA_API_INIT_PRODUCER_ID, 1);
-    cr_assert_eq(kin_i16(&c.in, "ErrorCode", 0), KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+    cr_assert_eq(kin_i16(&c.in, "ErrorCode", 0), KAFKA_ERR_UNSUPPORTED_VERSION);
     end();
 }
 

@@ -1,0 +1,132 @@
+/* The coordinator's steps that take too long over the wire: spent epochs, idle ids, old markers. */
+#include <criterion/criterion.h>
+
+#include "base/hash.h"
+#include "fixture.h"
+#include "stream/txn.h"
+#include "stream/txn_offsets.h"
+
+#define IDLE_MS 1000
+
+static struct fixture f;
+static struct txn t;
+static int64_t next_id;
+
+static int64_t take(void *arg)
+{
+    (void)arg;
+    return next_id < 0 ? -1 : next_id++;
+}
+
+static const struct txn_ids ids = {take, NULL};
+static const struct txn_producer nobody = {-1, -1};
+
+static struct txn *loaded(void)
+{
+    (void)txn_load(&f.c, S("id"), IDLE_MS, &t);
+    return &t;
+}
+
+static void begin(void)
+{
+    uint8_t zero[16] = {0};
+
+    hash_seed(zero);
+    fixture_init(&f, NULL);
+    f.c.db = KV_DB_INTERNAL;
+    f.c.now_ms = 5000;
+    cr_assert_eq(txn_init(&f.c, loaded(), nobody, 100, &ids), TXN_OK);
+}
+
+static void end(void)
+{
+    fixture_fini(&f);
+}
+
+TestSuite(txn, .init = begin, .fini = end);
+
+/* With a transaction open at the last epoch that a producer may have. */
+static struct txn_producer open_at_the_last_epoch(bool renews)
+{
+    loaded()->producer.epoch = INT16_MAX - 2;
+    cr_assert_eq(txn_init(&f.c, &t, nobody, 100, &ids), TXN_OK);
+    cr_assert_eq(txn_begin(&f.c, loaded(), (struct txn_producer){0, INT16_MAX - 1}, renews), TXN_OK);
+    return t.producer;
+}
+
+Test(txn, the_last_epoch_is_the_markers_and_the_producer_goes_on_under_a_new_id)
+{
+    struct txn_producer old = open_at_the_last_epoch(true);
+
+    next_id = -1;
+    cr_assert_eq(txn_end(&f.c, loaded(), old, true, true, &ids), TXN_ERR_NO_ID);
+    cr_assert_eq(loaded()->state, TXN_ONGOING);
+    next_id = 7;
+    for (int repeat = 0; repeat < 2; repeat++) {
+        cr_assert_eq(txn_end(&f.c, loaded(), old, true, true, &ids), TXN_OK);
+        cr_assert(t.producer.id == 7 && t.producer.epoch == 0);
+        cr_assert(t.marked.id == 0 && t.marked.epoch == INT16_MAX);
+    }
+}
+
+Test(txn, nobody_works_at_the_epoch_that_a_timeout_has_spent)
+{
+    struct txn_producer old = open_at_the_last_epoch(false);
+
+    txn_time_out(&f.c, loaded());
+    txn_complete(&f.c, loaded(), f.c.now_ms);
+    cr_assert_eq(txn_begin(&f.c, loaded(), old, false), TXN_ERR_FENCED);
+    cr_assert_eq(txn_begin(&f.c, loaded(), (struct txn_producer){0, INT16_MAX}, false), TXN_ERR_FENCED);
+    cr_assert_eq(txn_init(&f.c, loaded(), nobody, 100, &ids), TXN_OK);
+    cr_assert(t.producer.id == 1 && t.producer.epoch == 0);
+}
+
+Test(txn, decisions_of_one_millisecond_are_told_apart)
+{
+    struct txn_producer p = t.producer;
+
+    for (int i = 0; i < 2; i++) {
+        cr_assert_eq(txn_begin(&f.c, loaded(), p, false), TXN_OK);
+        cr_assert_eq(txn_end(&f.c, loaded(), p, true, false, &ids), TXN_OK);
+        txn_complete(&f.c, loaded(), 5000);
+    }
+    cr_assert_eq(loaded()->state, TXN_PREPARE_COMMIT);
+    cr_assert_eq(txn_begin(&f.c, loaded(), p, false), TXN_ERR_BUSY);
+}
+
+Test(txn, an_idle_id_is_forgotten_but_not_with_a_transaction)
+{
+    struct txn_producer p = t.producer;
+
+    cr_assert_eq(txn_begin(&f.c, loaded(), p, false), TXN_OK);
+    f.c.now_ms += 2 * IDLE_MS;
+    cr_assert_eq(txn_forget(&f.c, 0, IDLE_MS), 0);
+    cr_assert_eq(txn_end(&f.c, loaded(), p, false, false, &ids), TXN_OK);
+    txn_complete(&f.c, loaded(), f.c.now_ms);
+    f.c.now_ms += 2 * IDLE_MS;
+    cr_assert_eq(txn_begin(&f.c, loaded(), p, false), TXN_ERR_UNKNOWN_PRODUCER);
+    cr_assert_eq(txn_forget(&f.c, 0, IDLE_MS), 0);
+    cr_assert_not(txn_load(&f.c, S("id"), INT64_MAX, &t));
+}
+
+Test(txn, a_late_marker_leaves_the_offsets_of_the_next_transaction_waiting)
+{
+    struct group_offset o = {.offset = 5, .commit_ms = 1}, got;
+
+    txn_offsets_end(&f.c, S("g"), 3, 100, true);
+    cr_assert_not(txn_offsets_vouched(&f.c, S("g"), 3, 99));
+    cr_assert(txn_offsets_vouched(&f.c, S("g"), 3, 100));
+    txn_offsets_put(&f.c, S("g"), 3, S("t"), 0, &o);
+    txn_offsets_put(&f.c, S("g"), 4, S("t"), 0, &o);
+    txn_offsets_end(&f.c, S("g"), 3, 100, true);
+    txn_offsets_end(&f.c, S("g"), 4, 100, false);
+    cr_assert(txn_offsets_unstable(&f.c, S("g"), S("t"), 0));
+    cr_assert_not(group_offset_get(&f.c, S("g"), S("t"), 0, &got));
+
+    group_offset_put(&f.c, S("g"), S("t"), 0, &(struct group_offset){.offset = 9, .commit_ms = 2});
+    txn_offsets_end(&f.c, S("g"), 3, 101, true);
+    cr_assert_not(txn_offsets_unstable(&f.c, S("g"), S("t"), 0));
+    cr_assert(group_offset_get(&f.c, S("g"), S("t"), 0, &got) && got.offset == 9, "the newer one stays");
+    cr_assert_eq(txn_offsets_forget(&f.c, 0, 101), 0);
+    cr_assert(!txn_offsets_vouched(&f.c, S("g"), 3, 0) && txn_offsets_vouched(&f.c, S("g"), 4, 0));
+}
