@@ -37,6 +37,7 @@ struct fetch_part {
     /* what was found now */
     int16_t code;
     int64_t high_watermark, stable, start;
+    struct buf aborted;    /* owned: of the span, be64 producer id and first offset of each transaction */
     int32_t preferred;     /* KIP-392: read there instead; -1: here */
     bool diverges;         /* KIP-320: the client's log is not a part of this one ... */
     int32_t diverge_epoch; /* ... whose newest epoch that it can share is this ... */

@@ -35,28 +35,14 @@ static void choose(struct answer *a, struct fetch_part *p)
     buf_put(a->chosen, &p, sizeof(p));
 }
 
-static void put_one_aborted(const struct stream_txn *t, void *arg)
-{
-    struct buf *rows = arg;
-
-    buf_put_be64(rows, (uint64_t)t->producer_id);
-    buf_put_be64(rows, (uint64_t)t->first);
-}
-
-/* The transactions whose records in the span the consumer has to drop. */
 static void put_aborted(struct answer *a, const struct fetch_part *p)
 {
-    struct buf rows = {0};
-
-    if (p->has_span)
-        stream_each_aborted(p->stream, p->offset, p->span.next, put_one_aborted, &rows);
-    kafka_put_len(a->text, (int64_t)(rows.len / 16), a->rq->flexible);
-    for (size_t at = 0; at < rows.len; at += 16) {
-        buf_put(a->text, rows.data + at, 16);
+    kafka_put_len(a->text, (int64_t)(p->aborted.len / 16), a->rq->flexible);
+    for (size_t at = 0; at < p->aborted.len; at += 16) {
+        buf_put(a->text, p->aborted.data + at, 16);
         if (a->rq->flexible)
             buf_put_u8(a->text, 0);
     }
-    buf_fini(&rows);
 }
 
 static void put_part_head(struct answer *a, const struct fetch_part *p)

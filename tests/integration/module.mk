@@ -38,6 +38,7 @@ integration_tests = \
 	%D%/audit_test.py \
 	%D%/kafka_txn_test.py \
 	%D%/kafka_producer_test.py \
+	%D%/compaction_test.py \
 	%D%/redis_data_test.py \
 	%D%/resp_server_test.py \
 	%D%/redis_follower_test.py \

@@ -3,11 +3,13 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/hash.h"
 #include "fake_workers.h"
+#include "log/clean.h"
 #include "rig.h"
 #include "stream/stream.h"
 
@@ -152,6 +154,32 @@ Test(transactions, come_back_from_the_snapshot_and_from_the_log_alone)
     cr_assert_eq(stream_producer_count(s), 1, "an open transaction keeps its producer");
     finish(4, true);
     cr_assert_eq(stream_last_stable(s), 8);
+}
+
+Test(transactions, a_snapshot_from_before_compaction_leaves_none_open)
+{
+    struct log_clean_rules rules = {.max_lag_ms = INT64_MAX, .segment_ms = 1, .segment_bytes = 1u << 20};
+    struct log_clean_result done;
+    struct buf old = {0};
+    char path[400];
+
+    snprintf(path, sizeof(path), "%s/p-0000/topic/t-0/producers", r.dir);
+    write_in(1);
+    close_table();
+    cr_assert_eq(file_read(path, 4096, &old), 0);
+    open_table();
+    finish(1, false);
+    for (rules.now_ms = 1000; log_purges(stream_log(s)) == 0; rules.now_ms++) {
+        cr_assert_eq(log_clean(stream_log(s), &rules, &done), 0);
+        usleep(1000);
+    }
+    stream_tend_producers(s, 1000, 10);
+    cr_assert_str_eq(aborted(s, 0, 2), "");
+    close_table();
+    cr_assert_eq(file_replace(path, old.data, old.len), 0);
+    open_table();
+    cr_assert_eq(stream_last_stable(s), 2);
+    buf_fini(&old);
 }
 
 Test(transactions, one_begins_only_with_a_voucher_that_no_marker_has_overtaken)
