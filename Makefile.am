@@ -17,7 +17,7 @@ TESTS =
 EXTRA_DIST = bootstrap CONTRIBUTING.md ARCHITECTURE.md README.md LICENSE \
 	docs/access.md docs/security.md \
 	docs/cluster.md docs/compatibility.md docs/decisions.md docs/durability.md docs/limits.md docs/moving.md docs/on-disk.md \
-	docs/performance.md docs/recipes.md docs/replication.md docs/rules.md docs/tls.md
+	docs/performance.md docs/recipes.md docs/replication.md docs/rules.md docs/tls.md docs/transactions.md
 dist_man_MANS =
 CLEANFILES =
 PHONY_EXTRA =

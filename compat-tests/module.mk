@@ -29,6 +29,7 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/resp/own_server.py \
 	%D%/amqp/pika_client.py %D%/amqp/errors.py %D%/amqp/extensions.py %D%/amqp/tools.py \
 	%D%/kafka/kcat.py %D%/kafka/wire.py %D%/kafka/librdkafka_suite %D%/cross/one_node.py %D%/cross/cluster.py \
+	%D%/kafka/streams/run %D%/kafka/streams/pom.xml %D%/kafka/streams/WordCount.java \
 	%D%/kafka/connect/run %D%/kafka/connect/pom.xml \
 	%D%/README.md \
 	%D%/apps/trial.py \
