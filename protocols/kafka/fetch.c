@@ -13,12 +13,14 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "log/clean.h"
 #include "log/message_set.h"
 #include "protocols/kafka/access.h"
 
 #define FETCH_MAX_BYTES (55u << 20) /* Kafka's fetch.max.bytes: the most one answer holds */
 #define OLD_MAX_BYTES (1 << 20)     /* of versions below 4, whose records are made into messages, in memory */
 #define OLD_BATCH_MAX (64u << 20)   /* what may come out of a compressed batch then */
+#define EMPTY_MAX 256               /* batches without records that one read passes over */
 
 /* ---- parts -------------------------------------------------------------------------------------------- */
 
@@ -75,6 +77,7 @@ static void part_release_span(struct fetch_part *p)
     if (p->has_span)
         log_span_release(&p->span);
     p->has_span = false;
+    buf_fini(&p->aborted);
 }
 
 static void part_drop_stream(struct fetch_part *p)
@@ -186,6 +189,36 @@ static void part_compare(struct fetch_part *p, struct log *l)
     }
 }
 
+struct catch_up {
+    struct bg_job job;
+    struct stream *stream; /* counted */
+};
+
+static void catch_up_run(struct bg_job *job)
+{
+    struct catch_up *c = CONTAINER_OF(job, struct catch_up, job);
+
+    stream_catch_up(c->stream);
+    stream_unref(c->stream);
+    mem_free(c);
+}
+
+/* A follower reads the transactions in what it has copied only for consumers that ask for committed records. */
+static void catch_up(struct kafka_session *s, struct stream *st)
+{
+    struct catch_up *c = mem_zalloc(sizeof(*c));
+
+    stream_ref(st);
+    c->stream = st;
+    c->job.run = catch_up_run;
+    bg_submit(s->front->options.workers, BG_FREE, &c->job);
+}
+
+static int64_t part_limit(const struct fetch_part *p)
+{
+    return p->fetch->isolation == FETCH_READ_COMMITTED ? p->stable : p->high_watermark;
+}
+
 /* Code and watermarks. True when records wait behind the offset. */
 static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_part *p)
 {
@@ -218,9 +251,12 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
         p->code = kafka_epoch_code(s, partition, p->leader_epoch);
     l = stream_log(p->stream);
     p->start = log_start(l);
+    p->stable = stream_last_stable(p->stream);
     p->high_watermark = stream_high_watermark(p->stream);
     if (p->code != 0)
         return false;
+    if (f->isolation == FETCH_READ_COMMITTED && stream_claim_catch_up(p->stream))
+        catch_up(s, p->stream);
     /* Between high watermark and end it waits: a new leader's watermark may still be behind what its predecessor told. */
     if (p->offset < p->start || p->offset > log_end(l))
         p->code = KAFKA_ERR_OFFSET_OUT_OF_RANGE;
@@ -230,7 +266,7 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
         return false;
     if (f->rack != NULL && kafka_leader_code(s, partition) == 0)
         p->preferred = kafka_preferred_reader(s, partition, slice_str(f->rack));
-    return p->preferred < 0 && p->offset < p->high_watermark;
+    return p->preferred < 0 && p->offset < part_limit(p);
 }
 
 /* A file that somebody shortened: the socket would be promised bytes that never come, and its connection, with all
@@ -246,6 +282,54 @@ static bool span_is_cut(struct log *l, const struct log_span *span)
     return true;
 }
 
+/* Compaction leaves batches without records. Some clients take an answer of nothing else for a record that is too
+ * large, or for the log's end, so a span begins behind them where something follows. */
+static int read_records(struct fetch_part *p, size_t max, bool strict)
+{
+    struct log *l = stream_log(p->stream);
+    struct log_span *span = &p->span;
+    int64_t end = part_limit(p);
+    int err = log_read(l, p->offset, end, max, strict, span);
+
+    for (unsigned n = 0; err == 0 && span->len != 0 && span->empty_to != 0 && span->empty_to < end && n < EMPTY_MAX; n++) {
+        int64_t offset = span->empty_to;
+
+        log_span_release(span);
+        err = log_read(l, offset, end, max, strict, span);
+    }
+    return err;
+}
+
+static void note_aborted(const struct stream_txn *t, void *arg)
+{
+    struct buf *rows = arg;
+
+    buf_put_be64(rows, (uint64_t)t->producer_id);
+    buf_put_be64(rows, (uint64_t)t->first);
+}
+
+/* With the transactions whose records in the span the consumer has to drop. It drops a producer's batches until it
+ * reads the marker, so none is named whose marker the cleaner may have taken; its records have gone before. */
+static int read_committed(struct fetch_part *p, size_t max, bool strict)
+{
+    struct log *l = stream_log(p->stream);
+
+    for (;;) {
+        uint32_t rewrites = log_rewrites(l);
+        int64_t cleaned = log_cleaned(l);
+        int err = read_records(p, max, strict);
+
+        buf_clear(&p->aborted);
+        if (err != 0)
+            return err;
+        if (p->span.len != 0 && p->span.next > cleaned)
+            stream_each_aborted(p->stream, MAX_OF(p->offset, cleaned), p->span.next, note_aborted, &p->aborted);
+        if (log_rewrites(l) == rewrites)
+            return 0;
+        log_span_release(&p->span);
+    }
+}
+
 /* A span within what is left of the answer; the first one may be larger (KIP-74). */
 static size_t part_read(struct fetch_part *p, size_t left, bool first)
 {
@@ -255,7 +339,7 @@ static size_t part_read(struct fetch_part *p, size_t left, bool first)
     if (max == 0 && !first)
         return 0;
     p->span = (struct log_span){.fd = -1};
-    err = log_read(stream_log(p->stream), p->offset, p->high_watermark, max, !first, &p->span);
+    err = (p->fetch->isolation == FETCH_READ_COMMITTED ? read_committed : read_records)(p, max, !first);
     if (err == 0 && span_is_cut(stream_log(p->stream), &p->span)) {
         log_span_release(&p->span);
         err = ERR_CORRUPT;
@@ -431,7 +515,8 @@ static bool register_parts(struct fetch *f)
         if (p->stream == NULL || p->waiter.stream != NULL)
             continue;
         stream_wait(p->stream, &p->waiter);
-        if (stream_high_watermark(p->stream) != p->high_watermark || stream_is_deleted(p->stream) || stream_is_closed(p->stream)) {
+        if (stream_high_watermark(p->stream) != p->high_watermark || stream_last_stable(p->stream) != p->stable ||
+            stream_is_deleted(p->stream) || stream_is_closed(p->stream)) {
             fetch_mark_ready(p);
             moved = true;
         }

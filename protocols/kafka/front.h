@@ -17,6 +17,7 @@
 #include "io/conn.h"
 #include "partition/partition.h"
 
+struct bus;
 struct kafka_front;
 
 struct kafka_front_options {
@@ -27,6 +28,7 @@ struct kafka_front_options {
     struct topology_store *topology;
     struct logins *logins;
     struct log_store *logs;
+    struct bus *bus; /* NULL: a node alone. The front is made before bus_start */
     uint32_t group_initial_rebalance_delay_ms; /* members that start together join one generation; Kafka's default is 3000 */
     uint32_t farewell_ms; /* Metadata goes on naming a node that was fenced for so long */
 };
@@ -36,10 +38,14 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options);
 const struct conn_ops *kafka_front_ops(const struct kafka_front *f);
 /* Starts the timers (sessions of groups, retention) on worker 0: before workers_start or on worker 0. */
 void kafka_front_start(struct kafka_front *f);
+/* Ends the cleaner's thread: before partitions and topology are closed. NULL is fine. */
+void kafka_front_stop(struct kafka_front *f);
 /* The bus reached another node, or lost it, or waits for its answer: what it leads may soon have another leader. */
 void kafka_front_peer(struct kafka_front *f, uint32_t node, bool reachable);
 /* This node's lease has ended: who waits for a commit is sent away. */
 void kafka_front_lease_ended(struct kafka_front *f);
+/* Transactions are taken no further here. Not on a worker, while they run, before bus_close. NULL is fine. */
+void kafka_front_stop(struct kafka_front *f);
 /* No worker runs any more. */
 void kafka_front_free(struct kafka_front *f);
 

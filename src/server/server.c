@@ -582,6 +582,7 @@ static int open_fronts(struct server *s)
         .logins = s->logins,
         .config = s->config,
         .logs = s->logs,
+        .bus = s->bus,
         .group_initial_rebalance_delay_ms = 250,
         .farewell_ms = 10000,
     };
@@ -858,6 +859,7 @@ static void stop(struct server *s)
     __atomic_store_n(&s->state, SERVER_STOPPING, __ATOMIC_RELEASE);
     notify_send("STOPPING=1");
     resp_front_stop(s->resp);
+    kafka_front_stop(s->kafka);
     /* What looks at listeners and partitions from other threads goes first. */
     http_stop(s->http);
     metrics_gauges_clear();

@@ -127,6 +127,8 @@ static void stream_destroy(struct stream *s)
 {
     MAGIC_FINI(s, STREAM_MAGIC);
     producers_fini(&s->producers);
+    txn_index_fini(&s->txns);
+    mutex_fini(&s->txn_mu);
     mutex_fini(&s->mu);
     mutex_fini(&s->wait_mu);
     mem_free(s->topic);
@@ -184,6 +186,7 @@ static int make_stream(struct stream_table *t, const struct stream_place *place,
 
     MAGIC_INIT(s, STREAM_MAGIC);
     mutex_init(&s->mu);
+    mutex_init(&s->txn_mu);
     mutex_init(&s->wait_mu);
     s->refs = 1;
     s->table = t;
@@ -278,6 +281,25 @@ int stream_open(struct stream_table *t, const struct stream_place *place, struct
     mutex_unlock(&st->opening);
     if (err == 0)
         *ret = s;
+    return err;
+}
+
+int stream_open_log(struct stream_table *t, const struct stream_place *place, struct log **ret)
+{
+    struct stripe *st = stripe_of(t, hash_of(place->topic_id, place->index));
+    struct log *l = NULL;
+    int err;
+
+    mutex_lock(&st->opening);
+    if (topic_is_gone(t, place->topic_id))
+        err = ERR_NOT_FOUND;
+    else
+        err = directory_in_use(t, place) ? ERR_BUSY : open_log(t, place, false, &l);
+    mutex_unlock(&st->opening);
+    if (err == 0)
+        *ret = l;
+    else if (l != NULL)
+        log_close(l);
     return err;
 }
 
