@@ -246,7 +246,7 @@ static void end_all(struct worker *w, void *arg)
     }
 }
 
-void kafka_front_stop(struct kafka_front *f)
+void kafka_front_end_errands(struct kafka_front *f)
 {
     if (f != NULL)
         workers_run_each(f->options.workers, end_all, f);

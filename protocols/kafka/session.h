@@ -106,7 +106,7 @@ struct kafka_scratch {
     struct access_cache rights;
     struct list sessions; /* struct kafka_session */
     struct list errands;  /* struct kafka_errands that are under way */
-    bool errands_ended;   /* kafka_front_stop */
+    bool errands_ended;   /* kafka_front_end_errands */
 };
 
 struct kafka_away { /* another node: away.c */
