@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/stream_queue.h"
+#include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
 
 /* ---- permissions --------------------------------------------------------------------------------------- */
@@ -93,6 +94,18 @@ bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const st
     amqp_fail(ch, AMQP_ACCESS_REFUSED, "access to topic '%.*s' of %s refused for user '%.*s'", SLICE_FMT(q.name),
               amqp_rs(text, AMQP_QUEUE, queue->name, queue->vhost), SLICE_FMT(s->user));
     return false;
+}
+
+bool amqp_streams_permitted(struct amqp_channel *ch, const struct amqp_route *route)
+{
+    for (uint32_t i = 0; i < route->count; i++) {
+        const struct topo_queue *q =
+            route->targets[i].stream ? topo_queue_by_id(amqp_session_view(ch->session), route->targets[i].queue_id) : NULL;
+
+        if (q != NULL && !amqp_stream_permitted(ch, MAY_WRITE, q))
+            return false;
+    }
+    return true;
 }
 
 /* A consumer that merely lost its permission goes on, as in RabbitMQ. */

@@ -26,7 +26,7 @@ struct courier {
     struct amqp_front *front;
     struct worker *worker;
     struct mail mail;
-    size_t carried; /* bytes of its errands' requests */
+    size_t carried;    /* bytes of its errands' requests */
     struct mutex lock; /* a leaf, for the rest */
     struct list all, ready;
     bool posted, stopped;
@@ -179,9 +179,13 @@ static void send_to_stream(struct errand *e, const struct topo_queue *q)
     struct courier *c = e->courier;
     struct slice letters = slice_of(e->request.data + AMQP_PARCEL_HEAD, e->request.len - AMQP_PARCEL_HEAD);
 
+    if (!stream_letters_allowed(&c->front->workers[worker_index(c->worker)], q)) {
+        parcel_ended(e, ERR_ACCESS, 0);
+        return;
+    }
     e->stream.done = taken_by_stream;
-    e->commit_end =
-        stream_letters_request(&e->stream, &c->front->workers[worker_index(c->worker)], q, e->source, letters);
+    e->commit_end = stream_letters_request(&e->stream, &c->front->workers[worker_index(c->worker)], q,
+                                           e->source, letters);
     if (e->commit_end == 0)
         parcel_ended(e, ERR_MALFORMED, 0);
     else

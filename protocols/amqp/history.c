@@ -14,8 +14,7 @@ static bool put_message(const struct queue_message_view *m, void *arg)
                                                        .routing_key = m->routing_key,
                                                        .properties = m->properties,
                                                        .body = m->body,
-                                                       .persistent =
-                                                           m->flags & QUEUE_MESSAGE_PERSISTENT,
+                                                       .persistent = m->flags & QUEUE_MESSAGE_PERSISTENT,
                                                        .priority = m->priority,
                                                        .expiration_ms = -1});
     return out->len <= READ_MAX;
@@ -75,8 +74,8 @@ static int64_t expiration_of(const struct amqp_properties *p)
     return ms;
 }
 
-static void replay_one(struct amqp_channel *ch, const struct forward_message *m,
-                       enum amqp_kind kind, struct slice destination)
+static void replay_one(struct amqp_channel *ch, const struct forward_message *m, enum amqp_kind kind,
+                       struct slice destination)
 {
     struct amqp_session *s = ch->session;
     struct amqp_properties properties;
@@ -103,7 +102,8 @@ static void replay_one(struct amqp_channel *ch, const struct forward_message *m,
         properties.headers = SLICE_NONE; /* CC would name other queues */
     if (amqp_route_message(amqp_session_view(s), &to, &route) != 0)
         return;
-    amqp_batch_publish(s, &p, route, NULL);
+    if (amqp_streams_permitted(ch, route))
+        amqp_batch_publish(s, &p, route, NULL);
     amqp_route_free(route);
 }
 

@@ -33,17 +33,6 @@ static inline uint32_t route_slot(struct slice exchange, struct slice key)
     return (uint32_t)(h >> 56) % AMQP_ROUTE_CACHE;
 }
 
-/* A stream queue is no way around the rules of its topic. False: the channel was failed. */
-static bool streams_permitted(struct amqp_channel *ch, const struct topology *v, const struct amqp_route *route)
-{
-    for (uint32_t i = 0; v->had_streams && i < route->count; i++) {
-        if (route->targets[i].stream &&
-            !amqp_stream_permitted(ch, MAY_WRITE, topo_queue_by_id(v, route->targets[i].queue_id)))
-            return false;
-    }
-    return true;
-}
-
 /* The route of a message, from the channel's cache or made anew; NULL: the channel was failed.
  * *ret_temporary: free it after use. */
 static const struct amqp_route *route_find(struct amqp_channel *ch, const struct amqp_content *c,
@@ -86,7 +75,7 @@ static const struct amqp_route *route_find(struct amqp_channel *ch, const struct
                   amqp_rs(text, AMQP_EXCHANGE, c->exchange, ch->session->vhost));
         return NULL;
     }
-    if (!streams_permitted(ch, v, route)) {
+    if (v->had_streams && !amqp_streams_permitted(ch, route)) {
         amqp_route_free(route);
         return NULL;
     }

@@ -469,6 +469,7 @@ bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struc
                           struct slice routing_key, struct slice headers);
 /* The same for Kafka's operation (MAY_*) on the topic of a stream queue. */
 bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const struct topo_queue *queue);
+bool amqp_streams_permitted(struct amqp_channel *ch, const struct amqp_route *route); /* to write to all of its */
 /* Closes the channels of consumers that a rule denies their queue by now; once a second. */
 void amqp_end_denied_consumers(struct amqp_session *s);
 bool amqp_may_enter(struct amqp_session *s, struct slice vhost);

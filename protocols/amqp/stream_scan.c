@@ -1,5 +1,5 @@
-/* What of a topic partition's log a consumer is to get: records of any codec, without markers of
- * transactions. Offsets may have gaps. */
+/* What of a topic partition's log a consumer is to get: records of any codec, and of Kafka's
+ * transactions only those that are committed, as with read_committed. Offsets may have gaps. */
 #include "protocols/amqp/stream_private.h"
 
 enum {
@@ -12,13 +12,32 @@ enum {
 
 int64_t stream_scan_end(struct stream *s)
 {
-    return stream_high_watermark(s);
+    return stream_last_stable(s);
+}
+
+struct judged {
+    const struct batch_header *batch;
+    bool aborted;
+};
+
+static void judge(const struct stream_txn *t, void *arg)
+{
+    struct judged *j = arg;
+
+    j->aborted |= t->producer_id == j->batch->producer_id;
 }
 
 static bool is_for_consumers(struct stream *s, const struct batch_header *h)
 {
-    (void)s;
-    return !(h->attributes & BATCH_ATTR_CONTROL) && h->record_count != 0;
+    struct judged j = {.batch = h};
+
+    if (h->attributes & BATCH_ATTR_CONTROL || h->record_count == 0)
+        return false;
+    if (!(h->attributes & BATCH_ATTR_TRANSACTIONAL))
+        return true;
+    stream_each_aborted(s, h->base_offset, h->base_offset + 1, judge, &j);
+    /* Retention may have overtaken since it was read, and its transaction be forgotten. */
+    return !j.aborted && h->base_offset + h->last_offset_delta >= stream_start(s);
 }
 
 static int scan_records(const struct batch_header *h, struct slice records, int64_t *offset,

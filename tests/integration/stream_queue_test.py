@@ -8,17 +8,22 @@ from pathlib import Path
 
 from access_wire import Admin, Client, Rabbit
 from amqp_cluster import amqp, confirmed_to, formed, healthy, node_id
+from compaction_test import EAGER, QUICK, create, read
 from node import Node, eventually, run_tests
+from txn_wire import Brokers, Producer
 from wire import Amqp, AmqpClosed, Kafka, batch, crc32c, longstr, shortstr
 
 STREAM = shortstr("x-queue-type") + b"S" + longstr("stream")
 TWIN = "S"  # its topic lies in the partition of "s"
 
 
-def consume(c, queue, prefetch=1000):
-    c.qos(prefetch)
-    first = shortstr("x-stream-offset") + b"S" + longstr("first")
-    c.method(1, 60, 20, b"\0\0" + shortstr(queue) + shortstr("") + b"\0" + longstr(first))
+def text(name, value):
+    return shortstr(name) + b"S" + longstr(value)
+
+
+def consume(c, queue, offset="first"):
+    c.qos(1000)
+    c.method(1, 60, 20, b"\0\0" + shortstr(queue) + b"\0\0" + longstr(text("x-stream-offset", offset)))
     c.expect(60, 21)
     return c
 
@@ -73,6 +78,32 @@ def a_queue_is_no_way_around_its_topics_rules():
         assert refusal(Rabbit(n, "bob").send_to, "", "pay") == no
 
 
+def letters_and_histories_are_no_way_around_them():
+    with Node() as n:
+        admin = Admin(n.start())
+        admin.user("ada")
+        admin.user("bob")
+        admin("acl add ada all topic:pay")
+        ada, bob = Rabbit(n, "ada"), Rabbit(n, "bob")
+        for name in "pay", "open":
+            ada.declare(name, arguments=STREAM)
+            ada.bind(name, "amq.fanout", "")
+        expiring = text("x-dead-letter-exchange", "amq.fanout") + shortstr("x-message-ttl") + b"b\0"
+        bob.declare("mine", arguments=expiring)
+        bob.send_to("", "mine")
+        assert take(consume(Rabbit(n, "bob"), "open"), 1) == [b"x"]
+        bob.method(1, 40, 10, b"\0\0" + shortstr("past") + shortstr("x-recent-history") + b"\2" + longstr(b""))
+        bob.expect(40, 11)
+        bob.send_to("past", "")
+        bob.method(1, 40, 30, b"\0\0" + shortstr("amq.fanout") + shortstr("past") + b"\0\0" + longstr(b""))
+        assert refusal(lambda: (bob.expect(40, 31), bob.sync())).startswith("403")
+        ada.publish("pay", b"ada's")
+        reader = consume(ada, "pay")
+        assert take(reader, 1) == [b"ada's"]
+        admin("acl add amq.letters write topic:pay")
+        assert take(reader, 1) == [b"x"]
+
+
 def a_topic_is_no_way_around_its_queues_rules():
     with Node() as n:
         admin = Admin(n.start())
@@ -123,6 +154,45 @@ def a_batch_that_cannot_be_read_ends_the_channel():
         assert k.produce("s", 0, struct.pack(">qiibI", 0, len(tail) + 9, -1, 2, crc32c(tail)) + tail) == (0, 1)
         assert take(consume(c, "s"), 1) == [b"good"]
         assert "cannot be read at offset 1 of partition 0" in refusal(c.delivery)
+
+
+def only_committed_transactions_are_delivered():
+    with Node() as n:
+        c = Amqp(n.start().ports["amqp"])
+        c.declare("s", arguments=STREAM)
+        c.confirm_select()
+        brokers = Brokers([n.ports["kafka"]])
+        one, two = Producer(brokers, "one", False), Producer(brokers, "two", False)
+        assert (one.init(), two.init()) == (0, 0)
+        early = consume(Amqp(n.ports["amqp"]), "s")
+        assert (one.send("s", 0, "x"), two.send("s", 0, "a"), two.end(True)) == (0, 0, 0)
+        c.publish("s", b"b")
+        assert confirmed_to(c, 1) == []
+        assert c.declare("s", passive=True)[1] == 0, "all is behind an open transaction"
+        assert (one.end(False), one.send("s", 0, "c"), one.end(True)) == (0, 0, 0)
+        assert (two.send("s", 0, "y"), two.end(False)) == (0, 0)
+        eventually(lambda: c.declare("s", passive=True)[1] == 9)
+        late, last = consume(Amqp(n.ports["amqp"]), "s"), consume(Amqp(n.ports["amqp"]), "s", "last")
+        c.publish("s", b"d")
+        assert take(early, 4) == take(late, 4) == [b"a", b"b", b"c", b"d"]
+        assert take(last, 2) == [b"c", b"d"]
+
+
+def a_compacted_topic_is_read_over_its_gaps_and_needs_keys():
+    with Node(QUICK) as n:
+        k, c = Kafka(n.start().ports["kafka"]), Amqp(n.ports["amqp"])
+        create(k, "s", EAGER)
+        c.declare("s", arguments=STREAM)
+        c.method(1, 50, 20, b"\0\0" + shortstr("s") + shortstr("amq.fanout") + b"\0\0" + longstr(b""))
+        c.expect(50, 21)
+        c.confirm_select()
+        for i, key in enumerate("abbbcc", 1):
+            c.publish(key, b"%d" % i, exchange="amq.fanout")
+            assert confirmed_to(c, i) == []
+        c.publish("s", b"without a key")
+        assert confirmed_to(c, 7) == [7]
+        eventually(lambda: [offset for offset, _, _ in read(k, "s")] == [0, 3, 5])
+        assert take(consume(c, "s"), 3) == [b"1", b"4", b"6"]
 
 
 class Load(threading.Thread):
@@ -210,7 +280,10 @@ if __name__ == "__main__":
     run_tests(
         [
             a_queue_is_no_way_around_its_topics_rules,
+            letters_and_histories_are_no_way_around_them,
             a_topic_is_no_way_around_its_queues_rules,
+            only_committed_transactions_are_delivered,
+            a_compacted_topic_is_read_over_its_gaps_and_needs_keys,
             confirmed_messages_survive_a_kill_and_are_read_from_disk,
             a_batch_that_cannot_be_read_ends_the_channel,
             nothing_is_lost_or_doubled_through_kills_and_handovers,
