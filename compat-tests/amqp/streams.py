@@ -158,7 +158,8 @@ def a_message_comes_back_as_it_was(t):
         ch.queue_bind(s, "amq.topic", s + ".#")
         ch.queue_bind(q, "amq.topic", s + ".#")
         body = bytes(range(256)) * 8192
-        ch.basic_publish("amq.topic", s + ".eu", body, pika.BasicProperties(headers=headers | {"x-stream-offset": 9}, **sent))
+        properties = pika.BasicProperties(headers=headers | {"x-stream-offset": 9}, **sent)
+        ch.basic_publish("amq.topic", s + ".eu", body, properties)
         reader = Reader(ch, s, FIRST)
         assert reader.up_to(body) == [b"", body]
         method, properties, _ = reader.got[1]

@@ -73,8 +73,8 @@ def a_topic_of_any_codec_is_read_as_a_queue(_):
             lines = "".join(f"k{i}:{codec} {i} {'x' * 100}\n" for i in range(50))
             headers = ["-H", "who=ada", "-H", "content-type=text/plain", "-H", f"x-stream-filter-value={codec}"]
             n.kcat("-P", "-t", "log", "-p", "0", "-z", codec, "-K", ":", *headers, stdin=lines)
-        aged = STREAM | {"x-max-age": "1h"}
-        e = raises(exceptions.ChannelClosedByBroker, None, c.channel().queue_declare, "log", durable=True, arguments=aged)
+        aged = {"durable": True, "arguments": STREAM | {"x-max-age": "1h"}}
+        e = raises(exceptions.ChannelClosedByBroker, None, c.channel().queue_declare, "log", **aged)
         contains(e.reply_text, "the topic exists, with settings of its own")
         ch = c.channel()
         same(ch.queue_declare("log", durable=True, arguments=STREAM).method.message_count, 250)
