@@ -156,8 +156,7 @@ static int read_snapshot(struct stream *s, struct producers *ps, struct txn_inde
     return err;
 }
 
-/* The log from producers_end on, into `x`, which readers may be looking at. Below the start is as good as at it,
- * for the producers themselves. */
+/* The log from producers_end on, into `x`, which readers may be looking at. */
 static int read_log(struct stream *s, struct txn_index *x, int64_t hw) REQUIRES(s->mu)
 {
     struct batch_header h;
@@ -170,6 +169,7 @@ static int read_log(struct stream *s, struct txn_index *x, int64_t hw) REQUIRES(
         mutex_lock(&s->txn_mu);
         txn_index_forget_open(x, &s->producers);
         mutex_unlock(&s->txn_mu);
+        producers_note_gap(&s->producers);
         s->producers_end = start;
     }
     if (s->producers_end >= log_end(s->log))
@@ -233,9 +233,9 @@ static int learn(struct stream *s, bool again) NO_THREAD_SAFETY_ANALYSIS
         /* The marker of a transaction that is open here may be purged by now, or while the log is read. */
         purges = log_purges(s->log);
         if (again || news / LOG_NEWS_CUT != s->news_seen / LOG_NEWS_CUT || s->producers_end < log_cleaned(s->log))
-            err = read_again(s, s->known_hw == 0 ? hw : s->known_hw);
+            err = read_again(s, hw);
         else
-            err = read_log(s, &s->txns, s->known_hw);
+            err = read_log(s, &s->txns, hw);
         again = err == 0 && log_purges(s->log) != purges;
         if (again)
             log_defer_purges(s->log);

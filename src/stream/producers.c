@@ -87,6 +87,12 @@ int32_t producer_sequence_add(int32_t first, int32_t n)
     return (int32_t)(((uint32_t)first + (uint32_t)n) & 0x7fffffffu);
 }
 
+/* A batch in front of it waits for its transaction's coordinator, or was turned away for that. */
+static bool overtakes(const struct producer *p, const struct batch_header *h)
+{
+    return h->producer_epoch == p->asked_epoch && h->base_sequence > p->asked_sequence;
+}
+
 int producers_check(const struct producers *ps, const struct batch_header *h,
                     const struct producer_batch **ret_repeated)
 {
@@ -96,7 +102,7 @@ int producers_check(const struct producers *ps, const struct batch_header *h,
     if (p == NULL)
         return 0; /* retention or expiry may have taken what came before */
     if (p->epoch < 0)
-        return h->producer_epoch == p->asked_epoch && h->base_sequence > p->asked_sequence ? ERR_OUT_OF_ORDER : 0;
+        return overtakes(p, h) ? ERR_OUT_OF_ORDER : 0;
     if (h->producer_epoch < p->epoch)
         return ERR_FENCED;
     if (p->txn_first >= 0 && !(h->attributes & BATCH_ATTR_TRANSACTIONAL))
@@ -108,6 +114,8 @@ int producers_check(const struct producers *ps, const struct batch_header *h,
             *ret_repeated = &p->batches[i];
             return ERR_DUPLICATE;
         }
+    if (p->gap && !overtakes(p, h) && (p->count == 0 || h->base_sequence > p->batches[p->count - 1].last_sequence))
+        return 0;
     if (p->count == 0) /* a marker began the epoch */
         return h->base_sequence == 0 ? 0 : ERR_OUT_OF_ORDER;
     return h->base_sequence == producer_sequence_add(p->batches[p->count - 1].last_sequence, 1)
@@ -134,7 +142,15 @@ void producers_note(struct producers *ps, const struct batch_header *h, int64_t 
         .base_offset = h->base_offset,
         .timestamp = h->max_timestamp,
     };
+    p->gap = false;
     p->last_ms = now_ms;
+}
+
+void producers_note_gap(struct producers *ps)
+{
+    for (uint32_t i = 0; i < ps->bucket_count; i++)
+        for (struct producer *p = ps->buckets[i]; p != NULL; p = p->next)
+            p->gap = true;
 }
 
 unsigned producers_expire(struct producers *ps, int64_t before_ms, int64_t now_ms)

@@ -28,6 +28,7 @@ struct producer {
     int16_t epoch; /* -1: nothing of it was appended */
     uint8_t count; /* batches known of this epoch */
     int64_t last_ms; /* when it last appended, by this node's clock; PRODUCER_LOADED: before this node looked, its idle time begins when it is first looked for */
+    bool gap; /* its last batches may have left the log unread: any later sequence will do */
     int64_t txn_first;  /* where its open transaction begins; -1: it has none */
     int64_t decided_ms; /* of its last marker; 0 */
     int32_t coordinator_epoch; /* of that marker; -1 */
@@ -50,6 +51,8 @@ int producers_check(const struct producers *ps, const struct batch_header *h,
                     const struct producer_batch **ret_repeated);
 /* Notes an appended batch (h->base_offset is final). Batches without a producer are ignored. */
 void producers_note(struct producers *ps, const struct batch_header *h, int64_t now_ms);
+/* A part of the log went before it was read. */
+void producers_note_gap(struct producers *ps);
 /* Forgets who last appended before `before_ms`; those that were loaded are taken to have appended at `now_ms`.
  * A producer with an open transaction stays. */
 unsigned producers_expire(struct producers *ps, int64_t before_ms, int64_t now_ms);

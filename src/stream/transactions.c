@@ -42,8 +42,10 @@ static void note_marker(struct producers *ps, struct txn_index *x, const struct 
 
     if (p->txn_first >= 0)
         txn_index_end(x, p->txn_first, offset, m->commit);
-    if (m->producer_epoch != p->epoch)
+    if (m->producer_epoch != p->epoch) {
         p->count = 0;
+        p->gap = p->epoch < 0; /* the marker may be all that is left of this epoch */
+    }
     p->epoch = m->producer_epoch;
     p->txn_first = -1;
     p->asked_epoch = -1;

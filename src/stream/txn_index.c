@@ -140,6 +140,7 @@ void txn_index_encode(const struct txn_index *x, const struct producers *ps, int
             buf_put_be64(out, (uint64_t)p->id);
             buf_put_be64(out, (uint64_t)p->decided_ms);
             buf_put_be32(out, (uint32_t)p->coordinator_epoch);
+            buf_put_u8(out, p->gap);
         }
     put_rows(out, &x->unstable);
     put_rows(out, &x->aborted);
@@ -178,6 +179,7 @@ int txn_index_decode(struct txn_index *x, struct producers *ps, struct slice byt
 
         p->decided_ms = (int64_t)reader_be64(&r);
         p->coordinator_epoch = (int32_t)reader_be32(&r);
+        p->gap = reader_u8(&r) != 0;
     }
     read_rows(&r, &x->unstable);
     read_rows(&r, &x->aborted);

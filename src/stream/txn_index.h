@@ -37,7 +37,7 @@ void txn_index_each_aborted(const struct txn_index *x, int64_t from, int64_t to,
 /* The snapshot of a stream that has met transactions.
  *
  *   be32 "GMTX" | be32 length, the snapshot of producers.h |
- *   be32 n, n x (be64 producer id, be64 decided, be32 coordinator epoch) |
+ *   be32 n, n x (be64 producer id, be64 decided, be32 coordinator epoch, u8 gap) |
  *   unstable, then aborted: be64 n, n x be64 (producer id, first, marker, stable) | be32 CRC32C */
 void txn_index_encode(const struct txn_index *x, const struct producers *ps, int64_t offset, int32_t epoch,
                       struct buf *out);

@@ -48,9 +48,8 @@ static int16_t find_coordinator(int version)
 
 Test(producers, a_transactional_one_gets_an_error_that_its_library_takes_for_final_below_level_3)
 {
+    node_level = 2;
     begin();
-    cr_assert_eq(find_coordinator(2), 0);
-    log_store_set_level(n.logs, 2);
     cr_assert_eq(find_coordinator(2), KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     cr_assert_eq(find_coordinator(4), KAFKA_ERR_UNSUPPORTED_VERSION);
     client_begin(&c, &out, &o, KAFKA_API_INIT_PRODUCER_ID, 1);

@@ -289,5 +289,17 @@ Test(transactions, one_whose_marker_went_unread_does_not_hang)
     cr_assert_eq(log_advance_start(l, 3), 0);
     open_table();
     cr_assert_eq(stream_last_stable(s), log_end(l));
+    sequences[1] = 4; /* its batches in between went, too */
+    write_in(1);
     log_close(l);
+}
+
+Test(transactions, a_producer_of_which_only_a_marker_is_left_goes_on_with_its_sequence)
+{
+    finish(1, true);
+    close_table();
+    open_table();
+    sequences[1] = 57;
+    write_in(1);
+    cr_assert_eq(append(build(1, 0, 60, BATCH_ATTR_TRANSACTIONAL), 1), ERR_OUT_OF_ORDER);
 }
