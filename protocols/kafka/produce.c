@@ -249,6 +249,8 @@ static void look_up_rules(const struct kafka_session *s, const struct produce *p
     part->rules.max_batch_bytes = (uint32_t)kafka_topic_number(cfg, part->t, "max.message.bytes");
     part->rules.log_append_time = part->t->configs.len != 0 && kafka_topic_is_log_append_time(part->t);
     part->rules.timestamp_after_max_ms = kafka_topic_number(cfg, part->t, "message.timestamp.after.max.ms");
+    part->rules.bounds_age = part->t->configs.len != 0 &&
+                             slice_to_i64(topo_topic_config(part->t, "message.timestamp.before.max.ms"), &part->rules.timestamp_before_max_ms);
     part->enough = p->acks != -1 || kafka_enough_in_sync(s, part->t, stream_partition(part->stream));
 }
 

@@ -83,6 +83,8 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
     else if (rules->timestamp_after_max_ms != INT64_MAX && h->max_timestamp > now_ms &&
              h->max_timestamp - now_ms > rules->timestamp_after_max_ms)
         return fault(STREAM_FAULT_TIMESTAMP, "a timestamp is too far in the future", why);
+    else if (rules->bounds_age && h->base_timestamp >= 0 && now_ms - h->base_timestamp > rules->timestamp_before_max_ms)
+        return fault(STREAM_FAULT_TIMESTAMP, "a timestamp is too far in the past", why);
     *why = NULL;
     return STREAM_OK;
 }

@@ -89,6 +89,8 @@ struct stream_rules {
     uint32_t max_batch_bytes;       /* max.message.bytes */
     bool log_append_time;           /* message.timestamp.type */
     int64_t timestamp_after_max_ms; /* message.timestamp.after.max.ms; INT64_MAX: no bound */
+    bool bounds_age;                /* by message.timestamp.before.max.ms: */
+    int64_t timestamp_before_max_ms;
 };
 
 enum stream_fault {

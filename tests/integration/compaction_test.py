@@ -10,11 +10,12 @@ import time
 
 from cluster_kafka_test import KafkaCluster
 from node import Node, eventually, run_tests
-from wire import Kafka, crc32c, unvarint, varint
+from txn_wire import Brokers, Consumer, Producer, ask, fetch, transactional
+from wire import Kafka, batch, crc32c, unvarint, varint
 
 QUICK = "--log.cleaner_interval=20ms"
 EAGER = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
-POLICY_VIOLATION, INVALID_RECORD = 44, 87
+INVALID_TIMESTAMP, POLICY_VIOLATION, INVALID_RECORD = 32, 44, 87
 
 
 def nullable(data):
@@ -96,6 +97,7 @@ def the_last_record_of_each_key_stays():
         put(k, "t", (b"a", b"1"), (b"b", b"1"), producer=(7, 0, 0))
         put(k, "t", (b"a", b"2"), (b"c", b"1"), (b"b", b"2"), zipped=True)
         put(k, "t", (b"a", b"3"), (b"c", None), (b"d", b""))
+        put(k, "t", (b"e", None))  # the log ends in a filler
         want = [(4, b"b", b"2"), (5, b"a", b"3"), (7, b"d", b"")]
         eventually(lambda: read(k, "t") == want)
         assert parse(k.fetch("t", 0, 0, max_bytes=1)[2])[0] == want[:1], "it begins with records"
@@ -127,6 +129,46 @@ def what_a_compacted_topic_refuses():
             assert put(k, topic, (b"a", b"1"), zipped=True) == 0
             k.request(21, 0, struct.pack(">i", 1) + k.string(topic) + struct.pack(">iiqi", 1, 0, 1, 1000))
             assert struct.unpack(">h", k.response()[-2:])[0] == code
+
+
+def records_that_are_too_old_are_refused():
+    with Node() as node:
+        k = Kafka(node.start().ports["kafka"])
+        create(k, "t", {"message.timestamp.before.max.ms": "3600000"})
+        assert k.produce("t", 0, batch([b"old"], timestamp=1000))[0] == INVALID_TIMESTAMP
+        assert k.produce("t", 0, batch([b"new"])) == (0, 0)
+
+
+def aborted_records_go_and_no_purged_marker_is_waited_for():
+    with Node(QUICK) as node:
+        k = Kafka(node.start().ports["kafka"])
+        create(k, "t", {**EAGER, "delete.retention.ms": "0"})
+        brokers = Brokers([node.ports["kafka"]])
+        p = Producer(brokers, "p")
+        assert p.init() == 0
+
+        def send(sequence, *pair):
+            assert p.add("t", 0) == [0]
+            data = transactional(keyed([pair], producer=(p.id, p.epoch, sequence)))
+            values = (p.name, -1, 5000, [("t", [(0, data)])])
+            assert ask(k, 0, 8, "shi[s[iB]]", values, "[s[ihqqq[is]s]]i")[0][0][1][0][1] == 0
+
+        put(k, "t", (b"a", b"plain"))
+        send(0, b"a", b"aborted")
+        assert p.end(False) == 0
+        send(1, b"b", b"committed")
+        assert p.end(True) == 0
+        abort = b"\x08\0\0\0\0"  # the key of its marker
+
+        def is_purged():
+            data = b"".join(fetch(k, "t", 0, offset)[3] for offset in range(5))
+            return b"aborted" not in data and abort + b"\x0c" not in data
+
+        eventually(is_purged)
+        for _ in range(2):
+            assert Consumer("t", 0).read(brokers) == ["plain", "committed"]
+            node.kill()
+            node.start()
 
 
 def kills_in_the_midst_of_passes_lose_no_key():
@@ -212,6 +254,8 @@ if __name__ == "__main__":
         [
             the_last_record_of_each_key_stays,
             what_a_compacted_topic_refuses,
+            records_that_are_too_old_are_refused,
+            aborted_records_go_and_no_purged_marker_is_waited_for,
             kills_in_the_midst_of_passes_lose_no_key,
             replicas_that_were_away_bring_no_deleted_key_back,
             a_new_replica_copies_a_purged_log_once,
