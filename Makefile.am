@@ -16,7 +16,7 @@ check_PROGRAMS =
 TESTS =
 EXTRA_DIST = bootstrap CONTRIBUTING.md ARCHITECTURE.md README.md LICENSE \
 	docs/access.md docs/security.md \
-	docs/cluster.md docs/compatibility.md docs/decisions.md docs/durability.md docs/limits.md docs/moving.md docs/on-disk.md \
+	docs/cluster.md docs/compatibility.md docs/decisions.md docs/durability.md docs/kafka.md docs/limits.md docs/moving.md docs/on-disk.md \
 	docs/performance.md docs/recipes.md docs/replication.md docs/rules.md docs/tls.md
 dist_man_MANS =
 CLEANFILES =

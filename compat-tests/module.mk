@@ -29,6 +29,7 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/resp/own_server.py \
 	%D%/amqp/pika_client.py %D%/amqp/errors.py %D%/amqp/extensions.py %D%/amqp/tools.py \
 	%D%/kafka/kcat.py %D%/kafka/wire.py %D%/kafka/librdkafka_suite %D%/cross/one_node.py %D%/cross/cluster.py \
+	%D%/kafka/tools/run %D%/kafka/tools/Tools.java %D%/kafka/tools/pom.xml \
 	%D%/README.md \
 	%D%/apps/trial.py \
 	%D%/apps/bullmq/run %D%/apps/bullmq/app.js %D%/apps/bullmq/package.json %D%/apps/bullmq/package-lock.json \

@@ -60,12 +60,22 @@ kafka:
   tls_listen: []
   # Address told to clients that came by TLS; empty: the host that others are told, with the TLS port
   tls_advertise: ''
+  # Further addresses of the two lists, each with a name and an address to tell: NAME=LISTEN=ADVERTISE
+  listeners: []
   # Connections at most
   max_connections: 10000
   # Longest request
   max_request_bytes: 100MiB
   # A client that logged in by SASL has to do so again within this time; 0: only when its token expires. Reloadable
   max_reauth: 0
+  # The first rebalance of an empty classic group waits so long for more members
+  group_initial_rebalance_delay: 3s
+  # A member with group.protocol=consumer that is silent for so long is out
+  group_session_timeout: 45s
+  # How often such a member is to report; at most a third of the session
+  group_heartbeat_interval: 5s
+  # Committed offsets go when their group has been empty, or without their topic, so long
+  offsets_retention: 7d
   # Longest record batch of a topic that sets no max.message.bytes. Reloadable, the same on all nodes
   message_max_bytes: 1048588
   # Partitions of a topic created without a count. Reloadable, the same on all nodes

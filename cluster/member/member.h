@@ -81,6 +81,8 @@ int member_nodes(struct member *m, struct member_node_info *ret, unsigned max);
 int member_transfer(struct member *m, uint32_t partition, uint32_t to, uint32_t *ret_to);
 /* Rule 19: partitions (UINT32_MAX: all) without a leader get the live replica with the greatest log; what only others had is lost. Not on a worker. */
 int member_recover(struct member *m, uint32_t partition, uint32_t *ret_recovered, uint32_t *ret_left);
+/* Asks once for a handover to the partition's first replica or, `unclean`, for member_recover, and waits for nothing: the topology shows the outcome. On a worker. */
+void member_elect(struct member *m, uint32_t partition, bool unclean);
 /* What happened, newest last: elections, fencing, in-sync changes, moves. A ring of the last 1,000; after a start, as far back as the topology's log goes. */
 struct member_event {
     int64_t wall_ms;

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "cluster/member/private.h"
 #include "cluster/topology/partition.h"
+#include "cluster/topology/wish.h"
 
 #define ASK_MS 3000
 #define RECOVER_MS 5000
@@ -23,6 +24,7 @@ struct asking {
     uint32_t partition;
     struct buf answer; /* as on the wire */
     int err;
+    bool detached; /* nobody waits: it is freed when it is answered */
     bool done; /* under lock */
     pthread_mutex_t lock;
     pthread_cond_t news;
@@ -30,6 +32,10 @@ struct asking {
 
 static void finish(struct asking *a, int err, struct slice answer)
 {
+    if (a->detached) {
+        mem_free(a);
+        return;
+    }
     CHECK(pthread_mutex_lock(&a->lock) == 0);
     a->err = err;
     buf_put_slice(&a->answer, answer);
@@ -74,7 +80,7 @@ static void ask_here(struct worker *w, struct mail *mail)
     struct buf b = {0};
     int err;
 
-    if (controller == 0) {
+    if (controller == 0 || (a->detached && m->stopping)) {
         finish(a, ERR_NO_LEADER, SLICE_NONE);
         return;
     }
@@ -244,6 +250,50 @@ static struct transfer *transfer_new(struct member *m, uint32_t partition, uint3
     return t;
 }
 
+/* A wish for the partition's replicas gets the same first choice, or the controller would take it back. */
+static int amend_wish(struct member *m, uint32_t partition, uint32_t to)
+{
+    const struct topology *v = topology_pin(m->o.topology);
+    unsigned factor = topo_effective_factor(v, v->replication_factor != 0 ? v->replication_factor : m->plan.replication_factor);
+    struct topology_proposal p = {0};
+    struct topo_wish was, wish = {0};
+    bool wished = topo_wish_get(v, partition, factor, &was);
+    int err;
+
+    topology_unpin(m->o.topology);
+    if (!wished || was.replicas.nodes[0] == to)
+        return 0;
+    if (!topo_set_has(&was.replicas, to))
+        return ERR_INELIGIBLE;
+    wish.origin = was.origin;
+    topo_set_add(&wish.replicas, to);
+    for (unsigned i = 0; i < was.replicas.count; i++)
+        topo_set_add(&wish.replicas, was.replicas.nodes[i]);
+    topo_cmd_wish(&p.command, partition, &wish);
+    err = topology_propose_wait(m->o.topology, &p);
+    buf_fini(&p.command);
+    return err;
+}
+
+void member_elect(struct member *m, uint32_t partition, bool unclean)
+{
+    const struct topo_partition *p = topo_partition_at(topology_view(m->o.topology), partition);
+    struct transfer *t;
+    struct asking *a;
+
+    if (p == NULL || m->o.bus == NULL)
+        return;
+    if (unclean) {
+        a = mem_zalloc(sizeof(*a));
+        *a = (struct asking){.m = m, .question = ASK_RECOVER, .partition = partition, .detached = true, .mail.deliver = ask_here};
+        worker_post(m->o.control, &a->mail);
+    } else if (p->leader != 0 && p->leader != p->members[0]) {
+        t = mem_zalloc(sizeof(*t));
+        *t = (struct transfer){.m = m, .partition = partition, .leader = p->leader, .to = p->members[0], .epoch = p->epoch, .mail.deliver = send_transfer};
+        worker_post(m->o.control, &t->mail);
+    }
+}
+
 int member_transfer(struct member *m, uint32_t partition, uint32_t to, uint32_t *ret_to)
 {
     struct topo_partition_change c;
@@ -253,6 +303,9 @@ int member_transfer(struct member *m, uint32_t partition, uint32_t to, uint32_t 
     while ((err = choose(m, partition, &to, &c)) == 0) {
         struct topology_proposal p = {0};
 
+        err = amend_wish(m, partition, to);
+        if (err != 0)
+            break;
         topo_cmd_partition_change(&p.command, topology_node_id(m->o.topology), &c, 1);
         err = topology_propose_wait(m->o.topology, &p);
         buf_fini(&p.command);

@@ -4,8 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/partition.h"
-
-#define FACTOR_DEFAULT 3
+#include "cluster/topology/wish.h"
 
 const struct plan_options plan_defaults = {
     .failure_timeout_ms = 1500,
@@ -39,6 +38,7 @@ struct work {
     unsigned desired;  /* replicas a partition should have */
     uint32_t *slots;   /* partition -> 1 + its index in out->changes */
     unsigned moving;   /* partitions that have something being added */
+    bool *wished;      /* partitions that are placed by an administrator's wish, and by nothing else */
 };
 
 static const struct plan_node *fact(const struct plan_input *in, uint32_t id)
@@ -112,14 +112,7 @@ static bool settled(const struct work *w, const struct seat *s)
 
 unsigned plan_effective_factor(const struct plan_input *in)
 {
-    struct work w = {.in = in, .v = in->view};
-    unsigned nodes = 0, asked = in->options->replication_factor != 0 ? in->options->replication_factor : FACTOR_DEFAULT;
-
-    topo_each_node(in->view, add_seat, &w);
-    for (unsigned i = 0; i < w.count; i++)
-        nodes += w.seats[i].n->state != TOPO_NODE_JOINING && !topo_node_leaves(w.seats[i].n);
-    mem_free(w.seats);
-    return nodes < asked ? (nodes == 0 ? 1 : nodes) : asked;
+    return topo_effective_factor(in->view, in->options->replication_factor);
 }
 
 /* ---- node states ------------------------------------------------------------------------------------------------------------ */
@@ -511,6 +504,56 @@ static void add_missing(struct work *w, uint32_t index)
     }
 }
 
+/* One that is not wished for goes when the others have the factor in sync without it; a leader after its handover. Those that rule 19 may need stay, as in trim. */
+static void trim_to_wish(struct work *w, struct topo_partition_change *c, const struct topo_replica_set *wish)
+{
+    for (unsigned i = c->replicas.count; i-- > 0 && c->replicas.count > w->desired;) {
+        uint32_t id = c->replicas.nodes[i];
+
+        if (topo_set_has(wish, id) || id == c->leader || topo_set_has(&c->eligible, id) || topo_set_has(&c->last_known, id))
+            continue;
+        if (topo_set_has(&c->insync, id) && c->insync.count <= w->desired)
+            continue;
+        if (seat_of(w, id) != NULL)
+            seat_of(w, id)->load--;
+        topo_set_remove(&c->replicas, id);
+        topo_set_remove(&c->insync, id);
+        topo_change_settle(w->v, c);
+    }
+}
+
+/* Rule 23, reassignments: the wished replicas are added and put first, so that place_leader hands over to them; then the others go. */
+static void follow_wish(struct work *w, uint32_t index)
+{
+    struct topo_partition_change *c;
+    struct topo_replica_set order = {0};
+    struct topo_wish wish;
+
+    if (!topo_wish_get(w->v, index, w->desired, &wish) || current(w, index).leader == 0)
+        return;
+    for (unsigned i = 0; i < wish.replicas.count; i++)
+        if (is_leaving(w, seat_of(w, wish.replicas.nodes[i])))
+            return;
+    w->wished[index] = true;
+    c = touch(w, index);
+    for (unsigned i = c->adding.count; i-- > 0;)
+        if (!topo_set_has(&wish.replicas, c->adding.nodes[i]))
+            drop_adding(w, index, c->adding.nodes[i]);
+    trim_to_wish(w, c, &wish.replicas);
+    for (unsigned i = 0; i < wish.replicas.count; i++) {
+        struct seat *s = seat_of(w, wish.replicas.nodes[i]);
+
+        if (topo_set_has(&c->replicas, s->n->id))
+            topo_set_add(&order, s->n->id);
+        else if (!topo_set_has(&c->adding, s->n->id) && c->replicas.count + c->adding.count < TOPO_REPLICAS_MAX && is_active(s) && s->adding < w->in->options->adding_max)
+            add_replica(w, index, s);
+    }
+    for (unsigned i = 0; i < c->replicas.count; i++)
+        topo_set_add(&order, c->replicas.nodes[i]);
+    c->replicas = order;
+    c->chosen = order.nodes[0];
+}
+
 /* The fittest of the others, at most so unfit (topo_node_unfitness), the first of equals in order of preference. */
 static uint32_t handover_target(const struct work *w, const struct topo_partition_change *c, unsigned at_most)
 {
@@ -600,6 +643,13 @@ static void walk(struct work *w, void (*fn)(struct work *w, uint32_t index))
         fn(w, i);
 }
 
+static void walk_unwished(struct work *w, void (*fn)(struct work *w, uint32_t index))
+{
+    for (uint32_t i = 0; i < w->v->total_partitions; i++)
+        if (!w->wished[i])
+            fn(w, i);
+}
+
 /* Who would go if `low` were added and had caught up, and were it a gain. */
 static struct seat *who_leaves(const struct work *w, struct topo_partition_change c, struct seat *low)
 {
@@ -625,7 +675,7 @@ static bool find_move(const struct work *w, struct seat *low, uint32_t *ret, str
         struct topo_partition_change c = current(w, i);
         struct seat *from;
 
-        if (c.leader == 0 || c.adding.count != 0 || c.replicas.count != w->desired || c.insync.count != c.replicas.count || topo_set_has(&c.replicas, low->n->id))
+        if (w->wished[i] || c.leader == 0 || c.adding.count != 0 || c.replicas.count != w->desired || c.insync.count != c.replicas.count || topo_set_has(&c.replicas, low->n->id))
             continue;
         from = who_leaves(w, c, low);
         if (from != NULL && (*ret_from == NULL || from->load > (*ret_from)->load)) {
@@ -762,17 +812,20 @@ void plan_partitions(const struct plan_input *in, struct plan *ret)
     topo_each_node(w.v, add_seat, &w);
     w.desired = plan_effective_factor(in);
     w.slots = mem_zalloc(w.v->total_partitions * sizeof(w.slots[0]));
+    w.wished = mem_zalloc(w.v->total_partitions * sizeof(w.wished[0]));
     count_loads(&w);
     walk(&w, recover);
     walk(&w, drop_slow);
-    walk(&w, review_adding);
-    walk(&w, trim);
-    walk(&w, discount_surplus);
-    walk(&w, add_missing);
+    walk(&w, follow_wish);
+    walk_unwished(&w, review_adding);
+    walk_unwished(&w, trim);
+    walk_unwished(&w, discount_surplus);
+    walk_unwished(&w, add_missing);
     rebalance(&w);
     spread_preferred(&w);
     walk(&w, place_leader);
     drop_unchanged(&w);
+    mem_free(w.wished);
     mem_free(w.slots);
     mem_free(w.seats);
 }

@@ -136,6 +136,7 @@ void topo_insert_topic(struct topo_state *s, const struct topo_topic *from)
 
     topo_retire_object(s, pmap_put(&s->v.topics, o->name, o, &s->retired.nodes));
     map_put(s, &s->v.topics_by_id, slice_of(o->uuid, 16), o);
+    s->v.topic_changes++;
 }
 
 void topo_insert_node(struct topo_state *s, const struct topo_node *from)

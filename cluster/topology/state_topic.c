@@ -51,6 +51,8 @@ int topo_apply_topic_delete(struct topo_state *s, struct reader *r, struct topo_
     if (o == NULL)
         return ERR_NOT_FOUND;
     tell(s, TOPO_TOPIC_DELETED, o);
+    s->v.topic_changes++;
+    s->v.topic_deletions++;
     topo_map_remove(s, &s->v.topics, o->name);
     topo_map_remove(s, &s->v.topics_by_id, slice_of(o->uuid, 16));
     topo_retire_object(s, (void *)o);

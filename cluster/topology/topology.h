@@ -203,6 +203,8 @@ struct topology {
         topics_by_id, configs;
     struct pmap rules, rules_by_user; /* rule.h */
     uint64_t rights_index; /* is another whenever users, permissions or rules are; not stored */
+    uint64_t topic_changes; /* grows whenever a topic is made, changed or deleted; not stored, so a snapshot sets it back */
+    uint64_t topic_deletions; /* the same for deletions alone */
 };
 
 struct topology_store;

@@ -189,5 +189,8 @@ int kafka_enter_group(struct kafka_session *s, uint32_t operation, struct slice 
 {
     if (kafka_refusal(s, RULE_GROUP, operation, id) != 0)
         return ERR_AUTH;
+    if (id.len != 0 &&
+        memchr(id.data, 0, id.len) != NULL) /* it would be stored as the group before the zero */
+        return ERR_INVALID;
     return kafka_enter_coordinator(s, kafka_group_partition(s, id), g);
 }

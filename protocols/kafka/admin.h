@@ -8,6 +8,7 @@
 
 #define KAFKA_ADMIN_WHY 200
 #define KAFKA_ADMIN_ITEMS_MAX 20000 /* entries of one request; more close the connection */
+#define KAFKA_ADMIN_PARTITIONS_MAX 200000 /* the same of topic partitions */
 
 struct kafka_admin;
 typedef void kafka_admin_fn(struct kafka_session *s, const struct kafka_request *rq, struct kafka_admin *a);

@@ -5,7 +5,7 @@
  * answers administration, so each names itself as the controller.
  *
  * What the topology says can be older than what this node plays (partition_role): redirects go by the topology, refusals by the role. */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/listeners.h"
 
 #include "base/err.h"
 
@@ -35,6 +35,8 @@ bool kafka_endpoint_of_node(const struct kafka_session *s, int32_t node, struct 
         return true;
     }
     n = node <= 0 ? NULL : topo_node_find(kafka_view(s), (uint32_t)node);
+    if (n != NULL && s->listener != NULL)
+        return kafka_listener_endpoint(s, node, ret);
     return n != NULL && topo_node_address(n, conn_is_tls(s->conn) ? TOPO_KAFKA_TLS : TOPO_KAFKA, ret->host, sizeof(ret->host), &ret->port);
 }
 
@@ -111,6 +113,31 @@ struct kafka_leadership kafka_leadership_of(const struct kafka_session *s, uint3
     if (l.leader == kafka_node_id(s) && !partitions_lease_ok(s->front->options.partitions))
         l.leader = -1;
     return l;
+}
+
+struct kafka_replicas kafka_replicas_of(const struct kafka_session *s, const struct kafka_leadership *l)
+{
+    struct kafka_replicas r = {0};
+
+    if (l->record != NULL) {
+        r.all = topo_replicas(l->record);
+        r.insync = topo_insync(l->record);
+    } else if (l->leader >= 0) {
+        (void)topo_set_add(&r.all, (uint32_t)l->leader);
+        r.insync = r.all;
+    }
+    for (unsigned i = 0; i < r.all.count; i++)
+        if (!kafka_node_is_up(s, r.all.nodes[i]))
+            (void)topo_set_add(&r.offline, r.all.nodes[i]);
+    return r;
+}
+
+void kafka_put_nodes(struct kout *o, const char *field, const struct topo_replica_set *set)
+{
+    kout_list(o, field);
+    for (unsigned i = 0; i < set->count; i++)
+        kout_elem_i32(o, (int32_t)set->nodes[i]);
+    kout_list_end(o);
 }
 
 int16_t kafka_leader_code(const struct kafka_session *s, uint32_t partition)
@@ -247,6 +274,8 @@ int16_t kafka_coordinator_code(int err)
         return KAFKA_ERR_NOT_COORDINATOR;
     case ERR_AUTH: /* kafka_enter_group */
         return KAFKA_ERR_GROUP_AUTHORIZATION_FAILED;
+    case ERR_INVALID:
+        return KAFKA_ERR_INVALID_GROUP_ID;
     case ERR_AGAIN: /* it opens */
     case ERR_BUSY:
         return KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS;

@@ -248,36 +248,3 @@ void kafka_config_pairs_put(struct buf *pairs, struct slice name, struct slice v
     buf_fini(pairs);
     *pairs = fresh;
 }
-
-/* ---- the node's --------------------------------------------------------------------------------------- */
-
-bool kafka_node_config(const struct config *cfg, unsigned i, const char **ret_name, int8_t *ret_type,
-                       char ret[KAFKA_CONFIG_TEXT])
-{
-    const struct {
-        const char *name;
-        int8_t type;
-        int64_t value;
-    } own[] = {
-        {"auto.create.topics.enable", TYPE_BOOL, CONFIG_GET(cfg, kafka_auto_create_topics)},
-        {"default.replication.factor", TYPE_INT, CONFIG_GET(cfg, cluster_replication_factor)},
-        {"log.retention.bytes", TYPE_LONG, CONFIG_GET(cfg, log_retention_bytes)},
-        {"log.retention.ms", TYPE_LONG, CONFIG_GET(cfg, log_retention_ms)},
-        {"log.segment.bytes", TYPE_INT, CONFIG_GET(cfg, log_segment_bytes)},
-        {"max.connections", TYPE_INT, CONFIG_GET(cfg, kafka_max_connections)},
-        {"message.max.bytes", TYPE_INT, CONFIG_GET(cfg, kafka_message_max_bytes)},
-        {"min.insync.replicas", TYPE_INT, CONFIG_GET(cfg, cluster_min_insync)},
-        {"num.partitions", TYPE_INT, CONFIG_GET(cfg, kafka_num_partitions)},
-        {"socket.request.max.bytes", TYPE_INT, CONFIG_GET(cfg, kafka_max_request_bytes)},
-    };
-
-    if (i >= ARRAY_LEN(own))
-        return false;
-    *ret_name = own[i].name;
-    *ret_type = own[i].type;
-    if (own[i].type == TYPE_BOOL)
-        snprintf(ret, KAFKA_CONFIG_TEXT, "%s", own[i].value ? "true" : "false");
-    else
-        snprintf(ret, KAFKA_CONFIG_TEXT, "%" PRId64, own[i].value);
-    return true;
-}

@@ -1,5 +1,5 @@
-/* Settings as the Kafka protocol knows them: those of topics (topic_configs.def) and, to read only, the
- * node's. Any thread. */
+/* Settings as the Kafka protocol knows them: those of topics (topic_configs.def).
+ * Any thread. */
 #ifndef GM_KAFKA_CONFIG_TABLE_H
 #define GM_KAFKA_CONFIG_TABLE_H
 
@@ -33,9 +33,5 @@ bool kafka_config_is_list(const struct kafka_config_row *row);
  * value.data == NULL removed. */
 void kafka_config_pairs_put(struct buf *pairs, struct slice name, struct slice value);
 struct slice kafka_config_pairs_get(struct slice pairs, struct slice name);
-
-/* The node's own: name and value, for i from 0 until false. */
-bool kafka_node_config(const struct config *cfg, unsigned i, const char **ret_name, int8_t *ret_type,
-                       char ret[KAFKA_CONFIG_TEXT]);
 
 #endif

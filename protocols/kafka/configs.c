@@ -3,6 +3,7 @@
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 #include "protocols/kafka/config_table.h"
+#include "protocols/kafka/node_configs.h"
 #include "protocols/kafka/turns.h"
 
 #include <stdio.h>
@@ -69,28 +70,24 @@ static void put_topic_setting(struct kafka_session *s, struct describe *d, const
     kout_str(o, "Documentation", d->documentation ? row->help : NULL);
 }
 
-static void put_node_settings(struct kafka_session *s, struct describe *d)
+static void put_node_setting(const struct kafka_node_config *c, void *arg)
 {
-    char text[KAFKA_CONFIG_TEXT];
-    const char *name;
-    int8_t type;
+    struct describe *d = arg;
 
-    for (unsigned i = 0; kafka_node_config(s->front->options.config, i, &name, &type, text); i++) {
-        if (!asked(d, name))
-            continue;
-        kout_item(d->o);
-        kout_str(d->o, "Name", name);
-        kout_str(d->o, "Value", text);
-        kout_bool(d->o, "ReadOnly", true);
-        kout_i8(d->o, "ConfigSource", KAFKA_SOURCE_STATIC);
-        kout_bool(d->o, "IsSensitive", false);
-        kout_array(d->o, "Synonyms");
-        if (d->synonyms)
-            put_synonym(d->o, name, slice_str(text), KAFKA_SOURCE_STATIC);
-        kout_array_end(d->o);
-        kout_i8(d->o, "ConfigType", type);
-        kout_str(d->o, "Documentation", NULL);
-    }
+    if (!asked(d, c->name))
+        return;
+    kout_item(d->o);
+    kout_str(d->o, "Name", c->name);
+    kout_string(d->o, "Value", c->value);
+    kout_bool(d->o, "ReadOnly", true);
+    kout_i8(d->o, "ConfigSource", c->source);
+    kout_bool(d->o, "IsSensitive", false);
+    kout_array(d->o, "Synonyms");
+    if (d->synonyms)
+        put_synonym(d->o, c->name, c->value, c->source);
+    kout_array_end(d->o);
+    kout_i8(d->o, "ConfigType", c->type);
+    kout_str(d->o, "Documentation", NULL);
 }
 
 static bool is_this_node(const struct kafka_session *s, struct slice name)
@@ -147,7 +144,7 @@ static void put_resource(struct kafka_session *s, struct describe *d)
         if (asked(d, kafka_topic_config_row(i)->name))
             put_topic_setting(s, d, t, kafka_topic_config_row(i));
     if (code == 0 && type == RESOURCE_BROKER)
-        put_node_settings(s, d);
+        kafka_each_node_config(s, put_node_setting, d);
     kout_array_end(d->o);
 }
 
@@ -273,6 +270,16 @@ static void alter_finish(struct kafka_session *s, const struct kafka_request *rq
     kafka_reply_end(s, &r);
 }
 
+/* A node has no setting that a client made, so these are done already. Tools delete throttles so. */
+static bool only_deletes(struct kin in)
+{
+    (void)kin_array(&in, "Configs");
+    while (kin_item(&in))
+        if (kin_i8(&in, "ConfigOperation", OP_SET) != OP_DELETE)
+            return false;
+    return true;
+}
+
 static int alter(struct kafka_session *s, struct kafka_request *rq, bool incremental)
 {
     struct kafka_admin *a;
@@ -291,6 +298,8 @@ static int alter(struct kafka_session *s, struct kafka_request *rq, bool increme
         struct buf pairs = {0};
 
         item->code = check_resource(s, MAY_ALTER_CONFIGS, type, name, &t, &why);
+        if (item->code == 0 && t == NULL && incremental && only_deletes(in))
+            continue;
         if (item->code != 0)
             kafka_admin_fail(item, item->code, "%s", why);
         else if (t == NULL)

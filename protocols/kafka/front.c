@@ -1,6 +1,6 @@
 /* The front end's life: made after recovery, its timers on worker 0 (deadlines of groups ten times a second,
  * upkeep), freed when no worker runs. See front.h. */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/listeners.h"
 
 #include "base/check.h"
 #include "base/mem.h"
@@ -50,6 +50,7 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options)
         list_init(&f->scratch[i].sessions);
     rand_secure(&first_session, sizeof(first_session));
     f->next_fetch_session = first_session;
+    kafka_listeners_init(f);
     register_metrics(f);
     return f;
 }
@@ -65,6 +66,7 @@ static void group_tick_timer(struct worker *w, struct io_timer *t)
 
     kafka_groups_tick(f, w);
     kafka_away_tick(f);
+    kafka_listeners_tick(f, w);
 }
 
 void kafka_front_start(struct kafka_front *f)
@@ -93,6 +95,7 @@ void kafka_front_free(struct kafka_front *f)
     mem_free(f->parts);
     mutex_fini(&f->ids_mu);
     kafka_away_fini(f);
+    kafka_listeners_fini(f);
     MAGIC_FINI(f, KAFKA_FRONT_MAGIC);
     mem_free(f);
 }

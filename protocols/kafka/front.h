@@ -27,13 +27,18 @@ struct kafka_front_options {
     struct topology_store *topology;
     struct logins *logins;
     struct log_store *logs;
-    uint32_t group_initial_rebalance_delay_ms; /* members that start together join one generation; Kafka's default is 3000 */
+    uint32_t group_initial_rebalance_delay_ms; /* members that start together join one generation */
     uint32_t farewell_ms; /* Metadata goes on naming a node that was fenced for so long */
+    /* Asks the cluster for an election and waits for nothing (member_elect); on a worker. NULL: there are none. */
+    void (*elect)(void *arg, uint32_t partition, bool unclean);
+    void *elect_arg;
 };
 
 struct kafka_front *kafka_front_new(const struct kafka_front_options *options);
 /* What listener_open takes; the listener's arg is the front. Valid as long as the front. */
 const struct conn_ops *kafka_front_ops(const struct kafka_front *f);
+/* The arg for the listener on this address of the configuration: the front, or what stands for it and a name. */
+void *kafka_front_listener_arg(struct kafka_front *f, const char *address);
 /* Starts the timers (sessions of groups, retention) on worker 0: before workers_start or on worker 0. */
 void kafka_front_start(struct kafka_front *f);
 /* The bus reached another node, or lost it, or waits for its answer: what it leads may soon have another leader. */

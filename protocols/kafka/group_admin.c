@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "stream/group_consumer.h"
 
 /* ---- DescribeGroups ----------------------------------------------------------------------------------- */
 
@@ -30,6 +31,8 @@ static void put_described(struct kout *o, const struct kafka_request *rq, struct
 {
     const char *why = NULL;
 
+    if (g != NULL && g->consumers != NULL) /* ConsumerGroupDescribe tells of it */
+        g = NULL;
     if (code == 0 && g == NULL &&
         rq->version >= 6) { /* KIP-1043; before, a group that is not there was "Dead" */
         code = KAFKA_ERR_GROUP_ID_NOT_FOUND;
@@ -128,9 +131,10 @@ static bool passes(const struct kafka_request *rq, const char *filter, const cha
 static void put_listed(struct group *g, void *arg)
 {
     struct listing *l = arg;
+    const char *state = g->consumers != NULL ? consumers_state_name(g) : group_state_name(g->state);
+    const char *type = g->consumers != NULL ? "consumer" : "classic";
 
-    if (!passes(l->rq, "StatesFilter", group_state_name(g->state)) ||
-        !passes(l->rq, "TypesFilter", "classic"))
+    if (!passes(l->rq, "StatesFilter", state) || !passes(l->rq, "TypesFilter", type))
         return;
     if (!l->sees_all && !kafka_allows(l->s, RULE_GROUP, MAY_DESCRIBE, slice_str(g->id)))
         return;
@@ -139,8 +143,8 @@ static void put_listed(struct group *g, void *arg)
     kout_item(l->o);
     kout_str(l->o, "GroupId", g->id);
     kout_str(l->o, "ProtocolType", g->protocol_type != NULL ? g->protocol_type : "");
-    kout_str(l->o, "GroupState", group_state_name(g->state));
-    kout_str(l->o, "GroupType", "classic");
+    kout_str(l->o, "GroupState", state);
+    kout_str(l->o, "GroupType", type);
 }
 
 int kafka_handle_list_groups(struct kafka_session *s, struct kafka_request *rq)

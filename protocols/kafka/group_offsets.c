@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "stream/group_consumer.h"
 
 #define METADATA_MAX 4096 /* offset.metadata.max.bytes */
 
@@ -115,6 +116,9 @@ struct fetched {
     const struct kafka_request *rq;
     struct kout *o;
     struct slice group;
+    struct slice member; /* from version 9 on, of the consumer protocol; else data NULL ... */
+    int32_t epoch;       /* ... and -1 */
+    int16_t refusal;     /* of that member at that epoch */
     struct kv_ctx *kv;
     struct log_hold *hold; /* what is shown is committed when it is told (rule 14) */
 };
@@ -199,6 +203,15 @@ static void put_all_topics(struct fetched *x)
     mem_free(a.rows);
 }
 
+static int16_t member_code(struct fetched *x, struct partition_guard *g, uint32_t partition)
+{
+    const struct group *group = x->member.len == 0 && x->epoch < 0 ? NULL : kafka_group_get(x->s, g, partition, x->group);
+
+    if (group == NULL || group->consumers == NULL)
+        return 0;
+    return kafka_group_code(consumer_check_epoch(group, x->member, x->epoch));
+}
+
 /* One group's topics, `in` being before the array. 0, KAFKA_RETRY, or an ERR_* of the partition. */
 static int put_group_topics(struct fetched *x, struct kin *in)
 {
@@ -211,6 +224,11 @@ static int put_group_topics(struct fetched *x, struct kin *in)
     if (entered != 0)
         return entered;
     x->kv = &g.kv;
+    x->refusal = member_code(x, &g, partition);
+    if (x->refusal != 0) {
+        (void)kafka_group_leave(x->s->front, &g, partition, NULL);
+        return ERR_FENCED;
+    }
     if (kafka_walk_begin(&w, in, kafka_view(x->s), x->o) < 0)
         put_all_topics(x);
     while (kafka_walk_next(&w))
@@ -240,7 +258,7 @@ static void put_no_offsets(struct fetched *x, struct kin *in, int16_t code)
 
 int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
 {
-    struct fetched x = {.s = s, .rq = rq, .hold = kafka_hold_new(s)};
+    struct fetched x = {.s = s, .rq = rq, .epoch = -1, .hold = kafka_hold_new(s)};
     struct kafka_reply r;
     struct kin in;
     int err = 0;
@@ -268,6 +286,9 @@ int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
     while (kin_item(&in)) {
         kout_item(x.o);
         x.group = kin_string(&in, "GroupId");
+        x.member = kin_string(&in, "MemberId");
+        x.epoch = kin_i32(&in, "MemberEpoch", -1);
+        x.refusal = 0;
         kout_string(x.o, "GroupId", x.group);
         err = put_group_topics(&x, &in);
         if (err == KAFKA_RETRY) { /* nothing was changed: once more from the beginning */
@@ -277,7 +298,7 @@ int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
         }
         if (err != 0)
             put_no_offsets(&x, &in, 0);
-        kout_i16(x.o, "ErrorCode", kafka_coordinator_code(err));
+        kout_i16(x.o, "ErrorCode", x.refusal != 0 ? x.refusal : kafka_coordinator_code(err));
     }
     kout_array_end(x.o);
     kafka_reply_end(s, &r);
@@ -301,8 +322,10 @@ static bool subscribes(struct slice metadata, struct slice topic)
     return false;
 }
 
-static bool group_subscribes(const struct group *g, struct slice topic)
+bool kafka_group_subscribes(const struct group *g, struct slice topic)
 {
+    if (g->consumers != NULL)
+        return consumers_subscribe(g, topic);
     if (g->protocol_type == NULL || strcmp(g->protocol_type, "consumer") != 0)
         return false;
     LIST_FOREACH (n, &g->members)
@@ -329,7 +352,7 @@ static void delete_offsets(struct kafka_session *s, struct partition_guard *g, c
     while (kafka_walk_next(&w)) {
         if (w.first)
             code = kafka_refusal(s, RULE_TOPIC, MAY_READ, w.ref.name);
-        if (w.first && code == 0 && group_subscribes(group, w.ref.name))
+        if (w.first && code == 0 && kafka_group_subscribes(group, w.ref.name))
             code = KAFKA_ERR_GROUP_SUBSCRIBED_TO_TOPIC;
         if (code == 0)
             (void)group_offset_delete(&g->kv, id, w.ref.name, (uint32_t)w.index);

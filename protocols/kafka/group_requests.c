@@ -13,9 +13,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
-
-#define SESSION_TIMEOUT_MIN_MS 6000
-#define SESSION_TIMEOUT_MAX_MS 1800000
+#include "stream/group_consumer.h"
 
 struct kafka_group_wait {
     struct kafka_async async;
@@ -42,6 +40,11 @@ int16_t kafka_group_code(enum group_error err)
         [GROUP_ERR_MEMBER_ID_REQUIRED] = KAFKA_ERR_MEMBER_ID_REQUIRED,
         [GROUP_ERR_NOT_AVAILABLE] = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE,
         [GROUP_ERR_MOVED] = KAFKA_ERR_NOT_COORDINATOR,
+        [GROUP_ERR_FENCED_EPOCH] = KAFKA_ERR_FENCED_MEMBER_EPOCH,
+        [GROUP_ERR_STALE_EPOCH] = KAFKA_ERR_STALE_MEMBER_EPOCH,
+        [GROUP_ERR_UNRELEASED_INSTANCE] = KAFKA_ERR_UNRELEASED_INSTANCE_ID,
+        [GROUP_ERR_OTHER_TYPE] = KAFKA_ERR_GROUP_ID_NOT_FOUND,
+        [GROUP_ERR_FULL] = KAFKA_ERR_GROUP_MAX_SIZE_REACHED,
     };
 
     return codes[err];
@@ -150,9 +153,9 @@ static void put_join(struct kout *o, int16_t code, const struct group *g, const 
 
     kout_i32(o, "ThrottleTimeMs", 0);
     kout_i16(o, "ErrorCode", code);
-    kout_i32(o, "GenerationId", ok ? g->generation : -1);
+    kout_i32(o, "GenerationId", ok ? group_member_generation(g, m) : -1);
     kout_str(o, "ProtocolType", ok ? g->protocol_type : NULL);
-    kout_str(o, "ProtocolName", ok ? g->protocol : NULL);
+    kout_str(o, "ProtocolName", ok ? group_member_protocol(g, m) : NULL);
     kout_str(o, "Leader", ok && g->leader != NULL ? g->leader : "");
     kout_bool(o, "SkipAssignment", ok && m->skip_assignment);
     kout_string(o, "MemberId", member_id);
@@ -176,7 +179,7 @@ static void put_sync(struct kout *o, int16_t code, const struct group *g, const 
     kout_i32(o, "ThrottleTimeMs", 0);
     kout_i16(o, "ErrorCode", code);
     kout_str(o, "ProtocolType", ok ? g->protocol_type : NULL);
-    kout_str(o, "ProtocolName", ok ? g->protocol : NULL);
+    kout_str(o, "ProtocolName", ok ? group_member_protocol(g, m) : NULL);
     kout_bytes(o, "Assignment", ok ? buf_slice(&m->assignment) : SLICE_NONE);
 }
 
@@ -219,8 +222,9 @@ static int leave_and_mail(struct kafka_group_part *part, struct partition_guard 
         struct kafka_group_wait *wait = LIST_ENTRY(n, struct kafka_group_wait, node);
 
         wait->err = err;
-        wait->log = g->wrote ? g->main : NULL;
-        wait->end = g->end;
+        /* Also without a write: the answer may tell what an earlier visit wrote. */
+        wait->log = err == 0 && (g->wrote || wait->error == 0) ? g->main : NULL;
+        wait->end = partition_guard_end(g);
         wait->mark = g->mark;
         worker_post(wait->async.worker, &wait->mail);
     }
@@ -362,7 +366,7 @@ void kafka_groups_fini(struct kafka_front *f)
 
 /* ---- JoinGroup ---------------------------------------------------------------------------------------- */
 
-static void client_host(const struct kafka_session *s, char *text, size_t size)
+void kafka_client_host(const struct kafka_session *s, char *text, size_t size)
 {
     char peer[96], *colon;
 
@@ -438,6 +442,7 @@ static int join_group(struct kafka_session *s, struct kafka_request *rq, struct 
     uint32_t partition = kafka_group_partition(s, q->group);
     struct kafka_group_wait *wait;
     struct partition_guard g;
+    struct group_topics topics;
     struct group *group;
     enum group_error err;
     int entered;
@@ -454,6 +459,8 @@ static int join_group(struct kafka_session *s, struct kafka_request *rq, struct 
     }
     if (group == NULL)
         group = group_add(&s->front->parts[partition].groups, q->group);
+    kafka_group_topics(s, &topics);
+    q->join.topics = &topics;
     q->join.wait = wait = wait_new(s, rq, partition);
     err = group_join(&s->front->parts[partition].groups, group, &q->join, kafka_now_ms(s));
     if (err == GROUP_OK) {
@@ -473,14 +480,14 @@ int kafka_handle_join_group(struct kafka_session *s, struct kafka_request *rq)
     int outcome;
 
     parse_join(rq, &q);
-    client_host(s, host, sizeof(host));
+    kafka_client_host(s, host, sizeof(host));
     q.join.client_host = slice_str(host);
     new_id = make_member_id(q.join.instance, q.join.client_id);
     q.join.new_member_id = slice_str(new_id);
     if (q.group.len == 0)
         outcome = refuse_join(s, rq, KAFKA_ERR_INVALID_GROUP_ID, q.join.member_id);
-    else if (q.join.session_timeout_ms < SESSION_TIMEOUT_MIN_MS ||
-             q.join.session_timeout_ms > SESSION_TIMEOUT_MAX_MS)
+    else if (q.join.session_timeout_ms < KAFKA_SESSION_TIMEOUT_MIN_MS ||
+             q.join.session_timeout_ms > KAFKA_SESSION_TIMEOUT_MAX_MS)
         outcome = refuse_join(s, rq, KAFKA_ERR_INVALID_SESSION_TIMEOUT, q.join.member_id);
     else
         outcome = join_group(s, rq, &q);

@@ -247,6 +247,15 @@ int64_t kin_array(struct kin *in, const char *name)
     return n;
 }
 
+void kin_struct(struct kin *in, const char *name)
+{
+    const struct kafka_field *f = find_field(in, name);
+    bool there = f != NULL && (in->version < f->null_first || (int8_t)reader_u8(&in->r) >= 0);
+
+    CHECK(in->depth + 1 < KAFKA_DEPTH);
+    in->frames[++in->depth] = (struct kin_frame){NULL, f == NULL ? NULL : f->fields, there, f == NULL};
+}
+
 bool kin_item(struct kin *in)
 {
     struct kin_frame *fr = &in->frames[in->depth];
@@ -335,6 +344,11 @@ void kout_i16(struct kout *o, const char *name, int16_t v)
         o->error = v;
         o->error_count++;
     }
+}
+void kout_u16(struct kout *o, const char *name, uint16_t v)
+{
+    if (next_field(o, name, KAFKA_U16, KAFKA_ONE_) != NULL)
+        buf_put_be16(o->b, v);
 }
 void kout_i32(struct kout *o, const char *name, int32_t v)
 {
@@ -475,6 +489,32 @@ void kout_array_null(struct kout *o, const char *name)
     f = next_field(o, name, (enum kafka_type)f->type, KAFKA_ARRAY_);
     if (f != NULL)
         kafka_put_len(o->b, o->version >= f->null_first ? -1 : 0, o->flexible);
+}
+
+void kout_struct(struct kout *o, const char *name)
+{
+    const struct kafka_field *f = next_field(o, name, KAFKA_STRUCT_, KAFKA_ONE_);
+    const struct kafka_field *fields = f == NULL ? NULL : f->fields;
+
+    if (f != NULL && o->version >= f->null_first)
+        buf_put_u8(o->b, 1);
+    CHECK(o->depth + 1 < KAFKA_DEPTH);
+    o->frames[++o->depth] = (struct kout_frame){
+        .next = fields, .all = fields, .mute = f == NULL, .in_item = true, .elem = KAFKA_STRUCT_};
+}
+
+void kout_struct_end(struct kout *o)
+{
+    CHECK(o->depth > 0);
+    if (!o->frames[o->depth].mute)
+        close_struct(o, &o->frames[o->depth]);
+    o->depth--;
+}
+
+void kout_struct_null(struct kout *o, const char *name)
+{
+    if (next_field(o, name, KAFKA_STRUCT_, KAFKA_ONE_) != NULL)
+        buf_put_u8(o->b, 0xff);
 }
 
 void kout_list(struct kout *o, const char *name)

@@ -85,6 +85,7 @@ struct kafka_field {
 #define KAFKA_T_BOOL KAFKA_BOOL
 #define KAFKA_T_I8 KAFKA_I8
 #define KAFKA_T_I16 KAFKA_I16
+#define KAFKA_T_U16 KAFKA_U16
 #define KAFKA_T_I32 KAFKA_I32
 #define KAFKA_T_I64 KAFKA_I64
 #define KAFKA_T_F64 KAFKA_F64
@@ -145,6 +146,8 @@ const uint8_t *kin_uuid(struct kin *in, const char *name);
  * (kin_item(in))` goes through the elements; the false closes it. */
 int64_t kin_array(struct kin *in, const char *name);
 bool kin_item(struct kin *in);
+/* Opens a structure that may be null, as an array of one element or none. */
+void kin_struct(struct kin *in, const char *name);
 /* Opens an array of plain values; returns the count, -1 for null; then that many kin_elem_*. */
 int64_t kin_list(struct kin *in, const char *name);
 int32_t kin_elem_i32(struct kin *in);
@@ -180,6 +183,7 @@ static inline void kout_go_on_in(struct kout *o, struct buf *b)
 void kout_bool(struct kout *o, const char *name, bool v);
 void kout_i8(struct kout *o, const char *name, int8_t v);
 void kout_i16(struct kout *o, const char *name, int16_t v);
+void kout_u16(struct kout *o, const char *name, uint16_t v);
 void kout_i32(struct kout *o, const char *name, int32_t v);
 void kout_i64(struct kout *o, const char *name, int64_t v);
 /* data == NULL writes null where the version allows it, else an empty string. */
@@ -192,6 +196,10 @@ void kout_array(struct kout *o, const char *name);
 void kout_item(struct kout *o);
 void kout_array_end(struct kout *o);
 void kout_array_null(struct kout *o, const char *name); /* null where the version allows it, else empty */
+/* A structure that is no element: kout_struct, its fields, kout_struct_end; or null. */
+void kout_struct(struct kout *o, const char *name);
+void kout_struct_end(struct kout *o);
+void kout_struct_null(struct kout *o, const char *name);
 /* Arrays of plain values. */
 void kout_list(struct kout *o, const char *name);
 void kout_elem_i32(struct kout *o, int32_t v);

@@ -120,40 +120,22 @@ static void put_brokers(struct metadata *m)
     kout_array_end(m->o);
 }
 
-static void put_nodes(struct kout *o, const char *name, const struct topo_replica_set *set)
-{
-    kout_list(o, name);
-    for (unsigned i = 0; i < set->count; i++)
-        kout_elem_i32(o, (int32_t)set->nodes[i]);
-    kout_list_end(o);
-}
-
 /* Leader, epoch and sets of the partition that owns it. */
 static void put_partition(struct metadata *m, const struct topo_topic *t, uint32_t index)
 {
     uint32_t partition = placement_of_topic(t->name, index, m->s->front->partition_count);
     struct kafka_leadership l = kafka_leadership_of(m->s, partition);
-    struct topo_replica_set replicas = {0}, insync = {0}, offline = {0};
+    struct kafka_replicas sets = kafka_replicas_of(m->s, &l);
     struct kout *o = m->o;
 
-    if (l.record != NULL) {
-        replicas = topo_replicas(l.record);
-        insync = topo_insync(l.record);
-    } else if (l.leader >= 0) {
-        (void)topo_set_add(&replicas, (uint32_t)l.leader);
-        insync = replicas;
-    }
-    for (unsigned i = 0; i < replicas.count; i++)
-        if (!kafka_node_is_up(m->s, replicas.nodes[i]))
-            (void)topo_set_add(&offline, replicas.nodes[i]);
     kout_item(o);
     kout_i16(o, "ErrorCode", l.leader < 0 ? KAFKA_ERR_LEADER_NOT_AVAILABLE : 0);
     kout_i32(o, "PartitionIndex", (int32_t)index);
     kout_i32(o, "LeaderId", l.leader);
     kout_i32(o, "LeaderEpoch", l.epoch);
-    put_nodes(o, "ReplicaNodes", &replicas);
-    put_nodes(o, "IsrNodes", &insync);
-    put_nodes(o, "OfflineReplicas", &offline);
+    kafka_put_nodes(o, "ReplicaNodes", &sets.all);
+    kafka_put_nodes(o, "IsrNodes", &sets.insync);
+    kafka_put_nodes(o, "OfflineReplicas", &sets.offline);
 }
 
 static void begin_topic(struct metadata *m, const struct topo_topic *t)

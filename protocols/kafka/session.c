@@ -1,5 +1,6 @@
 /* Sessions: bytes into requests, requests to handlers, and the three ways of answering (session.h). */
 #include "protocols/kafka/access.h"
+#include "protocols/kafka/listeners.h"
 #include "protocols/kafka/remake.h"
 #include "protocols/kafka/turns.h"
 
@@ -460,7 +461,7 @@ static int session_open(struct conn *c)
     struct kafka_session *s = mem_zalloc(sizeof(*s));
 
     MAGIC_INIT(s, KAFKA_SESSION_MAGIC);
-    s->front = conn_listener_arg(c);
+    kafka_listener_enter(s, conn_listener_arg(c));
     MAGIC_CHECK(s->front, KAFKA_FRONT_MAGIC);
     s->conn = c;
     if (kafka_login_begin(s) < 0) {

@@ -35,6 +35,7 @@ struct kafka_access;
 struct kafka_async;
 struct fetch;
 struct fetch_session;
+struct kafka_listener;
 struct kafka_remake;
 struct kafka_turns;
 
@@ -59,6 +60,7 @@ enum kafka_sasl { /* what follows a SaslHandshake */
 struct kafka_session {
     uint32_t magic;
     struct kafka_front *front;           /* borrowed */
+    const struct kafka_listener *listener; /* borrowed: the named one that it came in by; NULL */
     struct conn *conn;                   /* borrowed: ends after the session */
     struct kafka_async *async;           /* what this connection waits for; NULL: nothing */
     struct fetch_session *fetch_session; /* KIP-227, owned; NULL: none */
@@ -123,6 +125,10 @@ struct kafka_front {
     _Atomic int32_t next_fetch_session;
     struct io_timer group_timer, upkeep_timer;
     struct bg_job upkeep_job;
+    struct kafka_listener *listeners; /* owned: the named ones (listeners.h) */
+    struct buf listener_items;        /* the same as the topology is to have them */
+    uint64_t listeners_again_us;      /* on worker 0: when they may be proposed again */
+    uint64_t topic_deletions;         /* in the job: the view's, when groups were last looked through */
     bool upkeep_running;   /* on worker 0 */
     unsigned upkeep_count; /* in the job */
     struct metrics_protocol metrics;
@@ -260,6 +266,12 @@ struct kafka_leadership {
     const struct topo_partition *record; /* NULL: not placed yet, or a node alone */
 };
 struct kafka_leadership kafka_leadership_of(const struct kafka_session *s, uint32_t partition);
+struct kafka_replicas {
+    struct topo_replica_set all, insync, offline;
+};
+struct kafka_replicas kafka_replicas_of(const struct kafka_session *s, const struct kafka_leadership *l);
+void kafka_put_nodes(struct kout *o, const char *field, const struct topo_replica_set *set);
+unsigned kafka_replication_factor(const struct kafka_session *s); /* as it is in force */
 /* KIP-951: the tagged fields of a partition that say who leads it now, and of an answer that say where those nodes are. */
 struct kafka_hints {
     int32_t nodes[8]; /* that were named; what does not fit is looked up by the client */
@@ -301,6 +313,9 @@ bool kafka_is_cut_off(const struct kafka_session *s);
 void kafka_cluster_id_text(const struct kafka_session *s, char ret[23]);
 
 /* ---- groups ------------------------------------------------------------------------------------------- */
+#define KAFKA_SESSION_TIMEOUT_MIN_MS 6000 /* of the classic protocol */
+#define KAFKA_SESSION_TIMEOUT_MAX_MS 1800000
+int64_t kafka_group_heartbeat_ms(const struct kafka_session *s); /* of the consumer protocol */
 int16_t kafka_group_code(enum group_error err);
 uint32_t kafka_group_partition(const struct kafka_session *s, struct slice group);
 /* The group's entry, loaded; NULL when there is none. Inside kafka_enter. */
@@ -311,6 +326,11 @@ struct group *kafka_group_get(struct kafka_session *s, struct partition_guard *g
 int kafka_group_leave(struct kafka_front *f, struct partition_guard *g, uint32_t partition,
                       struct group *group);
 uint64_t kafka_now_ms(const struct kafka_session *s);
+void kafka_client_host(const struct kafka_session *s, char *text, size_t size); /* "/127.0.0.1" */
+void kafka_group_topics(struct kafka_session *s, struct group_topics *ret);     /* under the partition's lock */
+bool kafka_group_subscribes(const struct group *g, struct slice topic);
+/* Offsets that have expired or whose topics are gone, and the groups that have nothing else. Not on a worker. */
+void kafka_groups_forget(struct kafka_front *f, int64_t now_ms);
 extern const struct group_ops kafka_group_ops;
 /* Under the partition's lock: forgets groups that are in memory from a former leadership, and loads all that
  * are stored there. */

@@ -1,4 +1,5 @@
 /* Topics as requests name them, and the streams behind them; this node as clients see it. */
+#include "protocols/kafka/listeners.h"
 #include "protocols/kafka/session.h"
 
 #include <string.h>
@@ -122,6 +123,8 @@ void kafka_endpoint_of(const struct kafka_session *s, struct kafka_endpoint *ret
     char local[128];
     bool here;
 
+    if (s->listener != NULL && kafka_listener_endpoint(s, kafka_node_id(s), ret))
+        return;
     conn_local_text(s->conn, local, sizeof(local));
     here = split(local, ret);
     if (!here)

@@ -10,7 +10,6 @@
 #define RETENTION_EVERY 12                    /* upkeeps: a minute */
 #define OFFSETS_EVERY 120                     /* ten minutes */
 #define PRODUCER_IDLE_MS 86400000             /* producer.id.expiration.ms */
-#define OFFSETS_RETENTION_MS (7 * 86400000ll) /* offsets.retention.minutes */
 
 /* ---- producers ---------------------------------------------------------------------------------------- */
 
@@ -90,62 +89,18 @@ static void retain_all(struct kafka_front *f, int64_t now_ms)
     mem_free(all.rows);
 }
 
-/* ---- forgotten groups --------------------------------------------------------------------------------- */
-
-struct forgotten {
-    struct kafka_group_part *part;
-    struct kv_ctx *kv;
-    int64_t now_ms, newest_commit_ms;
-};
-
-static void newest_commit(struct slice topic, uint32_t index, const struct group_offset *o, void *arg)
-{
-    struct forgotten *x = arg;
-
-    (void)topic;
-    (void)index;
-    x->newest_commit_ms = MAX_OF(x->newest_commit_ms, o->commit_ms);
-}
-
-/* Kafka's rule (KIP-211): a week after a group became empty, or after the last commit of a consumer that only
- * keeps offsets. */
-static void forget_group(struct group *g, void *arg)
-{
-    struct forgotten *x = arg;
-
-    if (g->state != GROUP_EMPTY || !list_empty(&g->pending))
-        return;
-    if (g->empty_since_ms < 0) { /* in memory only: asked for, never joined */
-        group_remove(&x->part->groups, g);
-        return;
-    }
-    x->newest_commit_ms = g->empty_since_ms;
-    group_offset_each(x->kv, slice_str(g->id), newest_commit, x);
-    if (x->newest_commit_ms > x->now_ms - OFFSETS_RETENTION_MS)
-        return;
-    group_erase(x->kv, slice_str(g->id));
-    group_remove(&x->part->groups, g);
-}
-
-static void forget_groups(struct kafka_front *f, int64_t now_ms)
-{
-    for (uint32_t i = 0; i < f->partition_count; i++) {
-        struct partition *p = partitions_get(f->options.partitions, i);
-        struct partition_guard g;
-        struct forgotten x = {.part = &f->parts[i], .kv = &g.kv, .now_ms = now_ms};
-
-        if (partition_state(p) != PARTITION_OPEN)
-            continue;
-        partition_enter_background(p, KV_DB_INTERNAL, &g);
-        if (partition_role(p) == PARTITION_LEADER) { /* else they are their coordinator's to forget */
-            kafka_groups_load_all(f, &g, i, clock_mono_us() / 1000);
-            groups_each(&x.part->groups, forget_group, &x);
-        }
-        (void)kafka_group_leave(f, &g, i, NULL);
-    }
-}
-
 /* ---- running ------------------------------------------------------------------------------------------ */
+
+/* Also after a topic was deleted, and every time when offsets are kept for less than the period. */
+static bool groups_are_due(struct kafka_front *f)
+{
+    uint64_t was = f->topic_deletions;
+
+    f->topic_deletions = topology_pin(f->options.topology)->topic_deletions;
+    topology_unpin(f->options.topology);
+    return f->topic_deletions != was || f->upkeep_count % OFFSETS_EVERY == 0 ||
+           CONFIG_GET(f->options.config, kafka_offsets_retention_ms) < OFFSETS_EVERY * 5000;
+}
 
 static void upkeep_run(struct bg_job *job)
 {
@@ -156,8 +111,8 @@ static void upkeep_run(struct bg_job *job)
     f->upkeep_count++;
     if (f->upkeep_count % RETENTION_EVERY == 0)
         retain_all(f, now_ms);
-    if (f->upkeep_count % OFFSETS_EVERY == 0)
-        forget_groups(f, now_ms);
+    if (groups_are_due(f))
+        kafka_groups_forget(f, now_ms);
 }
 
 static void upkeep_done(struct bg_job *job)

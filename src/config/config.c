@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "config/internal.h"
+#include "config/listeners.h"
 
 /* Held over a change and what follows from it, so that two changes are taken over in their order; taken before any other lock. */
 static struct mutex apply_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
@@ -287,6 +288,20 @@ static void check_seeds(struct check *c)
         config_error(c->errors, &c->count, where, "cluster.seeds is set, so cluster.listen must not be empty");
 }
 
+static void check_listeners(struct check *c)
+{
+    char where[4200];
+
+    where_of(c->cfg, "kafka.listeners", where, sizeof(where));
+    for (unsigned i = 0; i < c->cfg->kafka_listeners.count; i++) {
+        struct config_listener l;
+        const char *why = config_listener_at(c->cfg, i, &l);
+
+        if (why != NULL)
+            config_error(c->errors, &c->count, where, "kafka.listeners cannot take \"%s\": %s", c->cfg->kafka_listeners.items[i], why);
+    }
+}
+
 static void check_needs(struct check *c, const char *full, const char *needed)
 {
     char where[4200];
@@ -331,6 +346,7 @@ static int config_check(const struct config *cfg, struct buf *errors)
                      (long long)cfg->cluster_replication_factor);
     }
     check_seeds(&c);
+    check_listeners(&c);
     return c.count == 0 ? 0 : ERR_INVALID;
 }
 

@@ -231,6 +231,8 @@ static int check_item(const struct option *o, char **item, struct buf *why)
 
     if (text[0] == '\0')
         return invalid(why, "has an empty entry");
+    if (o->offset == offsetof(struct config, kafka_listeners))
+        return 0; /* no addresses: config_listener_at holds them against the other options */
     if (strncmp(text, "unix:~", 6) == 0) {
         char *path = expand_home(text + 5, why), *whole;
 

@@ -166,7 +166,8 @@ static int open_listeners(struct server *s, const char *protocol, const struct c
 {
     for (unsigned i = 0; i < plain->count + secure->count; i++) {
         bool tls = i >= plain->count;
-        int err = open_listener(s, protocol, tls, tls ? secure->items[i - plain->count] : plain->items[i], ops, arg, max, refuse);
+        const char *address = tls ? secure->items[i - plain->count] : plain->items[i];
+        int err = open_listener(s, protocol, tls, address, ops, arg == s->kafka ? kafka_front_listener_arg(s->kafka, address) : arg, max, refuse);
 
         if (err < 0)
             return err;
@@ -201,6 +202,14 @@ static int open_resp(struct server *s)
     if (err == 0 && s->config->resp_tls_listen.count > 0)
         resp_front_set_port(s->resp, true, listener_port(s->listeners[1 + s->config->resp_listen.count].listener));
     return err;
+}
+
+static void elect(void *arg, uint32_t partition, bool unclean)
+{
+    struct server *s = arg;
+
+    if (__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
+        member_elect(s->member, partition, unclean);
 }
 
 static int open_kafka_and_amqp(struct server *s)
@@ -572,8 +581,10 @@ static int open_fronts(struct server *s)
         .logins = s->logins,
         .config = s->config,
         .logs = s->logs,
-        .group_initial_rebalance_delay_ms = 250,
+        .group_initial_rebalance_delay_ms = (uint32_t)CONFIG_GET(s->config, kafka_group_initial_rebalance_delay_ms),
         .farewell_ms = 10000,
+        .elect = elect,
+        .elect_arg = s,
     };
     struct amqp_front_options amqp = {
         .workers = s->workers,

@@ -1,5 +1,5 @@
 /* Groups: the table, heartbeats, syncs, leaving and deadlines. Joining is in group_join.c. */
-#include "stream/group_priv.h"
+#include "stream/group_consumer_priv.h"
 
 #include "base/check.h"
 #include "base/hash.h"
@@ -32,6 +32,7 @@ static void group_free(struct group *g)
 {
     struct list *n;
 
+    consumers_end(g);
     while ((n = list_pop_front(&g->members)) != NULL)
         group_member_free(LIST_ENTRY(n, struct group_member, node));
     while ((n = list_pop_front(&g->pending)) != NULL)
@@ -205,6 +206,16 @@ struct slice group_member_metadata(const struct group *g, const struct group_mem
     return slice_str("");
 }
 
+int32_t group_member_generation(const struct group *g, const struct group_member *m)
+{
+    return m->consumer != NULL ? m->consumer->epoch : g->generation;
+}
+
+const char *group_member_protocol(const struct group *g, const struct group_member *m)
+{
+    return m->consumer != NULL ? m->protocols[0].name : g->protocol;
+}
+
 bool group_is_leader(const struct group *g, const struct group_member *m)
 {
     return g->leader != NULL && strcmp(g->leader, m->id) == 0;
@@ -311,6 +322,8 @@ enum group_error group_sync(struct groups *gs, struct group *g, const struct gro
 
     if (err != GROUP_OK)
         return err;
+    if (g->consumers != NULL)
+        return migrant_sync(gs, g, m, y, now_ms);
     if (y->generation != g->generation)
         return GROUP_ERR_ILLEGAL_GENERATION;
     if (y->protocol_type.data != NULL &&
@@ -354,6 +367,8 @@ enum group_error group_heartbeat(struct groups *gs, struct group *g, struct slic
     (void)gs;
     if (err != GROUP_OK)
         return err;
+    if (g->consumers != NULL)
+        return migrant_heartbeat(g, m, generation, now_ms);
     if (generation != g->generation)
         return GROUP_ERR_ILLEGAL_GENERATION;
     if (g->state == GROUP_EMPTY)
@@ -391,7 +406,12 @@ enum group_error group_leave(struct groups *gs, struct group *g, struct slice me
         if (m == NULL)
             return GROUP_ERR_UNKNOWN_MEMBER;
     }
-    group_member_drop(gs, g, m, now_ms);
+    if (g->consumers != NULL) {
+        consumer_remove(g, m);
+        consumers_settle(gs, g, now_ms);
+    } else {
+        group_member_drop(gs, g, m, now_ms);
+    }
     return GROUP_OK;
 }
 
@@ -407,6 +427,8 @@ enum group_error group_may_commit(struct groups *gs, struct group *g, struct sli
     if (generation < 0 &&
         g->state == GROUP_EMPTY) /* an administrator, or a consumer that only keeps its offsets here */
         return GROUP_OK;
+    if (g->consumers != NULL)
+        return consumer_check_epoch(g, member_id, generation);
     err = group_check_member(g, member_id, instance, &m);
     if (err != GROUP_OK)
         return err;
@@ -468,10 +490,10 @@ static void drop_lost_pending(struct groups *gs, struct group *g, uint64_t now_m
 /* Those that never sent SyncGroup are out, and the rest rebalances. */
 static void sync_phase_is_over(struct groups *gs, struct group *g, uint64_t now_ms)
 {
-    bool again = true;
+    bool again = g->state == GROUP_COMPLETING || g->state == GROUP_STABLE;
 
     g->sync_deadline_ms = 0;
-    while (again && (g->state == GROUP_COMPLETING || g->state == GROUP_STABLE)) {
+    while (again) {
         again = false;
         LIST_FOREACH (n, &g->members) {
             struct group_member *m = LIST_ENTRY(n, struct group_member, node);
@@ -487,6 +509,10 @@ static void sync_phase_is_over(struct groups *gs, struct group *g, uint64_t now_
 
 void group_tick(struct groups *gs, struct group *g, uint64_t now_ms)
 {
+    if (g->consumers != NULL) {
+        consumers_tick(gs, g, now_ms);
+        return;
+    }
     drop_lost_pending(gs, g, now_ms);
     drop_lost_members(gs, g, now_ms);
     if (g->state == GROUP_PREPARING && now_ms >= g->join_deadline_ms)
@@ -509,6 +535,8 @@ uint64_t group_deadline(const struct group *g)
         if ((m->join_wait == NULL && m->sync_wait == NULL) ||
             (m->is_new && m->join_wait != NULL && g->state == GROUP_PREPARING))
             at = MIN_OF(at, m->deadline_ms);
+        if (m->consumer != NULL && m->consumer->rebalance_deadline_ms != 0)
+            at = MIN_OF(at, m->consumer->rebalance_deadline_ms);
     }
     LIST_FOREACH (n, &g->pending)
         at = MIN_OF(at, LIST_ENTRY(n, struct group_pending, node)->deadline_ms);

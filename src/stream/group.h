@@ -38,6 +38,12 @@ enum group_error {
     GROUP_ERR_MEMBER_ID_REQUIRED,
     GROUP_ERR_NOT_AVAILABLE, /* Dead: ask for the coordinator again */
     GROUP_ERR_MOVED,         /* another node coordinates it now */
+    /* of the consumer protocol (group_consumer.h) */
+    GROUP_ERR_FENCED_EPOCH,
+    GROUP_ERR_STALE_EPOCH,
+    GROUP_ERR_UNRELEASED_INSTANCE,
+    GROUP_ERR_OTHER_TYPE, /* a classic group that cannot be migrated */
+    GROUP_ERR_FULL,
 };
 
 struct group_protocol {
@@ -59,6 +65,7 @@ struct group_member {
     uint64_t deadline_ms;        /* session */
     void *join_wait, *sync_wait; /* the front end's, given back through group_ops */
     bool skip_assignment;        /* KIP-814: of the answer being given */
+    struct consumer *consumer;   /* owned: in a group of the consumer protocol; else NULL */
 };
 
 struct group_pending { /* a member id handed out and not used yet (KIP-394) */
@@ -68,6 +75,7 @@ struct group_pending { /* a member id handed out and not used yet (KIP-394) */
 };
 
 struct group;
+struct group_topics;
 struct group_ops {
     /* Answers a JoinGroup: on success the member and the group's generation, protocol, leader are as they
      * stand; m is NULL when the member is gone. */
@@ -94,6 +102,8 @@ struct group {
     uint64_t sync_deadline_ms; /* Completing: members that have not synced by then are dropped; 0 otherwise */
     int64_t empty_since_ms;    /* wall clock, for offset retention; -1 while it has members */
     bool changed; /* generation, members or assignment must be stored: the owner does and clears it */
+    struct consumers *consumers; /* owned: it is of the consumer protocol (group_consumer.h); NULL: classic */
+    bool converted;              /* the store may have it as of the other type */
 };
 
 struct groups {
@@ -117,6 +127,9 @@ struct group_member *group_member_find(const struct group *g, struct slice id);
 struct group_member *group_static_member(const struct group *g, struct slice instance);
 /* The chosen protocol's metadata of a member; empty when it has none. */
 struct slice group_member_metadata(const struct group *g, const struct group_member *m);
+/* What a JoinGroup or SyncGroup of this member is answered with. */
+int32_t group_member_generation(const struct group *g, const struct group_member *m);
+const char *group_member_protocol(const struct group *g, const struct group_member *m);
 bool group_is_leader(const struct group *g, const struct group_member *m);
 
 /* ---- requests ----------------------------------------------------------------------------------------- */
@@ -131,6 +144,7 @@ struct group_join {
     unsigned protocol_count;
     bool id_required;         /* JoinGroup 4 and newer: a new dynamic member is told its id first */
     bool may_skip_assignment; /* JoinGroup 9 and newer */
+    const struct group_topics *topics; /* for a group of the consumer protocol */
     void *wait;
 };
 /* GROUP_OK: `wait` is or will be answered through ops->joined. Otherwise wait is the caller's again. With

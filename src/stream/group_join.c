@@ -1,6 +1,6 @@
 /* Joining a group, and the rebalance that follows. Comments name the rules of KIP-62, KIP-134 (initial
  * delay), KIP-345 (static members), KIP-394 and KIP-814. */
-#include "stream/group_priv.h"
+#include "stream/group_consumer_priv.h"
 
 #include "base/check.h"
 #include "base/mem.h"
@@ -20,14 +20,14 @@ static bool all_have_protocol(const struct group *g, const char *name, const str
     LIST_FOREACH (n, &g->members) {
         const struct group_member *m = LIST_ENTRY(n, struct group_member, node);
 
-        if (m != but && !member_has_protocol(m, name))
+        if (m != but && (m->consumer == NULL || consumer_is_classic(m)) && !member_has_protocol(m, name))
             return false;
     }
     return true;
 }
 
 /* A member fits when its type is the group's and one of its protocols is known to all the others. */
-static bool fits(const struct group *g, const struct group_join *j, const struct group_member *but)
+bool group_fits(const struct group *g, const struct group_join *j, const struct group_member *but)
 {
     bool others = false;
 
@@ -50,14 +50,14 @@ static bool fits(const struct group *g, const struct group_join *j, const struct
     return false;
 }
 
-static void set_protocols(struct group_member *m, const struct group_join *j)
+void group_member_set_protocols(struct group_member *m, const struct group_join *j)
 {
     for (unsigned i = 0; i < m->protocol_count; i++) {
         mem_free(m->protocols[i].name);
         buf_fini(&m->protocols[i].metadata);
     }
     mem_free(m->protocols);
-    m->protocols = mem_calloc(j->protocol_count, sizeof(*m->protocols));
+    m->protocols = mem_calloc((size_t)j->protocol_count + 1, sizeof(*m->protocols));
     m->protocol_count = j->protocol_count;
     for (unsigned i = 0; i < j->protocol_count; i++) {
         m->protocols[i].name = mem_strdup_slice(j->names[i]);
@@ -282,7 +282,7 @@ static void add_and_rebalance(struct groups *gs, struct group *g, struct slice i
     m->rebalance_timeout_ms = j->rebalance_timeout_ms;
     m->session_timeout_ms = j->session_timeout_ms;
     m->is_new = true;
-    set_protocols(m, j);
+    group_member_set_protocols(m, j);
     if (g->member_count == 0)
         group_set_text(&g->protocol_type, j->protocol_type);
     list_push_back(&g->members, &m->node);
@@ -300,7 +300,7 @@ static void add_and_rebalance(struct groups *gs, struct group *g, struct slice i
 static void update_and_rebalance(struct groups *gs, struct group *g, struct group_member *m,
                                  const struct group_join *j, uint64_t now_ms)
 {
-    set_protocols(m, j);
+    group_member_set_protocols(m, j);
     if (g->member_count == 1)
         group_set_text(&g->protocol_type, j->protocol_type);
     m->rebalance_timeout_ms = j->rebalance_timeout_ms;
@@ -338,7 +338,7 @@ static void replace_static_member(struct groups *gs, struct group *g, struct gro
 
         m->protocols = NULL;
         m->protocol_count = 0;
-        set_protocols(m, j);
+        group_member_set_protocols(m, j);
         chosen = select_protocol(g);
         keep = chosen != NULL && g->protocol != NULL && strcmp(chosen, g->protocol) == 0;
         for (unsigned i = 0; i < former_count; i++) {
@@ -374,7 +374,7 @@ static enum group_error join_new(struct groups *gs, struct group *g, const struc
 {
     struct group_member *m = j->instance.data == NULL ? NULL : group_static_member(g, j->instance);
 
-    if (!fits(g, j, m))
+    if (!group_fits(g, j, m))
         return GROUP_ERR_INCONSISTENT_PROTOCOL;
     if (m != NULL) {
         replace_static_member(gs, g, m, j, now_ms);
@@ -403,7 +403,7 @@ static enum group_error join_known(struct groups *gs, struct group *g, const str
 
         if (j->instance.data != NULL || !slice_eq(slice_str(p->id), j->member_id))
             continue;
-        if (!fits(g, j, NULL))
+        if (!group_fits(g, j, NULL))
             return GROUP_ERR_INCONSISTENT_PROTOCOL;
         list_remove(&p->node);
         add_and_rebalance(gs, g, j->member_id, j, now_ms);
@@ -413,7 +413,7 @@ static enum group_error join_known(struct groups *gs, struct group *g, const str
     err = group_check_member(g, j->member_id, j->instance, &m);
     if (err != GROUP_OK)
         return err;
-    if (!fits(g, j, m))
+    if (!group_fits(g, j, m))
         return GROUP_ERR_INCONSISTENT_PROTOCOL;
     switch (g->state) {
     case GROUP_PREPARING:
@@ -442,5 +442,11 @@ enum group_error group_join(struct groups *gs, struct group *g, const struct gro
 {
     if (g->state == GROUP_DEAD)
         return GROUP_ERR_NOT_AVAILABLE;
+    if (g->consumers != NULL && g->member_count != 0)
+        return migrant_join(gs, g, j, now_ms);
+    if (g->consumers != NULL) { /* an empty group is of the type of its next member */
+        consumers_end(g);
+        g->converted = g->changed = true;
+    }
     return j->member_id.len == 0 ? join_new(gs, g, j, now_ms) : join_known(gs, g, j, now_ms);
 }

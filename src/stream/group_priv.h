@@ -17,6 +17,13 @@ void group_try_complete_join(struct groups *gs, struct group *g, uint64_t now_ms
 void group_complete_join(struct groups *gs, struct group *g, uint64_t now_ms);
 enum group_error group_check_member(struct group *g, struct slice member_id, struct slice instance,
                                     struct group_member **ret);
+bool group_fits(const struct group *g, const struct group_join *j, const struct group_member *but);
+void group_member_set_protocols(struct group_member *m, const struct group_join *j);
+/* Pieces of the store's codec; a member that is decoded is added to the group. */
+void group_put_text(struct buf *out, const char *s);
+char *group_read_text(struct reader *r);
+void group_member_encode(const struct group_member *m, struct buf *out);
+struct group_member *group_member_decode(struct group *g, struct reader *r);
 void group_set_text(char **at, struct slice s); /* data NULL: NULL */
 
 #endif

@@ -5,13 +5,13 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "stream/group_priv.h"
+#include "stream/group_consumer_priv.h"
 
 #define GROUP_FORMAT 1
 
 /* ---- the group's own state ---------------------------------------------------------------------------- */
 
-static void put_text(struct buf *out, const char *s)
+void group_put_text(struct buf *out, const char *s)
 {
     size_t n = s == NULL ? 0 : strlen(s);
 
@@ -19,7 +19,7 @@ static void put_text(struct buf *out, const char *s)
     buf_put(out, s, n);
 }
 
-static char *read_text(struct reader *r)
+char *group_read_text(struct reader *r)
 {
     uint64_t n = reader_uvarint(r);
     struct slice s;
@@ -34,31 +34,33 @@ static char *read_text(struct reader *r)
     return mem_strdup_slice(s);
 }
 
+void group_member_encode(const struct group_member *m, struct buf *out)
+{
+    group_put_text(out, m->id);
+    group_put_text(out, m->instance);
+    group_put_text(out, m->client_id);
+    group_put_text(out, m->client_host);
+    buf_put_uvarint(out, (uint32_t)m->rebalance_timeout_ms);
+    buf_put_uvarint(out, (uint32_t)m->session_timeout_ms);
+    buf_put_uvarint(out, m->protocol_count);
+    for (unsigned i = 0; i < m->protocol_count; i++) {
+        group_put_text(out, m->protocols[i].name);
+        buf_put_lslice(out, buf_slice(&m->protocols[i].metadata));
+    }
+    buf_put_lslice(out, buf_slice(&m->assignment));
+}
+
 void group_encode(const struct group *g, struct buf *out)
 {
     buf_put_u8(out, GROUP_FORMAT);
     buf_put_be32(out, (uint32_t)g->generation);
-    put_text(out, g->protocol_type);
-    put_text(out, g->protocol);
-    put_text(out, g->leader);
+    group_put_text(out, g->protocol_type);
+    group_put_text(out, g->protocol);
+    group_put_text(out, g->leader);
     buf_put_varint(out, g->empty_since_ms);
     buf_put_uvarint(out, g->member_count);
-    LIST_FOREACH (n, &g->members) {
-        const struct group_member *m = LIST_ENTRY(n, struct group_member, node);
-
-        put_text(out, m->id);
-        put_text(out, m->instance);
-        put_text(out, m->client_id);
-        put_text(out, m->client_host);
-        buf_put_uvarint(out, (uint32_t)m->rebalance_timeout_ms);
-        buf_put_uvarint(out, (uint32_t)m->session_timeout_ms);
-        buf_put_uvarint(out, m->protocol_count);
-        for (unsigned i = 0; i < m->protocol_count; i++) {
-            put_text(out, m->protocols[i].name);
-            buf_put_lslice(out, buf_slice(&m->protocols[i].metadata));
-        }
-        buf_put_lslice(out, buf_slice(&m->assignment));
-    }
+    LIST_FOREACH (n, &g->members)
+        group_member_encode(LIST_ENTRY(n, struct group_member, node), out);
 }
 
 static char *text_or_empty(char *s)
@@ -66,15 +68,15 @@ static char *text_or_empty(char *s)
     return s != NULL ? s : mem_strdup("");
 }
 
-static void decode_member(struct group *g, struct reader *r)
+struct group_member *group_member_decode(struct group *g, struct reader *r)
 {
     struct group_member *m = mem_zalloc(sizeof(*m));
     uint64_t n;
 
-    m->id = text_or_empty(read_text(r));
-    m->instance = read_text(r);
-    m->client_id = text_or_empty(read_text(r));
-    m->client_host = text_or_empty(read_text(r));
+    m->id = text_or_empty(group_read_text(r));
+    m->instance = group_read_text(r);
+    m->client_id = text_or_empty(group_read_text(r));
+    m->client_host = text_or_empty(group_read_text(r));
     m->rebalance_timeout_ms = (int32_t)reader_uvarint(r);
     m->session_timeout_ms = (int32_t)reader_uvarint(r);
     n = reader_uvarint(r);
@@ -84,13 +86,14 @@ static void decode_member(struct group *g, struct reader *r)
     }
     m->protocols = mem_calloc((size_t)n + 1, sizeof(*m->protocols));
     for (; m->protocol_count < n && !r->bad; m->protocol_count++) {
-        m->protocols[m->protocol_count].name = text_or_empty(read_text(r));
+        m->protocols[m->protocol_count].name = text_or_empty(group_read_text(r));
         buf_put_slice(&m->protocols[m->protocol_count].metadata, reader_lslice(r));
     }
     buf_put_slice(&m->assignment, reader_lslice(r));
     m->synced = true;
     list_push_back(&g->members, &m->node);
     g->member_count++;
+    return m;
 }
 
 int group_decode(struct group *g, struct slice bytes)
@@ -101,12 +104,12 @@ int group_decode(struct group *g, struct slice bytes)
     if (reader_u8(&r) != GROUP_FORMAT)
         return ERR_CORRUPT;
     g->generation = (int32_t)reader_be32(&r);
-    g->protocol_type = read_text(&r);
-    g->protocol = read_text(&r);
-    g->leader = read_text(&r);
+    g->protocol_type = group_read_text(&r);
+    g->protocol = group_read_text(&r);
+    g->leader = group_read_text(&r);
     g->empty_since_ms = reader_varint(&r);
     for (n = reader_uvarint(&r); n > 0 && !r.bad; n--)
-        decode_member(g, &r);
+        (void)group_member_decode(g, &r);
     if (r.bad || reader_left(&r) != 0)
         return ERR_CORRUPT;
     g->state = g->member_count == 0 ? GROUP_EMPTY : GROUP_STABLE;
@@ -143,19 +146,18 @@ static void key_fini(struct group_key *k)
     mem_free(k->large);
 }
 
-static struct group *load_stored(struct kv_ctx *c, struct groups *gs, struct slice id, struct slice stored,
-                                 uint64_t now_ms)
+static struct group *load_stored(struct kv_ctx *c, struct groups *gs, struct slice id, struct slice key,
+                                 struct slice stored, uint64_t now_ms)
 {
     struct group *g = group_add(gs, id);
 
-    (void)c;
-    if (stored.data != NULL &&
-        group_decode(g, stored) !=
+    if ((stored.data != NULL ? group_decode(g, stored) : consumers_load(c, key, g, now_ms)) !=
             0) { /* a bug or damage the log's checksums did not see: its offsets still stand */
         diag_error("a consumer group's state cannot be read; its members must join again", "group=\"%s\"",
                    g->id);
         group_remove(gs, g);
         g = group_add(gs, id);
+        g->converted = true;
     }
     LIST_FOREACH (n, &g->members)
         group_session_restart(LIST_ENTRY(n, struct group_member, node), now_ms);
@@ -176,7 +178,7 @@ struct group *group_load(struct kv_ctx *c, struct groups *gs, struct slice id, u
     if (err == 0)
         copy = stored;
     if (err == 0 || kv_key_type(c, k.key) == KV_HASH)
-        g = load_stored(c, gs, id, copy, now_ms);
+        g = load_stored(c, gs, id, k.key, copy, now_ms);
     key_fini(&k);
     return g;
 }
@@ -220,9 +222,18 @@ void group_save(struct kv_ctx *c, struct group *g, int64_t wall_ms)
         g->empty_since_ms = -1;
     else if (g->empty_since_ms < 0)
         g->empty_since_ms = wall_ms;
+    key_of(&k, slice_str(g->id));
+    if (g->converted)
+        group_erase_state(c, k.key);
+    g->converted = false;
+    if (g->consumers != NULL) {
+        consumers_save(c, k.key, g);
+        key_fini(&k);
+        return;
+    }
     group_encode(g, &bytes);
     pair[1] = buf_slice(&bytes);
-    if (kv_hash_set(c, key_of(&k, slice_str(g->id)), pair, 1, &added) == ERR_TOO_LARGE) {
+    if (kv_hash_set(c, k.key, pair, 1, &added) == ERR_TOO_LARGE) {
         /* An earlier generation must not stay: the next coordinator would wait for its members. */
         (void)kv_hash_del(c, k.key, &pair[0], 1, &added);
         DIAG_EVERY(DIAG_WARN, "a consumer group is too large to be kept; behind a failover its members join again",

@@ -1,4 +1,7 @@
 noinst_LIBRARIES += libstream.a
 libstream_a_SOURCES = \
 	%D%/append.c %D%/group.c %D%/group.h %D%/group_join.c %D%/group_priv.h %D%/group_store.c %D%/group_store.h \
+	%D%/group_assign.c %D%/group_assign.h %D%/group_consumer.c %D%/group_consumer.h %D%/group_consumer_priv.h \
+	%D%/group_consumer_store.c %D%/group_migrate.c %D%/group_shares.c %D%/group_subscription.c %D%/group_target.c \
+	%D%/pattern.c %D%/pattern.h \
 	%D%/offsets.c %D%/producers.c %D%/producers.h %D%/stream.h %D%/stream_priv.h %D%/table.c

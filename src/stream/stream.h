@@ -68,6 +68,8 @@ void stream_table_admit(struct stream_table *t, uint32_t partition, bool appends
 void stream_table_close_partition(struct stream_table *t, uint32_t partition);
 /* Calls fn for every open stream, holding a reference meanwhile. */
 void stream_table_each(struct stream_table *t, void (*fn)(struct stream *s, void *arg), void *arg);
+/* The size of its log, open or not; 0 when there is none. Background threads. */
+uint64_t stream_bytes(struct stream_table *t, const struct stream_place *place);
 uint64_t stream_table_count(struct stream_table *t);
 
 bool stream_is_closed(const struct stream *s);

@@ -3,6 +3,9 @@
  */
 #include "stream/stream_priv.h"
 
+#include <dirent.h>
+#include <sys/stat.h>
+
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -158,10 +161,44 @@ static void let_go(struct stream *s)
     stream_destroy(s);
 }
 
+static char *dir_of(const struct stream_place *place)
+{
+    return mem_printf("p-%04u/topic/%.*s-%u", place->partition, (int)place->topic.len,
+                      (const char *)place->topic.data, place->index);
+}
+
+uint64_t stream_bytes(struct stream_table *t, const struct stream_place *place)
+{
+    struct stream *s = stream_find(t, place->topic_id, place->index);
+    uint64_t bytes = 0;
+    char *dir, *path;
+    DIR *files;
+
+    if (s != NULL) {
+        bytes = log_bytes(s->log);
+        stream_unref(s);
+        return bytes;
+    }
+    dir = dir_of(place);
+    path = mem_printf("%s/%s", t->data_dir, dir);
+    files = opendir(path);
+    for (struct dirent *e; files != NULL && (e = readdir(files)) != NULL;) {
+        const char *dot = strrchr(e->d_name, '.');
+        struct stat st;
+
+        if (dot != NULL && strcmp(dot, ".log") == 0 && fstatat(dirfd(files), e->d_name, &st, 0) == 0)
+            bytes += (uint64_t)st.st_size;
+    }
+    if (files != NULL)
+        closedir(files);
+    mem_free(path);
+    mem_free(dir);
+    return bytes;
+}
+
 static int open_log(struct stream_table *t, const struct stream_place *place, bool to_delete, struct log **ret)
 {
-    char *dir = mem_printf("p-%04u/topic/%.*s-%u", place->partition, (int)place->topic.len,
-                           (const char *)place->topic.data, place->index);
+    char *dir = dir_of(place);
     struct log_options lo = {
         .kind = LOG_TOPIC,
         .dir = dir,

@@ -307,7 +307,8 @@ class Cluster:
     def write_config(self, **changes):
         """gomsg.yaml, the same for every node."""
         self.config.update(changes)
-        settings = {"cluster.secret": "the rig's", "cluster.seeds": self.seeds, "security.allow_unauthenticated": True}
+        settings = {"cluster.secret": "the rig's", "cluster.seeds": self.seeds, "security.allow_unauthenticated": True,
+                    "kafka.group_initial_rebalance_delay": "250ms"}
         if not self.loopback:
             settings.update({p + ".listen": ["0.0.0.0:%d" % self.ports[p]] for p in PORTS if p != "cluster" or self.seeds})
         if not self.seeds:

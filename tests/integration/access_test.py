@@ -12,6 +12,7 @@ from pathlib import Path
 
 from access_wire import NULL, REFUSALS, Admin, Client, Rabbit, compact, i8, i64, pack, redis, unpack
 from cluster_form_test import Cluster
+from kafka_flexible import ask, describe_group, describe_partitions, heartbeat
 from node import BUILD, Node, eventually, run_tests
 from wire import AmqpClosed, Resp, RespError, batch, longstr, shortstr
 
@@ -70,6 +71,11 @@ MATRIX = {
         ("describe", lambda k: k.code(23, 2, "iisi", [(T, [(0, -1, 0)])])),
         ("describe", lambda k: k.code(9, 1, "isiiqs", "open", [(T, [0])])),
         ("describe", lambda k: 0 if k.ask(9, 2, "i", "kept", -1) == [1] else 29),
+        ("describe", lambda k: describe_partitions(k, [T])[0][0][0]),
+        ("describe", lambda k: 0 if T in [t[1] for t in describe_partitions(k, [])[0]] else 29),
+        ("describe", lambda k: heartbeat(k, "named", "a", names=[T])[0]),
+        ("describe", lambda k: 0 if heartbeat(k, os.urandom(8).hex(), "a", regex=T)[2] else 29),
+        ("describe", lambda k: describe_group(k, "shown")[0]),
         ("create", lambda k: create(k, "m.new")),
         ("create describe", lambda k: k.topics(["m.auto"], create=True)[0]["m.auto"][0]),
         ("delete", lambda k: k.code(21, 0, "iisiiq", [(T, [(0, i64(0))])], 5000)),
@@ -85,6 +91,8 @@ MATRIX = {
         ("read", lambda k: k.code(12, 0, "", G, 1, "nobody")),
         ("read", lambda k: k.code(13, 0, "", G, "nobody")),
         ("read", lambda k: k.code(14, 0, "", G, 1, "nobody", [])),
+        ("read", lambda k: heartbeat(k, G, "nobody", 1)[0]),
+        ("describe", lambda k: describe_group(k, G)[0]),
         ("describe", lambda k: k.code(10, 1, "i", G, i8(0))),
         ("describe", lambda k: k.code(9, 1, "isiiqs", G, [("open", [0])])),
         ("describe", lambda k: k.code(9, 2, "i", G, -1) if k.ask(9, 2, "i", G, -1) == [0] else 0),
@@ -98,6 +106,12 @@ MATRIX = {
         ("describe", lambda k: k.code(29, 1, "i", i8(1), NULL, i8(1), NULL, NULL, i8(1, 1))),
         ("describe", lambda k: k.code(50, 0, "bi", b"\0\0\0")),
         ("describe", lambda k: 0 if k.ask(60, 0, "bihccibicicbi", b"\0\1\0")[-1] else 31),
+        ("describe", lambda k: ask(k, 35, 4, "ih", [])[1]),
+        ("describe", lambda k: ask(k, 46, 0, "ih", 0, None)[1]),
+        ("describe", lambda k: ask(k, 55, 0, "h", [])[0]),
+        ("alter", lambda k: ask(k, 43, 2, "ih", i8(0), [], 0)[1]),
+        ("alter", lambda k: ask(k, 45, 0, "ih", 0, [])[1]),
+        ("describe-configs", lambda k: ask(k, 74, 1, "ih", [])[1]),
         ("alter", lambda k: k.create_acls((TOPIC, "closed", LITERAL, "User:x", "*", READ, ALLOW))[0]),
         ("alter", lambda k: k.delete_acls(TOPIC, "none") or 0),
         ("alter", lambda k: k.code(51, 0, "bibc", b"\0\2", compact("none"), b"\1\0\1\0")),
@@ -208,13 +222,15 @@ def check_kind(node, admin, kind):
 
 def every_request_goes_by_the_rules():
     assert set(MATRIX) == {kind for kind, operations in KINDS.items() if operations}
-    with Node("--security.trust_loopback=false", "--cluster.total_partitions=2").start() as node:
+    options = "--security.trust_loopback=false", "--cluster.total_partitions=2", "--kafka.group_session_timeout=30m"
+    with Node(*options).start() as node:
         admin, asked = Admin(node), set()
         admin.user("root", "administrator")
         admin("vhost add v root")
         root, rabbit = Client(node, "root"), Rabbit(node, "root", "v")
         assert (root.create_topic(T, 1), root.create_topic("open", 1)) == (0, 0)
         assert (commit(root, "kept", T), commit(root, "open", "open"), commit(root, G, "open")) == (0, 0, 0)
+        assert heartbeat(root, "shown", "a", names=[T])[0] == 0
         rabbit.declare("m.q")
         rabbit.declare_exchange("m.x")
         for kind in sorted(MATRIX, key=lambda k: k == "cluster"):

@@ -22,6 +22,8 @@ class KafkaCluster(Cluster):
     """Ports of the fronts are known once they listen; a restart keeps them."""
 
     def form(self, order=None):
+        for m in self.members:
+            m.args.append("--kafka.group_initial_rebalance_delay=250ms")
         super().form(order)
         self.learn()
         eventually(lambda: len(self.metadata()["brokers"]) == len(self.members), timeout=20)

@@ -35,6 +35,8 @@ integration_tests = \
 	%D%/ctl_test.py \
 	%D%/access_test.py \
 	%D%/audit_test.py \
+	%D%/kafka_admin_test.py \
+	%D%/kafka_group_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/redis_data_test.py \
 	%D%/resp_server_test.py \
@@ -43,4 +45,4 @@ integration_tests = \
 	%D%/resp_test.py
 TESTS += $(integration_tests)
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
-EXTRA_DIST += %D%/access_wire.py
+EXTRA_DIST += %D%/access_wire.py %D%/kafka_flexible.py

@@ -51,12 +51,15 @@ static void make_fields(const struct kafka_field *fields, int version, bool flex
 static void make_value(const struct kafka_field *f, int version, bool flexible, bool nullable, struct rand *r,
                        struct buf *b, bool tags)
 {
-    static const size_t sizes[] = {[KAFKA_BOOL] = 1, [KAFKA_I8] = 1,  [KAFKA_I16] = 2,
+    static const size_t sizes[] = {[KAFKA_BOOL] = 1, [KAFKA_I8] = 1,  [KAFKA_I16] = 2, [KAFKA_U16] = 2,
                                    [KAFKA_I32] = 4,  [KAFKA_I64] = 8, [KAFKA_UUID] = 16};
     int64_t n = (int64_t)rand_below(r, rand_below(r, 20) == 0 ? 300 : 8);
 
     if (f->type == KAFKA_STRUCT_) {
-        make_fields(f->fields, version, flexible, r, b, tags);
+        if (nullable)
+            buf_put_u8(b, n % 2 ? 1 : 0xff);
+        if (!nullable || n % 2)
+            make_fields(f->fields, version, flexible, r, b, tags);
         return;
     }
     if (f->type == KAFKA_BOOL) {
@@ -174,6 +177,20 @@ static void copy_fields(const struct kafka_field *fields, int version, struct ki
             break;
         case KAFKA_I16:
             kout_i16(out, f->name, kin_i16(in, f->name, 0));
+            break;
+        case KAFKA_U16:
+            kout_u16(out, f->name, (uint16_t)kin_i16(in, f->name, 0));
+            break;
+        case KAFKA_STRUCT_:
+            kin_struct(in, f->name);
+            if (!kin_item(in)) {
+                kout_struct_null(out, f->name);
+                break;
+            }
+            kout_struct(out, f->name);
+            copy_fields(f->fields, version, in, out);
+            kout_struct_end(out);
+            cr_assert_not(kin_item(in));
             break;
         case KAFKA_I32:
             kout_i32(out, f->name, kin_i32(in, f->name, 0));

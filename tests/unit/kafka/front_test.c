@@ -215,6 +215,8 @@ static void plain_fields(const struct kafka_field *fields, int version, bool fle
             continue;
         if (f->arity == KAFKA_ARRAY_)
             kafka_put_len(b, 0, flexible);
+        else if (f->type == KAFKA_STRUCT_)
+            buf_put_u8(b, 0xff);
         else if (f->type == KAFKA_STRING)
             kafka_put_string(b, S("x"), flexible);
         else if (f->type == KAFKA_BYTES || f->type == KAFKA_RECORDS)
@@ -281,6 +283,8 @@ static void random_fields(const struct kafka_field *fields, int version, bool fl
         }
         for (; count > 0; count--) {
             if (f->type == KAFKA_STRUCT_) {
+                if (f->arity == KAFKA_ONE_)
+                    buf_put_u8(b, 1); /* not null */
                 random_fields(f->fields, version, flexible, r, b);
             } else if (f->type == KAFKA_STRING) {
                 kafka_put_string(b, S(words[rand_below(r, sizeof(words) / sizeof(words[0]))]), flexible);

@@ -1,0 +1,119 @@
+// Kafka's tools and consumers in one JVM. Reads a command a line, its words separated by tabs, and
+// answers with what it printed and then a line "=== CODE".
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.lang.reflect.InvocationTargetException;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.SubscriptionPattern;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.utils.Exit;
+
+public class Tools {
+    static final Map<TopicPartition, String> owners = new ConcurrentHashMap<>();
+    static final Map<String, Member> members = new ConcurrentHashMap<>();
+    static volatile String wrong = "";
+
+    static class Ended extends Error {
+        final int code;
+
+        Ended(int code) {
+            this.code = code;
+        }
+    }
+
+    static class Member extends Thread implements ConsumerRebalanceListener {
+        final String[] words; // start, name, servers, group, protocol, topic or ^pattern
+        volatile boolean stop;
+
+        Member(String[] words) {
+            this.words = words;
+            setDaemon(true);
+        }
+
+        public void onPartitionsAssigned(Collection<TopicPartition> partitions) {
+            for (TopicPartition p : partitions) {
+                if (owners.put(p, words[1]) != null) {
+                    wrong += p + " has two members\n";
+                }
+            }
+        }
+
+        public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+            partitions.forEach(owners::remove);
+        }
+
+        public void run() {
+            Map<String, Object> config = new java.util.HashMap<>(Map.of("bootstrap.servers", words[2], "group.id", words[3],
+                    "group.protocol", words[4], "client.id", words[1], "auto.offset.reset", "earliest"));
+            if (words[4].equals("classic")) {
+                config.put("heartbeat.interval.ms", "300");
+            }
+            try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+                if (words[5].startsWith("^")) {
+                    consumer.subscribe(new SubscriptionPattern(words[5]), this);
+                } else {
+                    consumer.subscribe(List.of(words[5]), this);
+                }
+                while (!stop) {
+                    if (!consumer.poll(Duration.ofMillis(200)).isEmpty()) {
+                        consumer.commitAsync();
+                    }
+                }
+            } catch (RuntimeException e) {
+                wrong += e + "\n";
+            }
+        }
+    }
+
+    static int run(String[] words) throws Exception {
+        switch (words[0]) {
+            case "start" -> {
+                members.put(words[1], new Member(words));
+                members.get(words[1]).start();
+            }
+            case "stop" -> {
+                members.get(words[1]).stop = true;
+                members.remove(words[1]).join();
+            }
+            case "owners" -> {
+                System.out.println(wrong + String.join(" ", owners.values()));
+                return wrong.isEmpty() ? 0 : 1;
+            }
+            default -> {
+                try {
+                    var main = Class.forName((words[0].startsWith("kafka.") ? "" : "org.apache.kafka.tools.") + words[0]).getMethod("main", String[].class);
+                    main.invoke(null, (Object) Arrays.copyOfRange(words, 1, words.length));
+                } catch (InvocationTargetException e) {
+                    if (e.getCause() instanceof Ended ended) {
+                        return ended.code;
+                    }
+                    e.getCause().printStackTrace();
+                    return 1;
+                }
+            }
+        }
+        return 0;
+    }
+
+    public static void main(String[] args) throws Exception {
+        Exit.setExitProcedure((code, message) -> {
+            if (code != 0) { // with 0 a tool is at its end anyway
+                throw new Ended(code);
+            }
+        });
+        System.setErr(System.out);
+        BufferedReader in = new BufferedReader(new InputStreamReader(System.in));
+        for (String line; (line = in.readLine()) != null;) {
+            System.out.println("\n=== " + run(line.split("\t")));
+        }
+        Runtime.getRuntime().halt(0);
+    }
+}

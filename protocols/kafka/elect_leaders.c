@@ -1,0 +1,216 @@
+/* ElectLeaders 0-2. A leader is that of the partition that owns the topic partition, so an election
+ * moves all that the partition has (rule 23). A preferred election is a planned handover to the first
+ * replica; an unclean one gives a partition without a leader the live replica with the greatest log
+ * (rule 19). The cluster is asked again and again until the topology shows the outcome. */
+#include "protocols/kafka/access.h"
+#include "protocols/kafka/admin.h"
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/mem.h"
+
+enum { ELECT_PREFERRED, ELECT_UNCLEAN };
+enum { LOOK_MS = 50, ASK_EVERY_LOOKS = 10, WAIT_MAX_MS = 60000 };
+enum { NOT_NAMED = -2, RUNNING = -3 }; /* instead of a code */
+
+struct elections {
+    struct kafka_async async;
+    struct io_timer timer;
+    int8_t type;
+    int16_t refusal;
+    uint64_t until_us;
+    unsigned looks;
+    int16_t codes[]; /* of each partition */
+};
+
+static int16_t cannot_code(const struct elections *e)
+{
+    return e->type == ELECT_UNCLEAN ? KAFKA_ERR_ELIGIBLE_LEADERS_NOT_AVAILABLE
+                                    : KAFKA_ERR_PREFERRED_LEADER_NOT_AVAILABLE;
+}
+
+/* 0: it has the leader that the election is for. */
+static int16_t standing(const struct kafka_session *s, const struct elections *e, uint32_t partition)
+{
+    struct kafka_leadership l = kafka_leadership_of(s, partition);
+    struct kafka_replicas sets = kafka_replicas_of(s, &l);
+
+    if (l.leader >= 0 && (e->type == ELECT_UNCLEAN || (uint32_t)l.leader == sets.all.nodes[0]))
+        return 0;
+    if (l.record == NULL || s->front->options.elect == NULL)
+        return cannot_code(e);
+    if (e->type == ELECT_UNCLEAN)
+        return sets.offline.count < sets.all.count ? RUNNING : cannot_code(e);
+    return l.leader >= 0 && topo_set_has(&sets.insync, sets.all.nodes[0]) &&
+                   !topo_set_has(&sets.offline, sets.all.nodes[0])
+               ? RUNNING
+               : cannot_code(e);
+}
+
+static int16_t *code_of(const struct kafka_session *s, struct elections *e, const struct topo_topic *t,
+                        uint32_t index)
+{
+    return t == NULL || index >= t->partitions
+               ? NULL
+               : &e->codes[placement_of_topic(t->name, index, s->front->partition_count)];
+}
+
+static void put_result(struct kout *o, uint32_t index, int16_t code)
+{
+    kout_item(o);
+    kout_i32(o, "PartitionId", (int32_t)index);
+    kout_i16(o, "ErrorCode", code);
+    kout_str(o, "ErrorMessage", code == 0 ? NULL : kafka_error_text(code));
+}
+
+/* For a request that names no topics: those that needed no election are left out, as in Kafka. */
+static void put_all(const struct kafka_session *s, struct elections *e, struct kout *o)
+{
+    const struct topology *v = kafka_view(s);
+
+    for (const struct topo_topic *t = topo_topic_after(v, SLICE_LIT("")); t != NULL;
+         t = topo_topic_after(v, t->name)) {
+        kout_item(o);
+        kout_string(o, "Topic", t->name);
+        kout_array(o, "PartitionResult");
+        for (uint32_t i = 0; i < t->partitions; i++) {
+            int16_t code = *code_of(s, e, t, i);
+
+            if (code != KAFKA_ERR_ELECTION_NOT_NEEDED && code != NOT_NAMED)
+                put_result(o, i, code);
+        }
+        kout_array_end(o);
+    }
+}
+
+static void answer(struct kafka_session *s, struct elections *e)
+{
+    const struct kafka_request *rq = &e->async.rq;
+    struct kafka_reply r;
+    struct kout *o = kafka_reply_begin(s, rq, &r);
+    struct kin in;
+
+    kout_i32(o, "ThrottleTimeMs", 0);
+    kout_i16(o, "ErrorCode", e->refusal);
+    kout_array(o, "ReplicaElectionResults");
+    kin_init(&in, rq->api->request, rq->version, rq->body);
+    if (kin_array(&in, "TopicPartitions") < 0 && e->refusal == 0)
+        put_all(s, e, o);
+    while (kin_item(&in)) {
+        struct slice name = kin_string(&in, "Topic");
+        const struct topo_topic *t = topo_topic_find(kafka_view(s), name);
+
+        kout_item(o);
+        kout_string(o, "Topic", name);
+        kout_array(o, "PartitionResult");
+        for (int64_t n = kin_list(&in, "Partitions"); n > 0; n--) {
+            uint32_t index = (uint32_t)kin_elem_i32(&in);
+            const int16_t *code = code_of(s, e, t, index);
+
+            put_result(o, index,
+                       e->refusal != 0                      ? e->refusal
+                       : code == NULL || *code == NOT_NAMED ? KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION
+                                                            : *code);
+        }
+        kout_array_end(o);
+    }
+    kout_array_end(o);
+    kafka_reply_end(s, &r);
+}
+
+/* True: it was answered and is freed. */
+static bool go_on(struct elections *e)
+{
+    struct kafka_session *s = e->async.session;
+    const struct kafka_front_options *options = &s->front->options;
+    bool late = e->looks != 0 && worker_now_us(e->async.worker) >= e->until_us, running = false;
+
+    for (uint32_t i = 0; i < s->front->partition_count; i++) {
+        if (e->codes[i] != RUNNING)
+            continue;
+        e->codes[i] = standing(s, e, i);
+        if (e->codes[i] == 0 && e->looks == 0)
+            e->codes[i] = KAFKA_ERR_ELECTION_NOT_NEEDED;
+        if (e->codes[i] == RUNNING && late)
+            e->codes[i] = KAFKA_ERR_REQUEST_TIMED_OUT;
+        if (e->codes[i] == RUNNING && e->looks % ASK_EVERY_LOOKS == 0)
+            options->elect(options->elect_arg, i, e->type == ELECT_UNCLEAN);
+        running = running || e->codes[i] == RUNNING;
+    }
+    e->looks++;
+    if (running)
+        return false;
+    io_timer_stop(e->async.worker, &e->timer);
+    answer(s, e);
+    kafka_async_end(&e->async);
+    mem_free(e);
+    return true;
+}
+
+static void look(struct worker *w, struct io_timer *t)
+{
+    (void)w;
+    (void)go_on(CONTAINER_OF(t, struct elections, timer));
+}
+
+static void gone(struct kafka_async *a)
+{
+    struct elections *e = CONTAINER_OF(a, struct elections, async);
+
+    io_timer_stop(a->worker, &e->timer);
+    kafka_async_end(a);
+    mem_free(e);
+}
+
+/* Marks the partitions that own what the request names. False: it names too many. */
+static bool name_partitions(const struct kafka_session *s, struct elections *e, struct kin *in)
+{
+    const struct topology *v = kafka_view(s);
+    bool all = kin_array(in, "TopicPartitions") < 0;
+    int64_t named = 0;
+
+    for (const struct topo_topic *t = topo_topic_after(v, SLICE_LIT("")); all && e->refusal == 0 && t != NULL;
+         t = topo_topic_after(v, t->name))
+        for (uint32_t i = 0; i < t->partitions; i++)
+            *code_of(s, e, t, i) = RUNNING;
+    while (kin_item(in)) {
+        const struct topo_topic *t = topo_topic_find(v, kin_string(in, "Topic"));
+
+        for (int64_t n = kin_list(in, "Partitions"); n > 0; n--) {
+            int16_t *code = code_of(s, e, t, (uint32_t)kin_elem_i32(in));
+
+            if (++named > KAFKA_ADMIN_PARTITIONS_MAX)
+                return false;
+            if (code != NULL && e->refusal == 0)
+                *code = RUNNING;
+        }
+    }
+    return true;
+}
+
+int kafka_handle_elect_leaders(struct kafka_session *s, struct kafka_request *rq)
+{
+    struct elections *e = mem_zalloc(sizeof(*e) + s->front->partition_count * sizeof(e->codes[0]));
+    int32_t timeout_ms;
+    struct kin in;
+
+    for (uint32_t i = 0; i < s->front->partition_count; i++)
+        e->codes[i] = NOT_NAMED;
+    kin_init(&in, rq->api->request, rq->version, rq->body);
+    e->type = kin_i8(&in, "ElectionType", ELECT_PREFERRED);
+    e->refusal = kafka_cluster_refusal(s, MAY_ALTER);
+    if (e->refusal == 0 && e->type != ELECT_PREFERRED && e->type != ELECT_UNCLEAN)
+        e->refusal = KAFKA_ERR_INVALID_REQUEST;
+    if (!name_partitions(s, e, &in)) {
+        mem_free(e);
+        return ERR_TOO_LARGE;
+    }
+    timeout_ms = kin_i32(&in, "TimeoutMs", 0);
+    e->until_us = worker_now_us(s->conn->worker) +
+                  1000ull * (uint32_t)(timeout_ms < 0 ? 0 : MIN_OF(timeout_ms, WAIT_MAX_MS));
+    kafka_async_begin(&e->async, s, rq, true);
+    e->async.gone = gone;
+    io_timer_init(&e->timer, look);
+    io_timer_start(s->conn->worker, &e->timer, LOOK_MS, LOOK_MS);
+    return go_on(e) ? KAFKA_DONE : KAFKA_WAIT;
+}

@@ -1,0 +1,92 @@
+/* What groups forget by themselves: offsets of topics that are gone, offsets that have expired
+ * (KIP-211, KIP-496), and with its last offset a group that has no members. On a background thread. */
+#include "protocols/kafka/session.h"
+
+#include "base/check.h"
+#include "base/clock.h"
+
+struct sweep {
+    struct kafka_front *f;
+    struct kafka_group_part *part;
+    struct kv_ctx *kv;
+    int64_t expired_ms; /* what is as old as this has expired */
+    /* of the group in hand */
+    const struct topology *view;
+    const struct group *g;
+    struct buf doomed; /* lslice topic, be32 index */
+    size_t kept;
+};
+
+static bool has_expired(const struct sweep *x, struct slice topic, const struct group_offset *o)
+{
+    const struct group *g = x->g;
+
+    if (o->commit_ms > x->expired_ms)
+        return false;
+    if (g->state == GROUP_EMPTY) /* without a type it never had members, and only keeps offsets */
+        return g->protocol_type == NULL || g->empty_since_ms <= x->expired_ms;
+    return g->state == GROUP_STABLE && g->protocol_type != NULL &&
+           strcmp(g->protocol_type, "consumer") == 0 && !kafka_group_subscribes(g, topic);
+}
+
+static void judge_offset(struct slice topic, uint32_t index, const struct group_offset *o, void *arg)
+{
+    struct sweep *x = arg;
+    const struct topo_topic *t = topo_topic_find(x->view, topic);
+    /* A view that is older than the topic says nothing about it. */
+    bool gone = o->topic_id < x->view->next_id && (t == NULL || t->id != o->topic_id);
+
+    if (!gone && !has_expired(x, topic, o)) {
+        x->kept++;
+        return;
+    }
+    buf_put_lslice(&x->doomed, topic);
+    buf_put_be32(&x->doomed, index);
+}
+
+static void sweep_group(struct group *g, void *arg)
+{
+    struct sweep *x = arg;
+    struct slice id = slice_str(g->id);
+
+    x->g = g;
+    x->kept = 0;
+    buf_clear(&x->doomed);
+    x->view = topology_pin(x->f->options.topology);
+    group_offset_each(x->kv, id, judge_offset, x);
+    topology_unpin(x->f->options.topology);
+    /* One that never had offsets stays as long as those would; one that was never joined is not stored. */
+    if (g->state == GROUP_EMPTY && list_empty(&g->pending) && x->kept == 0 &&
+        (x->doomed.len != 0 || g->empty_since_ms <= x->expired_ms)) {
+        group_erase(x->kv, id);
+        group_remove(&x->part->groups, g);
+        return;
+    }
+    for (struct reader r = reader_of(buf_slice(&x->doomed)); reader_left(&r) != 0;) {
+        struct slice topic = reader_lslice(&r);
+
+        (void)group_offset_delete(x->kv, id, topic, reader_be32(&r));
+    }
+}
+
+void kafka_groups_forget(struct kafka_front *f, int64_t now_ms)
+{
+    for (uint32_t i = 0; i < f->partition_count; i++) {
+        struct partition *p = partitions_get(f->options.partitions, i);
+        struct partition_guard g;
+        struct sweep x = {.f = f,
+                          .part = &f->parts[i],
+                          .kv = &g.kv,
+                          .expired_ms = now_ms - CONFIG_GET(f->options.config, kafka_offsets_retention_ms)};
+
+        if (partition_state(p) != PARTITION_OPEN)
+            continue;
+        partition_enter_background(p, KV_DB_INTERNAL, &g);
+        if (partition_role(p) == PARTITION_LEADER) { /* else they are their coordinator's to forget */
+            kafka_groups_load_all(f, &g, i, clock_mono_us() / 1000);
+            groups_each(&x.part->groups, sweep_group, &x);
+        }
+        (void)kafka_group_leave(f, &g, i, NULL);
+        buf_fini(&x.doomed);
+    }
+}

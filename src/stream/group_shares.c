@@ -1,0 +1,70 @@
+/* Sets of topic partitions as sorted arrays. See group_consumer.h. */
+#include "stream/group_consumer.h"
+
+#include <stdlib.h>
+
+#include "base/mem.h"
+
+void shares_push(struct shares *s, uint64_t key)
+{
+    if (s->count == s->cap) {
+        s->cap = s->cap == 0 ? 16 : 2 * s->cap;
+        s->keys = mem_realloc(s->keys, s->cap * sizeof(*s->keys));
+    }
+    s->keys[s->count++] = key;
+}
+
+static int compare_keys(const void *x, const void *y)
+{
+    uint64_t a = *(const uint64_t *)x, b = *(const uint64_t *)y;
+
+    return (a > b) - (a < b);
+}
+
+void shares_sort(struct shares *s)
+{
+    uint32_t n = 1;
+
+    if (s->count == 0)
+        return;
+    qsort(s->keys, s->count, sizeof(*s->keys), compare_keys);
+    for (uint32_t i = 1; i < s->count; i++)
+        if (s->keys[i] != s->keys[n - 1])
+            s->keys[n++] = s->keys[i];
+    s->count = n;
+}
+
+bool shares_has(const struct shares *s, uint64_t key)
+{
+    return s->count != 0 && bsearch(&key, s->keys, s->count, sizeof(key), compare_keys) != NULL;
+}
+
+uint32_t shares_common(const struct shares *a, const struct shares *b)
+{
+    uint32_t n = 0;
+
+    for (uint32_t i = 0, k = 0; i < a->count && k < b->count;) {
+        uint64_t x = a->keys[i], y = b->keys[k];
+
+        n += x == y;
+        i += x <= y;
+        k += y <= x;
+    }
+    return n;
+}
+
+bool shares_replace(struct shares *to, struct shares *from)
+{
+    bool differ = to->count != from->count || shares_common(to, from) != to->count;
+
+    mem_free(to->keys);
+    *to = *from;
+    *from = (struct shares){0};
+    return differ;
+}
+
+void shares_fini(struct shares *s)
+{
+    mem_free(s->keys);
+    *s = (struct shares){0};
+}

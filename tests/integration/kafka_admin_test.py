@@ -1,0 +1,147 @@
+#!/usr/bin/env python3
+"""What Kafka's tools ask: topics in pages, disks, settings, named listeners, elections and reassignments."""
+
+import os
+import subprocess
+
+from access_wire import Client, i8
+from cluster_kafka_test import KafkaCluster
+from kafka_flexible import At, ask, describe_partitions
+from node import BUILD, Node, eventually, free_port, run_tests
+from wire import batch
+
+UNKNOWN_TOPIC, INVALID_ASSIGNMENT, PREFERRED_AWAY, NOT_NEEDED, NONE_IN_PROGRESS = 3, 39, 80, 84, 85
+
+
+def sizes(k, topics=None):
+    ((_, _, topics, total, usable),) = ask(k, 35, 4, ["ih", ["hs", ["s", ["iqqb"]], "qq"]], topics)[2]
+    assert 0 < usable <= total
+    return {(name, p[0]): p[1] for name, partitions in topics for p in partitions}
+
+
+def settings(k):
+    return {c[0]: c[1] for c in k.ask(32, 1, ["i", ["hsbs", ["ssbbb", ["ssb"]]]], [(i8(4), "", -1)], i8(0))[1][0][4]}
+
+
+def elect(k, index=0, kind=0):
+    return ask(k, 43, 2, ["ih", ["s", ["ihs"]]], i8(kind), [("t", [index])], 20000)[2][0][1][0][1]
+
+
+def reassign(k, *lines):
+    told = ask(k, 45, 0, ["ihs", ["s", ["ihs"]]], 5000, [("t", list(lines))])[3]
+    return [p[1] for p in told[0][1]]
+
+
+def moves(k):
+    return {p[0]: p[1:] for _, partitions in ask(k, 46, 0, ["ihs", ["s", ["iIII"]]], 5000, None)[3] for p in partitions}
+
+
+def placement(k):
+    """Leader, replicas and in-sync set of t-0."""
+    _, leader, replicas, insync = describe_partitions(k, ["t"])[0][0][2][0]
+    return leader, replicas, sorted(insync)
+
+
+def brokers(k):
+    return {b[0]: (b[1], b[2]) for b in k.ask(3, 1, [["isis"]], [])[0]}
+
+
+def a_node_alone_answers_the_tools():
+    with Node("--cluster.total_partitions=2", "--node.threads=1").start() as node:
+        k = Client(node)
+        assert (k.create_topic("t", 3), k.create_topic("u", 2)) == (0, 0)
+        pages, cursor = [], ("", 0)
+        while cursor:
+            topics, cursor = describe_partitions(k, [], 2, cursor)
+            pages.append([(name, p[0]) for _, name, partitions in topics for p in partitions])
+        assert pages == [[("t", 0), ("t", 1)], [("t", 2), ("u", 0)], [("u", 1)]]
+        topics, cursor = describe_partitions(k, ["u", "t", "none", "t"], 3)
+        assert ([t[:2] for t in topics], cursor) == ([(UNKNOWN_TOPIC, "none"), (0, "t")], ("u", 0))
+        data = batch([b"x" * 1000])
+        assert k.produce("t", 1, data)[0] == 0
+        assert sizes(k, [("t", [1, 2, 3]), ("none", [0])]) == {("t", 1): len(data), ("t", 2): 0}
+        node.stop()
+        k = Client(node.start())
+        assert sizes(k) == {("t", 0): 0, ("t", 1): len(data), ("t", 2): 0, ("u", 0): 0, ("u", 1): 0}
+        assert (elect(k), elect(k, 9)) == (NOT_NEEDED, UNKNOWN_TOPIC)
+        assert [reassign(k, line) for line in [(0, [1]), (0, [2]), (0, None), (9, [1])]] == [[0], [39], [85], [3]]
+        assert ask(k, 74, 1, ["ih", ["sb"]], [i8(2), i8(4)])[2] == [["1", 4], ["t", 2], ["u", 2]]
+        told = settings(k)
+        assert told["advertised.listeners"] == f"PLAINTEXT://127.0.0.1:{node.ports['kafka']}"
+        assert (told["default.replication.factor"], told["group.initial.rebalance.delay.ms"]) == ("1", "3000")
+        assert (told["log.dirs"], told["log.cleanup.policy"]) == (node.data, "delete")
+        codes = [k.code(44, 0, "ii", [(i8(4), "1", [("leader.replication.throttled.rate", i8(op), "1")])], i8(0)) for op in (0, 1)]
+        assert codes == [40, 0]
+
+
+def each_listener_tells_its_own_addresses():
+    for item in "outside=:1", "outside=:1=a:2", "outside=127.0.0.1:9092=a:2":
+        said = subprocess.run([os.path.join(BUILD, "gomsgd"), "--check-config", "--kafka.listeners=" + item], capture_output=True, text=True)
+        assert said.returncode != 0 and "kafka.listeners cannot take" in said.stderr + said.stdout, said
+    with KafkaCluster(2, start=False) as c:
+        inside, outside = [[free_port() for _ in c.members] for _ in range(2)]
+        for m, first, second in zip(c.members, inside, outside):
+            m.args += [f"--kafka.listen=127.0.0.1:{first},127.0.0.1:{second}", f"--kafka.listeners=out=127.0.0.1:{second}=localhost:{second}"]
+        c.form()
+        eventually(lambda: At(inside[0]).code(10, 0, "", "g") == 0)
+        for ports, host in (inside, "127.0.0.1"), (outside, "localhost"):
+            for port in ports:
+                assert sorted(brokers(At(port)).values()) == sorted((host, p) for p in ports)
+            assert tuple(At(ports[0]).ask(10, 0, "hisi", "g")[2:]) in [(host, p) for p in ports]
+        assert settings(At(inside[0]))["advertised.listeners"] == f"PLAINTEXT://127.0.0.1:{inside[0]},out://localhost:{outside[0]}"
+
+
+def replicas_move_as_wished_and_leaders_are_elected():
+    with KafkaCluster(3, "--cluster.replication_factor=2") as c:
+        k = Client(c.members[0])
+        assert k.create_topic("t", 9) == 0
+        eventually(lambda: len(placement(k)[2]) == 2 and moves(k) == {}, 20, 0.1)
+        leader, (first, second), _ = placement(k)
+        (third,) = {1, 2, 3} - {first, second}
+        node_of = {m.status()["node_id"]: m for m in c.members}
+        assert Client(node_of[leader]).produce("t", 0, batch([b"kept"]))[0] == 0
+        quorum = ask(k, 55, 0, ["h", ["s", ["ihiiq", ["iq"], ["iq"]]]], [("__cluster_metadata", [(0,)])])[1][0][1][0]
+        assert (node_of[quorum[2]], sorted(v[0] for v in quorum[5])) == (c.controller(), [1, 2, 3])
+        for wrong in [1], [1, 1], [1, 4], [1, 2, 3]:
+            assert reassign(k, (0, wrong)) == [INVALID_ASSIGNMENT]
+        # Nine topic partitions in eight partitions: the first and the last move together or not at all.
+        assert reassign(k, (0, [1, 2]), (8, [2, 3])) == [INVALID_ASSIGNMENT] * 2
+
+        k = Client(node_of[second])
+        node_of[third].kill()
+        eventually(lambda: third not in [b[0] for b in ask(k, 60, 0, ["ihssi", ["isis"]], b"\0")[5]], 20, 0.1)
+        assert reassign(k, (0, [third, second])) == [0]
+        assert moves(k)[0] == moves(k)[8] == [[third, second, first], [third], [first]]
+        assert reassign(k, (0, None)) == [0]
+        eventually(lambda: 0 not in moves(k), 20, 0.1)
+        assert (placement(k)[1], reassign(k, (0, None))) == ([first, second], [NONE_IN_PROGRESS])
+
+        node_of[third].start()
+        assert reassign(k, (0, [third, second])) == [0]
+        eventually(lambda: placement(k)[1][0] == third, 20, 0.05)
+        eventually(lambda: elect(k) in (0, NOT_NEEDED), 20, 0.05)
+        assert placement(k)[0] == third
+        eventually(lambda: placement(k) == (third, [third, second], sorted([third, second])), 20, 0.1)
+        assert 0 not in moves(k) and elect(k) == elect(k, kind=1) == NOT_NEEDED
+        eventually(lambda: Client(node_of[third]).read_all("t", 0) == [(0, b"kept")], 20, 0.1)
+        assert ("t", 0) in sizes(k)
+        eventually(lambda: ("t", 0) not in sizes(Client(node_of[first])), 20, 0.1)
+
+        # The follower falls behind, the leader dies: only an unclean election brings the partition back.
+        node_of[second].kill()
+        k = Client(node_of[first])
+        eventually(lambda: placement(k)[2] == [third], 20, 0.1)
+        node_of[third].kill()
+        node_of[second].start(wait="resp")
+        eventually(lambda: placement(k)[0] != third, 30, 0.1)
+        assert elect(k) == PREFERRED_AWAY
+        eventually(lambda: elect(k, kind=1) in (0, NOT_NEEDED), 30, 0.2)
+        assert placement(k)[0] == second
+
+
+if __name__ == "__main__":
+    run_tests([
+        a_node_alone_answers_the_tools,
+        each_listener_tells_its_own_addresses,
+        replicas_move_as_wished_and_leaders_are_elected,
+    ])  # fmt: skip

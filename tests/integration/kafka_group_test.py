@@ -1,0 +1,205 @@
+#!/usr/bin/env python3
+"""Kafka's groups of both protocols: rebalances, offsets, migration, what ends by itself, kill -9 and failover."""
+
+from access_wire import Client, i64, pack, unpack
+from cluster_kafka_test import KafkaCluster
+from kafka_flexible import ask, describe_group, heartbeat, list_groups
+from node import Node, eventually, run_tests
+from wire import longstr
+
+ILLEGAL_GENERATION, UNKNOWN_MEMBER, REBALANCING, INVALID, NOT_FOUND, FENCED, STALE = 22, 25, 27, 42, 69, 110, 113
+SMALL = "--cluster.total_partitions=2", "--node.threads=1"
+
+
+class Consumer:
+    """A member of the consumer protocol that does at once what it is told."""
+
+    def __init__(self, k, name, group="g", **subscription):
+        self.k, self.name, self.group, self.epoch, self.owned = k, name, group, 0, set()
+        assert self.beat(**(subscription or {"names": ["t"]})) == 0
+
+    def beat(self, **more):
+        code, epoch, told = heartbeat(self.k, self.group, self.name, self.epoch, owned=self.owned, **more)
+        if code == 0:
+            self.epoch, self.owned = epoch, self.owned if told is None else told
+        return code
+
+    def indexes(self):
+        return {index for _, index in self.owned}
+
+    def leave(self):
+        assert heartbeat(self.k, self.group, self.name, -1)[:2] == (0, -1)
+
+
+class Classic:
+    """A cooperative member of the classic protocol; as the leader it takes the partitions `wants`."""
+
+    def __init__(self, k, wants, user_data=b""):
+        self.k, self.id, self.owned, self.wants, self.user_data = k, "", [], wants, user_data
+        self.rejoin()
+
+    def rejoin(self):
+        subscription = pack(b"\0\1", ["t"], -1, [("t", self.owned)])
+        fields = "g", 30000, 30000, self.id, "consumer", [("sticky", longstr(subscription))]
+        code, self.generation, protocol, leader, self.id = self.k.ask(11, 1, "hisss", *fields)
+        assert (code, protocol) == (0, "sticky")
+        mine = longstr(pack(b"\0\0", [("t", self.wants)], longstr(self.user_data)))
+        code, told = self.k.ask(14, 0, "hB", "g", self.generation, self.id, [(self.id, mine)] * (leader == self.id))
+        assert code == 0
+        self.owned = [i for _, indexes in unpack(["h", ["s", ["i"]]], told)[1] for (i,) in indexes]
+
+    def beat(self):
+        code = self.k.code(12, 0, "", "g", self.generation, self.id)
+        if code == REBALANCING:
+            self.rejoin()
+        return 0 if code == REBALANCING else code
+
+    def indexes(self):
+        return set(self.owned)
+
+
+def settle(*members):
+    """How many partitions each has in the end. No two have the same one at any step."""
+    for _ in range(4):
+        for m in members:
+            assert m.beat() == 0
+            owned = [p for one in members for p in one.indexes()]
+            assert len(owned) == len(set(owned))
+    return [len(m.indexes()) for m in members]
+
+
+def commit(k, group, member="", epoch=-1, topic="t"):
+    topics = [(topic, [(0, i64(7), -1, "")])]
+    return ask(k, 8, 9, ["i", ["s", ["ih"]]], group, epoch, member, None, topics)[1][0][1][0][1]
+
+
+def fetch(k, group, member=None, epoch=-1):
+    """The code, or the topics that the group has offsets of."""
+    form = ["i", ["s", ["s", ["iqish"]], "h"]]
+    ((_, topics, code),) = ask(k, 9, 9, form, [(group, member, epoch, None)], b"\0")[1]
+    return code or [t[0] for t in topics]
+
+
+def members_share_partitions_and_survive_a_kill():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 6)
+        a = Consumer(k, "a")
+        b = Consumer(k, "b", regex="t|u+")
+        assert (len(a.owned), len(b.owned), describe_group(k, "g")[1]) == (6, 0, "Reconciling")
+        assert heartbeat(k, "g", "a", a.epoch)[2] < a.owned  # told to give up three, which it has not done
+        node.kill()
+        a.k = b.k = k = Client(node.start())
+        assert b.beat() == 0 and b.owned == set()
+        a.owned = {p for p in a.owned if ("t", p[1]) in describe_group(k, "g")[2]["a"][2]}
+        assert settle(a, b) == [3, 3]
+        assert k.code(37, 0, "iis", [("t", 8, -1)], 5000, b"\0") == 0
+        assert settle(a, b) == [4, 4]
+        assert [commit(k, "g", *who) for who in [("a", a.epoch), ("a", a.epoch - 1), ("c", 1), ()]] == [0, STALE, 25, 25]
+        assert [fetch(k, "g", *who) for who in [("a", a.epoch), ("a", 1), ("c", 1), ()]] == [["t"], STALE, 25, ["t"]]
+        assert k.ask(47, 0, ["hi", ["s", ["ih"]]], "g", [("t", [0])])[2] == [["t", [[0, 86]]]]
+        assert [heartbeat(k, "g", "a", epoch)[0] for epoch in (a.epoch + 1, 1)] == [FENCED, FENCED]
+        assert commit(k, "plain") == 0
+        assert list_groups(k, types=["Consumer"]) == list_groups(k, ["stable"]) == {"g": ("Stable", "consumer")}
+        assert describe_group(k, "plain")[0] == NOT_FOUND
+        assert k.code(42, 0, "iis", ["g"]) == 68
+        k.create_topic("uu", 3)
+        assert k.code(20, 1, "iis", ["t"], 5000) == 0
+        assert (a.beat(), b.beat(), len(a.owned), len(b.owned)) == (0, 0, 0, 3)
+        a.leave()
+        b.leave()
+        assert describe_group(k, "g") == (0, "Empty", {})
+
+
+def bad_heartbeats_are_refused_and_make_no_group():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        assert heartbeat(k, "g", "a", regex="(a")[0] == 128
+        assert heartbeat(k, "g", "a", names=["t"], assignor="sticky")[0] == 112
+        assert heartbeat(k, "g", "a", 3)[0] == UNKNOWN_MEMBER
+        for group, member, epoch in ("", "a", 0), ("g", "", 0), ("g", "a", -2), ("g", "a", -3), ("g\0h", "a", 0):
+            assert heartbeat(k, group, member, epoch, names=["t"])[0] == INVALID
+        assert heartbeat(k, "g", "a")[0] == INVALID
+        k.create_topic("t", 1)
+        assert commit(k, "g\0h") == 24
+        assert list_groups(k) == {}
+
+
+def a_group_migrates_there_and_back_while_it_runs():
+    with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0").start() as node:
+        k = Client(node)
+        k.create_topic("t", 4)
+        old = Classic(k, [0, 1, 2, 3], b"for the client's own assignor")
+        assert heartbeat(k, "g", "new", names=["t"])[0] == NOT_FOUND
+        old.user_data = b""
+        old.rejoin()
+        new = Consumer(k, "new")
+        assert new.owned == set() and commit(k, "g", old.id, old.generation) == 0
+        node.kill()
+        old.k = new.k = k = Client(node.start())
+        assert settle(new, old) == [2, 2]
+        assert sorted(m[1] for m in describe_group(k, "g")[2].values()) == [0, 1]
+        assert commit(k, "g", old.id, old.generation - 1) == ILLEGAL_GENERATION
+        other = Classic(k, [])
+        assert sorted(settle(new, other, old)) == [1, 1, 2]
+        assert k.code(13, 0, "", "g", other.id) == 0 and settle(new, old) == [2, 2]
+        new.leave()
+        assert settle(old) == [4]
+        node.kill()
+        old.k = k = Client(node.start())
+        assert (old.beat(), list_groups(k)) == (0, {"g": ("Stable", "classic")})
+        assert k.code(13, 0, "", "g", old.id) == 0
+        Consumer(k, "next").leave()
+        assert list_groups(k) == {"g": ("Empty", "consumer")}
+        assert (Classic(k, [1]).owned, fetch(k, "g")) == ([1], ["t"])
+
+
+def silent_members_offsets_and_groups_end_by_themselves():
+    with Node(*SMALL, "--kafka.group_session_timeout=300ms").start() as node, Node(*SMALL, "--kafka.offsets_retention=1s").start() as hasty:
+        k, h = Client(node), Client(hasty)
+        for client, topic in (k, "t"), (k, "stays"), (h, "t"), (h, "unread"):
+            client.create_topic(topic, 1)
+        assert [commit(k, "ends"), commit(k, "both"), commit(k, "both", topic="stays"), commit(h, "idle")] == [0] * 4
+        assert k.code(20, 1, "iis", ["t"], 5000) == 0
+        reader = Consumer(h, "a")
+        assert [commit(h, "g", "a", reader.epoch, topic) for topic in ("t", "unread")] == [0, 0]
+        Consumer(k, "silent")
+        eventually(lambda: list_groups(k) == {"both": ("Empty", "classic"), "g": ("Empty", "consumer")}, 20, 0.2)
+        eventually(lambda: (list(list_groups(h)), fetch(h, "g")) == (["g"], ["t"]), 20, 0.2)
+
+
+def the_first_rebalance_waits_for_further_members():
+    with Node(*SMALL, "--kafka.group_initial_rebalance_delay=5m").start() as node:
+        first, k = Client(node), Client(node)
+        first.request(11, 1, pack("g", 30000, 300000, "", "consumer", [("range", 0)]))
+        eventually(lambda: list_groups(k) == {"g": ("PreparingRebalance", "classic")})
+        # Another group, whose member has less patience, is through meanwhile.
+        assert k.code(11, 1, "", "h", 30000, 500, "", "consumer", [("range", 0)]) == 0
+        assert list_groups(k)["g"] == ("PreparingRebalance", "classic")
+
+
+def the_next_coordinator_goes_on_with_the_members():
+    with KafkaCluster() as c:
+        Client(c.members[0]).create_topic("t", 6)
+        former = c.member(c.coordinator("g"))
+        k = Client(former)
+        eventually(lambda: commit(k, "g") == 0)
+        a, b = Consumer(k, "a"), Consumer(k, "b")
+        assert settle(a, b) == [3, 3]
+        before = describe_group(k, "g")
+        assert heartbeat(Client(next(m for m in c.members if m is not former)), "g", "a", a.epoch)[0] == 16
+        former.kill()
+        eventually(lambda: describe_group(Client(c.member(c.coordinator("g"))), "g") == before, 20, 0.1)
+        a.k = b.k = Client(c.member(c.coordinator("g")))
+        assert (settle(a, b), describe_group(a.k, "g")) == ([3, 3], before)
+
+
+if __name__ == "__main__":
+    run_tests([
+        members_share_partitions_and_survive_a_kill,
+        bad_heartbeats_are_refused_and_make_no_group,
+        a_group_migrates_there_and_back_while_it_runs,
+        silent_members_offsets_and_groups_end_by_themselves,
+        the_first_rebalance_waits_for_further_members,
+        the_next_coordinator_goes_on_with_the_members,
+    ])  # fmt: skip
