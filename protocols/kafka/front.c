@@ -1,10 +1,12 @@
 /* The front end's life: made after recovery, its timers on worker 0 (deadlines of groups ten times a second,
  * upkeep), freed when no worker runs. See front.h. */
 #include "protocols/kafka/listeners.h"
+#include "protocols/kafka/txn.h"
 
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "protocols/kafka/cleaner.h"
 
 #define GROUP_TICK_MS 100
 #define UPKEEP_MS 5000 /* upkeep.c counts in these */
@@ -40,14 +42,19 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options)
     mutex_init(&f->away_mu);
     f->partition_count = partitions_count(options->partitions);
     f->parts = mem_calloc(f->partition_count, sizeof(*f->parts));
+    f->txn_parts = mem_calloc(f->partition_count, sizeof(*f->txn_parts));
     for (uint32_t i = 0; i < f->partition_count; i++) {
+        f->txn_parts[i].epoch = -1;
         groups_init(&f->parts[i].groups, &kafka_group_ops, options->group_initial_rebalance_delay_ms);
         list_init(&f->parts[i].ready);
         f->parts[i].deadline_ms = UINT64_MAX;
     }
     f->scratch = mem_calloc(workers_count(options->workers), sizeof(*f->scratch));
-    for (unsigned i = 0; i < workers_count(options->workers); i++)
+    for (unsigned i = 0; i < workers_count(options->workers); i++) {
         list_init(&f->scratch[i].sessions);
+        list_init(&f->scratch[i].errands);
+    }
+    kafka_errands_serve(f);
     rand_secure(&first_session, sizeof(first_session));
     f->next_fetch_session = first_session;
     kafka_listeners_init(f);
@@ -65,6 +72,7 @@ static void group_tick_timer(struct worker *w, struct io_timer *t)
     struct kafka_front *f = CONTAINER_OF(t, struct kafka_front, group_timer);
 
     kafka_groups_tick(f, w);
+    kafka_txns_tick(f, w);
     kafka_away_tick(f);
     kafka_listeners_tick(f, w);
 }
@@ -77,6 +85,15 @@ void kafka_front_start(struct kafka_front *f)
     io_timer_init(&f->upkeep_timer, kafka_upkeep_tick);
     io_timer_start(w, &f->group_timer, GROUP_TICK_MS, GROUP_TICK_MS);
     io_timer_start(w, &f->upkeep_timer, UPKEEP_MS, UPKEEP_MS);
+    f->cleaner = kafka_cleaner_start(f);
+}
+
+void kafka_front_stop(struct kafka_front *f)
+{
+    if (f == NULL)
+        return;
+    kafka_cleaner_stop(f->cleaner);
+    f->cleaner = NULL;
 }
 
 void kafka_front_free(struct kafka_front *f)
@@ -93,6 +110,7 @@ void kafka_front_free(struct kafka_front *f)
     }
     mem_free(f->scratch);
     mem_free(f->parts);
+    mem_free(f->txn_parts);
     mutex_fini(&f->ids_mu);
     kafka_away_fini(f);
     kafka_listeners_fini(f);

@@ -1,21 +1,21 @@
 /* What happens by itself on a background thread: the producers' snapshots, retention and forgotten groups. */
-#include "protocols/kafka/session.h"
+#include "protocols/kafka/txn.h"
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/kafka/config_table.h"
 
 #define RETENTION_EVERY 12                    /* upkeeps: a minute */
 #define OFFSETS_EVERY 120                     /* ten minutes */
-#define PRODUCER_IDLE_MS 86400000             /* producer.id.expiration.ms */
 
 /* ---- producers ---------------------------------------------------------------------------------------- */
 
 static void tend_stream(struct stream *st, void *arg)
 {
-    stream_tend_producers(st, *(int64_t *)arg, PRODUCER_IDLE_MS);
+    stream_tend_producers(st, *(int64_t *)arg, KAFKA_PRODUCER_IDLE_MS);
 }
 
 /* ---- retention ---------------------------------------------------------------------------------------- */
@@ -39,6 +39,8 @@ static bool keep_topic(const struct topo_topic *t, void *arg)
     struct kept_topics *all = arg;
     const struct config *cfg = all->front->options.config;
 
+    if (!kafka_topic_cleanup(t).drop)
+        return true;
     if (all->count == all->cap) {
         all->cap = all->cap == 0 ? 64 : all->cap * 2;
         all->rows = mem_realloc(all->rows, all->cap * sizeof(*all->rows));
@@ -113,6 +115,8 @@ static void upkeep_run(struct bg_job *job)
         retain_all(f, now_ms);
     if (groups_are_due(f))
         kafka_groups_forget(f, now_ms);
+    if (f->upkeep_count % OFFSETS_EVERY == 0)
+        kafka_txns_forget(f);
 }
 
 static void upkeep_done(struct bg_job *job)

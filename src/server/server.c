@@ -582,6 +582,7 @@ static int open_fronts(struct server *s)
         .config = s->config,
         .logs = s->logs,
         .group_initial_rebalance_delay_ms = (uint32_t)CONFIG_GET(s->config, kafka_group_initial_rebalance_delay_ms),
+        .bus = s->bus,
         .farewell_ms = 10000,
         .elect = elect,
         .elect_arg = s,
@@ -857,6 +858,7 @@ static void stop(struct server *s)
     __atomic_store_n(&s->state, SERVER_STOPPING, __ATOMIC_RELEASE);
     notify_send("STOPPING=1");
     resp_front_stop(s->resp);
+    kafka_front_stop(s->kafka);
     /* What looks at listeners and partitions from other threads goes first. */
     http_stop(s->http);
     metrics_gauges_clear();
