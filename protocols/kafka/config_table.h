@@ -1,5 +1,5 @@
-/* Settings as the Kafka protocol knows them: those of topics (topic_configs.def) and, to read only, the
- * node's. Any thread. */
+/* Settings as the Kafka protocol knows them: those of topics (topic_configs.def).
+ * Any thread. */
 #ifndef GM_KAFKA_CONFIG_TABLE_H
 #define GM_KAFKA_CONFIG_TABLE_H
 
@@ -40,9 +40,5 @@ double kafka_topic_fraction(const struct topo_topic *t, const char *name); /* a 
  * value.data == NULL removed. */
 void kafka_config_pairs_put(struct buf *pairs, struct slice name, struct slice value);
 struct slice kafka_config_pairs_get(struct slice pairs, struct slice name);
-
-/* The node's own: name and value, for i from 0 until false. */
-bool kafka_node_config(const struct config *cfg, unsigned i, const char **ret_name, int8_t *ret_type,
-                       char ret[KAFKA_CONFIG_TEXT]);
 
 #endif
