@@ -72,6 +72,8 @@ int stream_table_forget(struct stream_table *t, uint32_t partition, const struct
 int stream_open_log(struct stream_table *t, const struct stream_place *place, struct log **ret);
 /* Calls fn for every open stream, holding a reference meanwhile. */
 void stream_table_each(struct stream_table *t, void (*fn)(struct stream *s, void *arg), void *arg);
+/* The size of its log, open or not; 0 when there is none. Background threads. */
+uint64_t stream_bytes(struct stream_table *t, const struct stream_place *place);
 uint64_t stream_table_count(struct stream_table *t);
 
 bool stream_is_closed(const struct stream *s);
@@ -92,6 +94,8 @@ struct stream_rules {
     uint32_t max_batch_bytes;       /* max.message.bytes */
     bool log_append_time;           /* message.timestamp.type */
     int64_t timestamp_after_max_ms; /* message.timestamp.after.max.ms; INT64_MAX: no bound */
+    bool bounds_age;                /* by message.timestamp.before.max.ms: */
+    int64_t timestamp_before_max_ms;
 };
 
 enum stream_fault {
