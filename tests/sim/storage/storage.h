@@ -5,6 +5,7 @@
  *   log_model.c     what a log holds, may hold and must hold
  *   clean_life.c    a compacted log, beside its cleaner
  *   queue_life.c    a queue: messages, acknowledgements, checkpoints
+ *   letters_life.c  two queues, and dead letters from one to the other
  *   kv_life.c       keys in partitions: main logs, snapshots, commands over several
  *   raft_life.c     the Raft store: log, vote, snapshots
  *   identity_life.c node.id
@@ -63,7 +64,7 @@ struct subject {
     void (*live)(struct run *r);  /* one life; returns when it ended in order */
 };
 extern const struct subject log_subject, clean_subject, queue_subject, kv_subject, raft_subject,
-    identity_subject;
+    identity_subject, letters_subject;
 
 uint64_t draw(struct run *r, uint64_t below);
 bool chance(struct run *r, unsigned percent);
