@@ -198,7 +198,7 @@ static int16_t regex_code(struct heartbeat *q)
     const char *why = NULL;
 
     if (q->h.regex.len != 0)
-        pattern_free(pattern_new(q->h.regex, &why));
+        topic_pattern_free(topic_pattern_new(q->h.regex, &why));
     if (why == NULL)
         return 0;
     snprintf(q->why, sizeof(q->why), "SubscribedTopicRegex `%.*s` is not a valid regular expression: %s.",

@@ -96,10 +96,10 @@ struct subscription {
     uint32_t members;
     uint32_t place; /* during an assignment */
     struct buf names;
-    char *regex;              /* owned; NULL: none */
-    struct pattern *pattern;  /* owned: the same, compiled when it is needed */
-    struct buf matches;       /* the names that the regex matched ... */
-    uint64_t matches_version; /* ... at this version of the topics; 0: not known */
+    char *regex;                   /* owned; NULL: none */
+    struct topic_pattern *pattern; /* owned: the same, compiled when it is needed */
+    struct buf matches;            /* the names that the regex matched ... */
+    uint64_t matches_version;      /* ... at this version of the topics; 0: not known */
     /* A search for matches goes on over several heartbeats when there are many topics. */
     struct buf found, cursor;
     uint64_t search_version; /* 0: none is under way */
@@ -150,7 +150,7 @@ struct consumer_heartbeat {
     struct slice instance, rack, client_id, client_host;
     int32_t rebalance_timeout_ms, session_timeout_ms;
     struct slice names; /* from consumer_names */
-    struct slice regex; /* pattern_new takes it; empty: none */
+    struct slice regex; /* topic_pattern_new takes it; empty: none */
     enum consumer_assignor assignor;
     const struct shares *owned;
     const struct group_topics *topics;

@@ -60,7 +60,7 @@ void subscription_free(struct subscription *s)
     buf_fini(&s->found);
     buf_fini(&s->cursor);
     shares_fini(&s->topics);
-    pattern_free(s->pattern);
+    topic_pattern_free(s->pattern);
     mem_free(s->regex);
     mem_free(s);
 }
@@ -131,7 +131,7 @@ void subscription_search(struct subscription *s, const struct group_topics *topi
 
     if (s->regex == NULL || (s->search_version == 0 && s->matches_version == topics->version))
         return;
-    if (s->pattern == NULL && (s->pattern = pattern_new(slice_str(s->regex), &why)) == NULL)
+    if (s->pattern == NULL && (s->pattern = topic_pattern_new(slice_str(s->regex), &why)) == NULL)
         return; /* another release stored it: the matches that it found stand */
     if (s->search_version == 0)
         s->search_version = topics->version;
@@ -141,7 +141,7 @@ void subscription_search(struct subscription *s, const struct group_topics *topi
             end_search(s);
             return;
         }
-        if (pattern_matches(s->pattern, name, &steps) && topics->may_see(topics->arg, name))
+        if (topic_pattern_matches(s->pattern, name, &steps) && topics->may_see(topics->arg, name))
             buf_put_lslice(&s->found, name);
     }
     buf_clear(&s->cursor);

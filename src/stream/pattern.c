@@ -21,14 +21,14 @@ struct state {
     struct letters letters;
 };
 
-struct pattern {
+struct topic_pattern {
     struct state *states; /* owned; the place behind the last one accepts */
     int count, cap;
     int *scratch; /* owned: four arrays of count + 1, for matching */
 };
 
 struct parser {
-    struct pattern *p;
+    struct topic_pattern *p;
     const uint8_t *at, *end;
     const char *why; /* the first error */
     bool fold;       /* (?i) */
@@ -59,7 +59,7 @@ static bool take(struct parser *x, const char *text)
 
 static bool make_room(struct parser *x, int n)
 {
-    struct pattern *p = x->p;
+    struct topic_pattern *p = x->p;
 
     x->written += n;
     if (x->written > PATTERN_STATES_MAX)
@@ -73,7 +73,7 @@ static bool make_room(struct parser *x, int n)
 
 static void insert(struct parser *x, int at, struct state s)
 {
-    struct pattern *p = x->p;
+    struct topic_pattern *p = x->p;
 
     if (!make_room(x, 1))
         return;
@@ -335,7 +335,7 @@ static bool take_repetition(struct parser *x, int *least, int *most)
 /* Repeats the states from `first` on. */
 static void repeat(struct parser *x, int first, int least, int most)
 {
-    struct pattern *p = x->p;
+    struct topic_pattern *p = x->p;
     int n = p->count - first, copies = most == UNBOUNDED ? MAX_OF(least, 1) : most;
 
     if (copies == 0)
@@ -377,7 +377,7 @@ static void parse_sequence(struct parser *x)
 
 static void parse_alternatives(struct parser *x)
 {
-    struct pattern *p = x->p;
+    struct topic_pattern *p = x->p;
     int first = p->count, jump = -1; /* the jumps to the end are chained until it is known */
 
     parse_sequence(x);
@@ -396,9 +396,9 @@ static void parse_alternatives(struct parser *x)
     }
 }
 
-struct pattern *pattern_new(struct slice text, const char **ret_why)
+struct topic_pattern *topic_pattern_new(struct slice text, const char **ret_why)
 {
-    struct pattern *p = mem_zalloc(sizeof(*p));
+    struct topic_pattern *p = mem_zalloc(sizeof(*p));
     struct parser x = {.p = p, .at = text.data, .end = text.data + text.len};
 
     if (text.len > TEXT_MAX)
@@ -408,14 +408,14 @@ struct pattern *pattern_new(struct slice text, const char **ret_why)
         fail(&x, "unexpected )");
     if (x.why != NULL) {
         *ret_why = x.why;
-        pattern_free(p);
+        topic_pattern_free(p);
         return NULL;
     }
     p->scratch = mem_calloc(4 * ((size_t)p->count + 1), sizeof(*p->scratch));
     return p;
 }
 
-void pattern_free(struct pattern *p)
+void topic_pattern_free(struct topic_pattern *p)
 {
     if (p == NULL)
         return;
@@ -439,7 +439,7 @@ static bool passes(enum op op, struct slice name, size_t at)
     return op == OP_FORK || (op == OP_BEGIN && at == 0) || (op == OP_END && at == name.len);
 }
 
-bool pattern_matches(struct pattern *p, struct slice name, uint64_t *steps)
+bool topic_pattern_matches(struct topic_pattern *p, struct slice name, uint64_t *steps)
 {
     size_t size = (size_t)p->count + 1;
     /* seen: for each state, one more than the place at which it was reached last. A state that is

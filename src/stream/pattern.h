@@ -9,12 +9,12 @@
 
 #define PATTERN_STATES_MAX 4096
 
-struct pattern;
+struct topic_pattern;
 
 /* NULL: it is no regular expression, or too large; *ret_why says which, in static words. */
-struct pattern *pattern_new(struct slice text, const char **ret_why);
-void pattern_free(struct pattern *p); /* NULL is fine */
+struct topic_pattern *topic_pattern_new(struct slice text, const char **ret_why);
+void topic_pattern_free(struct topic_pattern *p); /* NULL is fine */
 /* Whether the whole name matches. Adds the work that it took to *steps. */
-bool pattern_matches(struct pattern *p, struct slice name, uint64_t *steps);
+bool topic_pattern_matches(struct topic_pattern *p, struct slice name, uint64_t *steps);
 
 #endif

@@ -10,13 +10,13 @@
 static bool matches(const char *text, const char *name)
 {
     const char *why = NULL;
-    struct pattern *p = pattern_new(slice_str(text), &why);
+    struct topic_pattern *p = topic_pattern_new(slice_str(text), &why);
     uint64_t steps = 0;
     bool matched;
 
     cr_assert_not_null(p, "%s: %s", text, why);
-    matched = pattern_matches(p, slice_str(name), &steps);
-    pattern_free(p);
+    matched = topic_pattern_matches(p, slice_str(name), &steps);
+    topic_pattern_free(p);
     return matched;
 }
 
@@ -63,7 +63,7 @@ Test(pattern, what_re2_refuses_is_refused)
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         const char *why = NULL;
 
-        cr_assert_null(pattern_new(slice_str(texts[i]), &why), "%s", texts[i]);
+        cr_assert_null(topic_pattern_new(slice_str(texts[i]), &why), "%s", texts[i]);
         cr_assert_not_null(why);
     }
 }
@@ -76,13 +76,13 @@ Test(pattern, work_is_bounded_by_name_and_states)
     memset(name, 'a', sizeof(name) - 1);
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         const char *why;
-        struct pattern *p = pattern_new(slice_str(texts[i]), &why);
+        struct topic_pattern *p = topic_pattern_new(slice_str(texts[i]), &why);
         uint64_t steps = 0;
 
         cr_assert_not_null(p, "%s", texts[i]);
-        cr_assert_not(pattern_matches(p, slice_str(name), &steps));
+        cr_assert_not(topic_pattern_matches(p, slice_str(name), &steps));
         cr_assert_leq(steps, 2 * sizeof(name) * PATTERN_STATES_MAX);
-        pattern_free(p);
+        topic_pattern_free(p);
     }
 }
 
@@ -144,17 +144,17 @@ Test(pattern, any_text_is_taken_or_refused)
         char text[12];
         size_t len = 1 + draw(sizeof(text));
         const char *why = NULL;
-        struct pattern *p;
+        struct topic_pattern *p;
         uint64_t steps = 0;
 
         for (size_t i = 0; i < len; i++)
             text[i] = letters[draw(sizeof(letters) - 1)];
-        p = pattern_new(slice_of(text, len), &why);
+        p = topic_pattern_new(slice_of(text, len), &why);
         CHECK((p == NULL) == (why != NULL));
         if (p != NULL)
-            (void)pattern_matches(p, SLICE_LIT("ab-1"), &steps);
+            (void)topic_pattern_matches(p, SLICE_LIT("ab-1"), &steps);
         taken += p != NULL;
-        pattern_free(p);
+        topic_pattern_free(p);
     }
     cr_assert(taken > 1000 && taken < 19000);
 }
