@@ -24,6 +24,8 @@ void topo_add_topic(struct topo_state *s, struct topo_topic *o)
 void topo_remove_topic(struct topo_state *s, const struct topo_topic *o)
 {
     tell(s, TOPO_TOPIC_DELETED, o);
+    s->v.topic_changes++;
+    s->v.topic_deletions++;
     topo_map_remove(s, &s->v.topics, o->name);
     topo_map_remove(s, &s->v.topics_by_id, slice_of(o->uuid, 16));
     topo_retire_object(s, (void *)o);

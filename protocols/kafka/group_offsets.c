@@ -7,6 +7,8 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "stream/group_consumer.h"
+#include "stream/txn_offsets.h"
 
 #define METADATA_MAX 4096 /* offset.metadata.max.bytes */
 
@@ -25,6 +27,18 @@ static int16_t partition_code(struct kafka_session *s, const struct kafka_walk *
     return metadata.len > METADATA_MAX ? KAFKA_ERR_OFFSET_METADATA_TOO_LARGE : 0;
 }
 
+bool kafka_offset_read(struct kafka_session *s, const struct kafka_walk *w, int64_t now_ms, struct group_offset *ret)
+{
+    ret->commit_ms = now_ms;
+    ret->offset = kin_i64(w->in, "CommittedOffset", -1);
+    ret->leader_epoch = kin_i32(w->in, "CommittedLeaderEpoch", -1);
+    ret->metadata = kin_string(w->in, "CommittedMetadata");
+    if (partition_code(s, w, ret->metadata) != 0)
+        return false;
+    ret->topic_id = w->topic->id;
+    return true;
+}
+
 /* Stores every offset of the request that may be. */
 static void store_offsets(struct kafka_session *s, const struct kafka_request *rq, struct partition_guard *g,
                           struct slice group)
@@ -33,19 +47,14 @@ static void store_offsets(struct kafka_session *s, const struct kafka_request *r
 
     kafka_walk_request(&w, rq, kafka_view(s), NULL);
     while (kafka_walk_next(&w)) {
-        struct group_offset o = {.commit_ms = g->kv.now_ms};
+        struct group_offset o;
 
-        o.offset = kin_i64(w.in, "CommittedOffset", -1);
-        o.leader_epoch = kin_i32(w.in, "CommittedLeaderEpoch", -1);
-        o.metadata = kin_string(w.in, "CommittedMetadata");
-        if (partition_code(s, &w, o.metadata) != 0)
-            continue;
-        o.topic_id = w.topic->id;
-        group_offset_put(&g->kv, group, w.topic->name, (uint32_t)w.index, &o);
+        if (kafka_offset_read(s, &w, g->kv.now_ms, &o))
+            group_offset_put(&g->kv, group, w.topic->name, (uint32_t)w.index, &o);
     }
 }
 
-static void put_committed(struct kafka_session *s, const struct kafka_request *rq, int16_t group_code)
+void kafka_put_committed(struct kafka_session *s, const struct kafka_request *rq, int16_t group_code)
 {
     struct kafka_reply r;
     struct kafka_walk w;
@@ -55,7 +64,8 @@ static void put_committed(struct kafka_session *s, const struct kafka_request *r
     kafka_walk_request(&w, rq, kafka_view(s), o);
     while (kafka_walk_next(&w)) {
         struct slice metadata = kin_string(w.in, "CommittedMetadata");
-        int16_t own = group_code == KAFKA_ERR_GROUP_AUTHORIZATION_FAILED ? 0 : partition_code(s, &w, metadata);
+        bool refused = group_code == KAFKA_ERR_GROUP_AUTHORIZATION_FAILED || group_code == KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+        int16_t own = refused ? 0 : partition_code(s, &w, metadata);
 
         kout_i32(o, "PartitionIndex", w.index);
         kout_i16(o, "ErrorCode", own != 0 ? own : group_code);
@@ -84,7 +94,7 @@ int kafka_handle_offset_commit(struct kafka_session *s, struct kafka_request *rq
     if (entered == KAFKA_RETRY)
         return KAFKA_RETRY;
     if (entered != 0) {
-        put_committed(s, rq, kafka_coordinator_code(entered));
+        kafka_put_committed(s, rq, kafka_coordinator_code(entered));
         return KAFKA_DONE;
     }
     group = kafka_group_get(s, &g, partition, id);
@@ -104,7 +114,7 @@ int kafka_handle_offset_commit(struct kafka_session *s, struct kafka_request *rq
         err = GROUP_ERR_NOT_AVAILABLE;
     else if (g.wrote)
         kafka_hold_for(s, g.main, g.end, g.mark);
-    put_committed(s, rq, kafka_group_code(err));
+    kafka_put_committed(s, rq, kafka_group_code(err));
     return KAFKA_DONE;
 }
 
@@ -115,7 +125,11 @@ struct fetched {
     const struct kafka_request *rq;
     struct kout *o;
     struct slice group;
+    struct slice member; /* from version 9 on, of the consumer protocol; else data NULL ... */
+    int32_t epoch;       /* ... and -1 */
+    int16_t refusal;     /* of that member at that epoch */
     struct kv_ctx *kv;
+    bool require_stable;   /* KIP-447: no offset is told that an open transaction may replace */
     struct log_hold *hold; /* what is shown is committed when it is told (rule 14) */
 };
 
@@ -128,13 +142,24 @@ static void put_offset(struct kout *o, int32_t index, const struct group_offset 
     kout_i16(o, "ErrorCode", code);
 }
 
+static void put_stable(struct fetched *x, struct slice topic, int32_t index, const struct group_offset *at)
+{
+    if (x->require_stable && txn_offsets_unstable(x->kv, x->group, topic, (uint32_t)index))
+        put_offset(x->o, index, NULL, KAFKA_ERR_UNSTABLE_OFFSET_COMMIT);
+    else
+        put_offset(x->o, index, at, 0);
+}
+
 static void put_asked(struct fetched *x, const struct kafka_walk *w)
 {
     struct group_offset at;
     int16_t refusal = kafka_topic_refusal(x->s, MAY_DESCRIBE, w->topic, w->ref.name);
     bool found = refusal == 0 && w->topic != NULL && w->index >= 0 && group_offset_get(x->kv, x->group, w->topic->name, (uint32_t)w->index, &at) && at.topic_id == w->topic->id;
 
-    put_offset(x->o, w->index, found ? &at : NULL, refusal == 0 && w->ref.uuid != NULL ? w->code : refusal);
+    if (refusal == 0 && w->topic != NULL)
+        put_stable(x, w->topic->name, w->index, found ? &at : NULL);
+    else
+        put_offset(x->o, w->index, NULL, refusal == 0 && w->ref.uuid != NULL ? w->code : refusal);
 }
 
 /* All offsets of a group, gathered so that those of a topic stand together. */
@@ -192,11 +217,20 @@ static void put_all_topics(struct fetched *x)
         kout_array(x->o, "Partitions");
         for (; i < n; i++) {
             kout_item(x->o);
-            put_offset(x->o, (int32_t)a.rows[i].index, &a.rows[i].at, 0);
+            put_stable(x, t->name, (int32_t)a.rows[i].index, &a.rows[i].at);
         }
         kout_array_end(x->o);
     }
     mem_free(a.rows);
+}
+
+static int16_t member_code(struct fetched *x, struct partition_guard *g, uint32_t partition)
+{
+    const struct group *group = x->member.len == 0 && x->epoch < 0 ? NULL : kafka_group_get(x->s, g, partition, x->group);
+
+    if (group == NULL || group->consumers == NULL)
+        return 0;
+    return kafka_group_code(consumer_check_epoch(group, x->member, x->epoch));
 }
 
 /* One group's topics, `in` being before the array. 0, KAFKA_RETRY, or an ERR_* of the partition. */
@@ -211,6 +245,11 @@ static int put_group_topics(struct fetched *x, struct kin *in)
     if (entered != 0)
         return entered;
     x->kv = &g.kv;
+    x->refusal = member_code(x, &g, partition);
+    if (x->refusal != 0) {
+        (void)kafka_group_leave(x->s->front, &g, partition, NULL);
+        return ERR_FENCED;
+    }
     if (kafka_walk_begin(&w, in, kafka_view(x->s), x->o) < 0)
         put_all_topics(x);
     while (kafka_walk_next(&w))
@@ -240,11 +279,13 @@ static void put_no_offsets(struct fetched *x, struct kin *in, int16_t code)
 
 int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
 {
-    struct fetched x = {.s = s, .rq = rq, .hold = kafka_hold_new(s)};
+    struct fetched x = {.s = s, .rq = rq, .epoch = -1, .hold = kafka_hold_new(s)};
     struct kafka_reply r;
     struct kin in;
     int err = 0;
 
+    kin_init(&in, rq->api->request, rq->version, rq->body);
+    x.require_stable = kin_bool(&in, "RequireStable", false);
     log_hold_begin(x.hold);
     x.o = kafka_reply_begin(s, rq, &r);
     kout_i32(x.o, "ThrottleTimeMs", 0);
@@ -268,6 +309,9 @@ int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
     while (kin_item(&in)) {
         kout_item(x.o);
         x.group = kin_string(&in, "GroupId");
+        x.member = kin_string(&in, "MemberId");
+        x.epoch = kin_i32(&in, "MemberEpoch", -1);
+        x.refusal = 0;
         kout_string(x.o, "GroupId", x.group);
         err = put_group_topics(&x, &in);
         if (err == KAFKA_RETRY) { /* nothing was changed: once more from the beginning */
@@ -277,7 +321,7 @@ int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
         }
         if (err != 0)
             put_no_offsets(&x, &in, 0);
-        kout_i16(x.o, "ErrorCode", kafka_coordinator_code(err));
+        kout_i16(x.o, "ErrorCode", x.refusal != 0 ? x.refusal : kafka_coordinator_code(err));
     }
     kout_array_end(x.o);
     kafka_reply_end(s, &r);
@@ -301,8 +345,10 @@ static bool subscribes(struct slice metadata, struct slice topic)
     return false;
 }
 
-static bool group_subscribes(const struct group *g, struct slice topic)
+bool kafka_group_subscribes(const struct group *g, struct slice topic)
 {
+    if (g->consumers != NULL)
+        return consumers_subscribe(g, topic);
     if (g->protocol_type == NULL || strcmp(g->protocol_type, "consumer") != 0)
         return false;
     LIST_FOREACH (n, &g->members)
@@ -329,7 +375,7 @@ static void delete_offsets(struct kafka_session *s, struct partition_guard *g, c
     while (kafka_walk_next(&w)) {
         if (w.first)
             code = kafka_refusal(s, RULE_TOPIC, MAY_READ, w.ref.name);
-        if (w.first && code == 0 && group_subscribes(group, w.ref.name))
+        if (w.first && code == 0 && kafka_group_subscribes(group, w.ref.name))
             code = KAFKA_ERR_GROUP_SUBSCRIBED_TO_TOPIC;
         if (code == 0)
             (void)group_offset_delete(&g->kv, id, w.ref.name, (uint32_t)w.index);

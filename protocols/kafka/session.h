@@ -32,9 +32,11 @@
 #define KAFKA_FRONT_MAGIC 0x4b46524eu
 
 struct kafka_access;
+struct kafka_asked;
 struct kafka_async;
 struct fetch;
 struct fetch_session;
+struct kafka_listener;
 struct kafka_remake;
 struct kafka_turns;
 
@@ -59,11 +61,13 @@ enum kafka_sasl { /* what follows a SaslHandshake */
 struct kafka_session {
     uint32_t magic;
     struct kafka_front *front;           /* borrowed */
+    const struct kafka_listener *listener; /* borrowed: the named one that it came in by; NULL */
     struct conn *conn;                   /* borrowed: ends after the session */
     struct kafka_async *async;           /* what this connection waits for; NULL: nothing */
     struct fetch_session *fetch_session; /* KIP-227, owned; NULL: none */
     struct kafka_access *access;         /* owned: decisions that are remembered (access.c); NULL: none */
     struct kafka_remake *remade;         /* owned: what the produce request that runs again appends instead (remake.h); NULL: nothing */
+    struct kafka_asked *asked;           /* owned: what leaders told the request that runs again (errands.h); NULL: nothing */
     struct list node;                    /* of its worker's sessions */
     struct list holds;                   /* log_hold.node: answers that wait for the log */
     struct io_timer hold_timer;          /* runs while one of them has a deadline */
@@ -92,11 +96,19 @@ struct kafka_group_part { /* of one partition; under its lock unless atomic */
     _Atomic uint64_t deadline_ms; /* when the tick has to look here; UINT64_MAX: never */
 };
 
+struct kafka_txn_part { /* of one partition: txn_ending.c */
+    _Atomic int64_t due_ms; /* when the tick has to look here; changed under the partition's lock */
+    int32_t epoch;          /* of the leadership at which it last did, or -1; on worker 0, as ... */
+    uint64_t resume_us;     /* ... the time from which it takes up endings again */
+};
+
 /* What belongs to one worker: arrays that are used within one call and kept for the next, and its sessions. */
 struct kafka_scratch {
     struct buf text, pieces, chosen, parts;
     struct access_cache rights;
     struct list sessions; /* struct kafka_session */
+    struct list errands;  /* struct kafka_errands that are under way */
+    bool errands_ended;   /* kafka_front_end_errands */
 };
 
 struct kafka_away { /* another node: away.c */
@@ -112,6 +124,7 @@ struct kafka_front {
     struct conn_ops ops;
     uint32_t partition_count;
     struct kafka_group_part *parts;
+    struct kafka_txn_part *txn_parts;
     struct kafka_scratch *scratch; /* one a worker */
     struct mutex ids_mu;
     int64_t ids_next GUARDED_BY(ids_mu), ids_end
@@ -123,8 +136,13 @@ struct kafka_front {
     _Atomic int32_t next_fetch_session;
     struct io_timer group_timer, upkeep_timer;
     struct bg_job upkeep_job;
+    struct kafka_listener *listeners; /* owned: the named ones (listeners.h) */
+    struct buf listener_items;        /* the same as the topology is to have them */
+    uint64_t listeners_again_us;      /* on worker 0: when they may be proposed again */
+    uint64_t topic_deletions;         /* in the job: the view's, when groups were last looked through */
     bool upkeep_running;   /* on worker 0 */
     unsigned upkeep_count; /* in the job */
+    struct kafka_cleaner *cleaner; /* owned; NULL: it does not run */
     struct metrics_protocol metrics;
 };
 
@@ -217,6 +235,7 @@ int kafka_enter(struct kafka_session *s, uint32_t partition, struct partition_gu
 const struct topology *kafka_view(const struct kafka_session *s);
 bool kafka_topic_name_ok(struct slice name);
 bool kafka_topic_is_reserved(struct slice name);
+const struct topo_topic *kafka_topic_collision(const struct topology *v, struct slice name); /* NULL: none; collide.c */
 uint64_t kafka_segment_bytes(const struct kafka_front *f, const struct topo_topic *t); /* 0: the store's */
 struct stream_place kafka_stream_place(const struct kafka_front *f, uint64_t topic_id, struct slice name, uint32_t index, uint64_t segment_bytes);
 /* An open stream with a reference, or NULL: *ret_code is the protocol's error, or 0 with the place added to
@@ -260,6 +279,12 @@ struct kafka_leadership {
     const struct topo_partition *record; /* NULL: not placed yet, or a node alone */
 };
 struct kafka_leadership kafka_leadership_of(const struct kafka_session *s, uint32_t partition);
+struct kafka_replicas {
+    struct topo_replica_set all, insync, offline;
+};
+struct kafka_replicas kafka_replicas_of(const struct kafka_session *s, const struct kafka_leadership *l);
+void kafka_put_nodes(struct kout *o, const char *field, const struct topo_replica_set *set);
+unsigned kafka_replication_factor(const struct kafka_session *s); /* as it is in force */
 /* KIP-951: the tagged fields of a partition that say who leads it now, and of an answer that say where those nodes are. */
 struct kafka_hints {
     int32_t nodes[8]; /* that were named; what does not fit is looked up by the client */
@@ -301,6 +326,9 @@ bool kafka_is_cut_off(const struct kafka_session *s);
 void kafka_cluster_id_text(const struct kafka_session *s, char ret[23]);
 
 /* ---- groups ------------------------------------------------------------------------------------------- */
+#define KAFKA_SESSION_TIMEOUT_MIN_MS 6000 /* of the classic protocol */
+#define KAFKA_SESSION_TIMEOUT_MAX_MS 1800000
+int64_t kafka_group_heartbeat_ms(const struct kafka_session *s); /* of the consumer protocol */
 int16_t kafka_group_code(enum group_error err);
 uint32_t kafka_group_partition(const struct kafka_session *s, struct slice group);
 /* The group's entry, loaded; NULL when there is none. Inside kafka_enter. */
@@ -311,6 +339,15 @@ struct group *kafka_group_get(struct kafka_session *s, struct partition_guard *g
 int kafka_group_leave(struct kafka_front *f, struct partition_guard *g, uint32_t partition,
                       struct group *group);
 uint64_t kafka_now_ms(const struct kafka_session *s);
+void kafka_client_host(const struct kafka_session *s, char *text, size_t size); /* "/127.0.0.1" */
+void kafka_group_topics(struct kafka_session *s, struct group_topics *ret);     /* under the partition's lock */
+bool kafka_group_subscribes(const struct group *g, struct slice topic);
+/* Offsets that have expired or whose topics are gone, and the groups that have nothing else. Not on a worker. */
+void kafka_groups_forget(struct kafka_front *f, int64_t now_ms);
+/* The offset at which the walk of an OffsetCommit or TxnOffsetCommit is; false: it is refused. */
+bool kafka_offset_read(struct kafka_session *s, const struct kafka_walk *w, int64_t now_ms, struct group_offset *ret);
+/* The answer to either. */
+void kafka_put_committed(struct kafka_session *s, const struct kafka_request *rq, int16_t group_code);
 extern const struct group_ops kafka_group_ops;
 /* Under the partition's lock: forgets groups that are in memory from a former leadership, and loads all that
  * are stored there. */

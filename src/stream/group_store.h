@@ -4,6 +4,7 @@
  *   m                    the group: version 1 | be32 generation | texts type, protocol, leader (length + 1,
  *                        0 = null) | zigzag empty since (wall ms) | members: texts id, instance, client id,
  *                        host; uvarint timeouts; protocols (name, metadata); assignment
+ *   C, T, S..., M...     instead of m, a group of the consumer protocol: group_consumer_store.c
  *   o be32 p, topic      an offset: be64 topic id | be64 offset | be32 leader epoch | be64 commit time |
  *                        metadata
  *
@@ -35,6 +36,8 @@ void group_erase(struct kv_ctx *c, struct slice id);
 
 void group_offset_put(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t partition,
                       const struct group_offset *o);
+void group_offset_encode(const struct group_offset *o, struct buf *out);
+bool group_offset_decode(struct slice value, struct group_offset *ret);
 /* False: none. */
 bool group_offset_get(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t partition,
                       struct group_offset *ret);

@@ -3,6 +3,9 @@
  */
 #include "stream/stream_priv.h"
 
+#include <dirent.h>
+#include <sys/stat.h>
+
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -127,6 +130,8 @@ static void stream_destroy(struct stream *s)
 {
     MAGIC_FINI(s, STREAM_MAGIC);
     producers_fini(&s->producers);
+    txn_index_fini(&s->txns);
+    mutex_fini(&s->txn_mu);
     mutex_fini(&s->mu);
     mutex_fini(&s->wait_mu);
     mem_free(s->topic);
@@ -158,10 +163,44 @@ static void let_go(struct stream *s)
     stream_destroy(s);
 }
 
+static char *dir_of(const struct stream_place *place)
+{
+    return mem_printf("p-%04u/topic/%.*s-%u", place->partition, (int)place->topic.len,
+                      (const char *)place->topic.data, place->index);
+}
+
+uint64_t stream_bytes(struct stream_table *t, const struct stream_place *place)
+{
+    struct stream *s = stream_find(t, place->topic_id, place->index);
+    uint64_t bytes = 0;
+    char *dir, *path;
+    DIR *files;
+
+    if (s != NULL) {
+        bytes = log_bytes(s->log);
+        stream_unref(s);
+        return bytes;
+    }
+    dir = dir_of(place);
+    path = mem_printf("%s/%s", t->data_dir, dir);
+    files = opendir(path);
+    for (struct dirent *e; files != NULL && (e = readdir(files)) != NULL;) {
+        const char *dot = strrchr(e->d_name, '.');
+        struct stat st;
+
+        if (dot != NULL && strcmp(dot, ".log") == 0 && fstatat(dirfd(files), e->d_name, &st, 0) == 0)
+            bytes += (uint64_t)st.st_size;
+    }
+    if (files != NULL)
+        closedir(files);
+    mem_free(path);
+    mem_free(dir);
+    return bytes;
+}
+
 static int open_log(struct stream_table *t, const struct stream_place *place, bool to_delete, struct log **ret)
 {
-    char *dir = mem_printf("p-%04u/topic/%.*s-%u", place->partition, (int)place->topic.len,
-                           (const char *)place->topic.data, place->index);
+    char *dir = dir_of(place);
     struct log_options lo = {
         .kind = LOG_TOPIC,
         .dir = dir,
@@ -184,6 +223,7 @@ static int make_stream(struct stream_table *t, const struct stream_place *place,
 
     MAGIC_INIT(s, STREAM_MAGIC);
     mutex_init(&s->mu);
+    mutex_init(&s->txn_mu);
     mutex_init(&s->wait_mu);
     s->refs = 1;
     s->table = t;
@@ -278,6 +318,25 @@ int stream_open(struct stream_table *t, const struct stream_place *place, struct
     mutex_unlock(&st->opening);
     if (err == 0)
         *ret = s;
+    return err;
+}
+
+int stream_open_log(struct stream_table *t, const struct stream_place *place, struct log **ret)
+{
+    struct stripe *st = stripe_of(t, hash_of(place->topic_id, place->index));
+    struct log *l = NULL;
+    int err;
+
+    mutex_lock(&st->opening);
+    if (topic_is_gone(t, place->topic_id))
+        err = ERR_NOT_FOUND;
+    else
+        err = directory_in_use(t, place) ? ERR_BUSY : open_log(t, place, false, &l);
+    mutex_unlock(&st->opening);
+    if (err == 0)
+        *ret = l;
+    else if (l != NULL)
+        log_close(l);
     return err;
 }
 

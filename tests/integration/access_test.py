@@ -12,6 +12,7 @@ from pathlib import Path
 
 from access_wire import NULL, REFUSALS, Admin, Client, Rabbit, compact, i8, i64, pack, redis, unpack
 from cluster_form_test import Cluster
+from kafka_flexible import ask, describe_group, describe_partitions, heartbeat
 from node import BUILD, Node, eventually, run_tests
 from wire import AmqpClosed, Resp, RespError, batch, longstr, shortstr
 
@@ -44,6 +45,19 @@ def commit(k, group, topic):
     return k.code(8, 2, "isii", group, -1, "", i64(-1), [(topic, [(0, i64(0), "")])])
 
 
+def add_partition(k, name, topic):
+    return k.code(24, 0, "iisii", name, i64(0), b"\0\0", [(topic, [0])])
+
+
+def commit_in_transaction(k, name, group, topic):
+    return k.code(28, 0, "iisii", name, group, i64(0), b"\0\0", [(topic, [(0, i64(0), "")])])
+
+
+def listed_transactions(k):
+    k.request(66, 0, b"\0\1\1\0")
+    return k.response()
+
+
 def create(k, topic):
     return k.code(19, 2, "iis", [(topic, 1, b"\0\1", [], [])], 5000, i8(1))
 
@@ -60,6 +74,8 @@ MATRIX = {
     "topic": ("topic:m.*", f"topic:{T}", [
         ("write", lambda k: write(k, T)),
         ("write", lambda k: write(k, "m.missing")),
+        ("write", lambda k: add_partition(k, "open", T)),
+        ("read", lambda k: commit_in_transaction(k, "open", "open", T)),
         ("read", lambda k: k.fetch(T, 0, 0)[0]),
         ("read", lambda k: commit(k, "open", T)),
         ("read", lambda k: delete_offset(k, "open", T)),
@@ -70,6 +86,11 @@ MATRIX = {
         ("describe", lambda k: k.code(23, 2, "iisi", [(T, [(0, -1, 0)])])),
         ("describe", lambda k: k.code(9, 1, "isiiqs", "open", [(T, [0])])),
         ("describe", lambda k: 0 if k.ask(9, 2, "i", "kept", -1) == [1] else 29),
+        ("describe", lambda k: describe_partitions(k, [T])[0][0][0]),
+        ("describe", lambda k: 0 if T in [t[1] for t in describe_partitions(k, [])[0]] else 29),
+        ("describe", lambda k: heartbeat(k, "named", "a", names=[T])[0]),
+        ("describe", lambda k: 0 if heartbeat(k, os.urandom(8).hex(), "a", regex=T)[2] else 29),
+        ("describe", lambda k: describe_group(k, "shown")[0]),
         ("create", lambda k: create(k, "m.new")),
         ("create describe", lambda k: k.topics(["m.auto"], create=True)[0]["m.auto"][0]),
         ("delete", lambda k: k.code(21, 0, "iisiiq", [(T, [(0, i64(0))])], 5000)),
@@ -81,10 +102,14 @@ MATRIX = {
     ]),
     "group": ("group:m.*", f"group:{G}", [
         ("read", lambda k: commit(k, G, "open")),
+        ("read", lambda k: commit_in_transaction(k, "open", G, "open")),
+        ("read", lambda k: k.code(25, 0, "i", "open", i64(0), b"\0\0", G)),
         ("read", lambda k: k.code(11, 0, "", G, 10000, "nobody", "consumer", [("range", 0)])),
         ("read", lambda k: k.code(12, 0, "", G, 1, "nobody")),
         ("read", lambda k: k.code(13, 0, "", G, "nobody")),
         ("read", lambda k: k.code(14, 0, "", G, 1, "nobody", [])),
+        ("read", lambda k: heartbeat(k, G, "nobody", 1)[0]),
+        ("describe", lambda k: describe_group(k, G)[0]),
         ("describe", lambda k: k.code(10, 1, "i", G, i8(0))),
         ("describe", lambda k: k.code(9, 1, "isiiqs", G, [("open", [0])])),
         ("describe", lambda k: k.code(9, 2, "i", G, -1) if k.ask(9, 2, "i", G, -1) == [0] else 0),
@@ -98,6 +123,12 @@ MATRIX = {
         ("describe", lambda k: k.code(29, 1, "i", i8(1), NULL, i8(1), NULL, NULL, i8(1, 1))),
         ("describe", lambda k: k.code(50, 0, "bi", b"\0\0\0")),
         ("describe", lambda k: 0 if k.ask(60, 0, "bihccibicicbi", b"\0\1\0")[-1] else 31),
+        ("describe", lambda k: ask(k, 35, 4, "ih", [])[1]),
+        ("describe", lambda k: ask(k, 46, 0, "ih", 0, None)[1]),
+        ("describe", lambda k: ask(k, 55, 0, "h", [])[0]),
+        ("alter", lambda k: ask(k, 43, 2, "ih", i8(0), [], 0)[1]),
+        ("alter", lambda k: ask(k, 45, 0, "ih", 0, [])[1]),
+        ("describe-configs", lambda k: ask(k, 74, 1, "ih", [])[1]),
         ("alter", lambda k: k.create_acls((TOPIC, "closed", LITERAL, "User:x", "*", READ, ALLOW))[0]),
         ("alter", lambda k: k.delete_acls(TOPIC, "none") or 0),
         ("alter", lambda k: k.code(51, 0, "bibc", b"\0\2", compact("none"), b"\1\0\1\0")),
@@ -109,6 +140,13 @@ MATRIX = {
     ]),
     "transactional-id": ("transactional-id:m.*", "transactional-id:m.t", [
         ("write", lambda k: write(k, "open", "m.t")),
+        ("write", lambda k: k.code(22, 0, "i", "m.t", 1000)),
+        ("write", lambda k: add_partition(k, "m.t", "open")),
+        ("write", lambda k: k.code(25, 0, "i", "m.t", i64(0), b"\0\0", "open")),
+        ("write", lambda k: k.code(26, 0, "i", "m.t", i64(0), b"\0\0\0")),
+        ("write", lambda k: commit_in_transaction(k, "m.t", "open", "open")),
+        ("describe", lambda k: k.code(65, 0, "bib", b"\0\2", compact("m.t"), b"\0")),
+        ("describe", lambda k: 0 if b"m.t" in listed_transactions(k) else 53),
         ("describe", lambda k: k.code(10, 3, "bi", b"\0", compact("m.t"), i8(1, 0))),
     ]),
     "key": ("key:m.*", "key:m.k", [
@@ -199,6 +237,9 @@ def check_kind(node, admin, kind):
             root.code(20, 1, "iis", ["m.auto"], 5000)
         for i, (needs, request) in enumerate(requests):
             assert is_done(node, kind, user, request, kafka) == (set(needs.split()) <= expected), (user, i, needs)
+        if kind == "cluster":  # WriteTxnMarkers takes either
+            marker = b"\0\2", i64(0), b"\0\0\0\2", compact("open"), b"\2", 0, b"\0", 0, b"\0\0"
+            assert kafka.code(27, 1, "bbqbcbi", *marker) == (0 if expected & {"alter", "cluster-action"} else 31), user
         if kind in ("topic", "group") and "describe" in expected:
             told = kafka.topics([T])[0][T][1] if kind == "topic" else kafka.ask(15, 3, "iihssssii", [G], i8(1))[-1]
             assert told == sum(1 << NUMBERS[one] for one in expected & set(KINDS[kind])), user
@@ -208,13 +249,16 @@ def check_kind(node, admin, kind):
 
 def every_request_goes_by_the_rules():
     assert set(MATRIX) == {kind for kind, operations in KINDS.items() if operations}
-    with Node("--security.trust_loopback=false", "--cluster.total_partitions=2").start() as node:
+    options = "--security.trust_loopback=false", "--cluster.total_partitions=2", "--kafka.group_session_timeout=30m"
+    with Node(*options).start() as node:
         admin, asked = Admin(node), set()
         admin.user("root", "administrator")
         admin("vhost add v root")
         root, rabbit = Client(node, "root"), Rabbit(node, "root", "v")
         assert (root.create_topic(T, 1), root.create_topic("open", 1)) == (0, 0)
         assert (commit(root, "kept", T), commit(root, "open", "open"), commit(root, G, "open")) == (0, 0, 0)
+        assert heartbeat(root, "shown", "a", names=[T])[0] == 0
+        assert root.code(22, 0, "i", "m.t", 1000) == 0
         rabbit.declare("m.q")
         rabbit.declare_exchange("m.x")
         for kind in sorted(MATRIX, key=lambda k: k == "cluster"):

@@ -215,6 +215,8 @@ static void plain_fields(const struct kafka_field *fields, int version, bool fle
             continue;
         if (f->arity == KAFKA_ARRAY_)
             kafka_put_len(b, 0, flexible);
+        else if (f->type == KAFKA_STRUCT_)
+            buf_put_u8(b, 0xff);
         else if (f->type == KAFKA_STRING)
             kafka_put_string(b, S("x"), flexible);
         else if (f->type == KAFKA_BYTES || f->type == KAFKA_RECORDS)
@@ -281,6 +283,8 @@ static void random_fields(const struct kafka_field *fields, int version, bool fl
         }
         for (; count > 0; count--) {
             if (f->type == KAFKA_STRUCT_) {
+                if (f->arity == KAFKA_ONE_)
+                    buf_put_u8(b, 1); /* not null */
                 random_fields(f->fields, version, flexible, r, b);
             } else if (f->type == KAFKA_STRING) {
                 kafka_put_string(b, S(words[rand_below(r, sizeof(words) / sizeof(words[0]))]), flexible);
@@ -1088,8 +1092,13 @@ Test(front, names_and_settings_are_checked)
     cr_assert_eq(create_topic("t", 0, NULL, NULL), KAFKA_ERR_INVALID_PARTITIONS);
     cr_assert_eq(create_topic("t", 1, "no.such.thing", "1"), KAFKA_ERR_INVALID_CONFIG);
     cr_assert_eq(create_topic("t", 1, "retention.ms", "soon"), KAFKA_ERR_INVALID_CONFIG);
-    cr_assert_eq(create_topic("t", 1, "cleanup.policy", "compact"), KAFKA_ERR_INVALID_CONFIG,
-                 "it would promise what is not done");
+    cr_assert_eq(create_topic("t", 1, "cleanup.policy", "compact,shrink"), KAFKA_ERR_INVALID_CONFIG);
+    cr_assert_eq(create_topic("a.b_c", 1, "cleanup.policy", "compact, delete"), 0);
+    cr_assert_eq(create_topic("a_b.c", 1, NULL, NULL), KAFKA_ERR_INVALID_TOPIC_EXCEPTION, "they collide");
+    cr_assert_eq(create_topic("a-b.c", 1, NULL, NULL), 0);
+    cr_assert_eq(create_topic("a..........b", 1, NULL, NULL), 0);
+    cr_assert_eq(create_topic("a.....-....b", 1, NULL, NULL), 0);
+    cr_assert_eq(create_topic("a....._....b", 1, NULL, NULL), KAFKA_ERR_INVALID_TOPIC_EXCEPTION);
     cr_assert_eq(create_topic("t", 1, "retention.ms", "1000"), 0);
     cr_assert_eq(create_topic("t", 1, NULL, NULL), KAFKA_ERR_TOPIC_ALREADY_EXISTS);
     end();
