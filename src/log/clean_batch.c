@@ -156,10 +156,17 @@ static void set_horizon(const struct pass *p, struct batch_header *h, int64_t re
     h->base_timestamp = p->rules->now_ms + MIN_OF(retention_ms, (int64_t)RETENTION_MAX_MS);
 }
 
+/* The log's last batch keeps its tombstones, as it would in Kafka's active segment: kafkajs asks for a batch
+ * without records again and again while nothing follows it. */
+static bool is_kept_for_now(const struct pass *p, const struct batch_header *h)
+{
+    return p->opaque || batch_next(h) >= p->survey.stable;
+}
+
 static void await_horizon(struct pass *p, const struct batch_header *h)
 {
     p->waits = true;
-    if (!p->opaque)
+    if (!is_kept_for_now(p, h))
         p->due_ms = MIN_OF(p->due_ms, h->base_timestamp);
 }
 
@@ -167,7 +174,7 @@ static void await_horizon(struct pass *p, const struct batch_header *h)
 static bool may_purge(const struct pass *p, const struct batch_header *h)
 {
     return has_horizon(h) && h->base_timestamp <= p->rules->now_ms && batch_next(h) <= p->cleaned &&
-           !p->opaque && !purges_are_deferred(p->log);
+           !is_kept_for_now(p, h) && !purges_are_deferred(p->log);
 }
 
 /* ---- batches ---- */

@@ -96,8 +96,8 @@ def the_last_record_of_each_key_stays():
         create(k, "t", {**EAGER, "delete.retention.ms": "0"})
         put(k, "t", (b"a", b"1"), (b"b", b"1"), producer=(7, 0, 0))
         put(k, "t", (b"a", b"2"), (b"c", b"1"), (b"b", b"2"), zipped=True)
-        put(k, "t", (b"a", b"3"), (b"c", None), (b"d", b""))
-        put(k, "t", (b"e", None))  # the log ends in a filler
+        put(k, "t", (b"a", b"3"), (b"c", None))
+        put(k, "t", (b"d", b""))
         want = [(4, b"b", b"2"), (5, b"a", b"3"), (7, b"d", b"")]
         eventually(lambda: read(k, "t") == want)
         assert parse(k.fetch("t", 0, 0, max_bytes=1)[2])[0] == want[:1], "it begins with records"
@@ -187,6 +187,8 @@ def kills_in_the_midst_of_passes_lose_no_key():
             k = Kafka(node.start().ports["kafka"])
             found = {key: value for _, key, value in read(k, "t")}
             assert all(found.get(key) == value for key, value in table.items())
+        put(k, "t", (b"last", b"1"))
+        table[b"last"] = b"1"
         live = sorted((pair for pair in table.items() if pair[1] is not None), key=repr)
         eventually(lambda: sorted(on_disk(node, "t"), key=repr) == live, timeout=20)
 
@@ -240,10 +242,9 @@ def a_new_replica_copies_a_purged_log_once():
         k = Kafka(leader.ports["kafka"])
         big = (b"big", b"x" * (1 << 20))  # it is a segment and a fetch by itself
         eventually(lambda: k.produce("t", 0, keyed([big]))[0] == 0, timeout=20)
-        for pair in ((b"gone", b"1"), (b"gone", None)):
+        for pair in ((b"gone", b"1"), (b"gone", None), (b"last", b"1")):
             put(k, "t", pair)
-        eventually(lambda: on_disk(leader, "t") == [big], timeout=20)
-        put(k, "t", (b"last", b"1"))
+        eventually(lambda: on_disk(leader, "t") == [big, (b"last", b"1")], timeout=20)
         late.start()
         eventually(lambda: on_disk(late, "t") == [big, (b"last", b"1")], timeout=20)
         assert "copies the log again" not in leader.log()

@@ -125,6 +125,7 @@ void node_start(struct node *n, const char *dir, uint16_t port)
 void node_stop(struct node *n)
 {
     workers_run_each(n->workers, close_front, n);
+    kafka_front_stop(n->front);
     kafka_front_end_errands(n->front);
     workers_stop(n->workers);
     topology_close(n->topology);

@@ -159,6 +159,7 @@ Test(clean, a_tombstone_goes_at_its_horizon_also_behind_a_restart)
 {
     put("ab");
     put("A");
+    put("C");
     seal();
     rules.now_ms = 5000;
     cr_assert(clean());
@@ -166,13 +167,14 @@ Test(clean, a_tombstone_goes_at_its_horizon_also_behind_a_restart)
     cr_assert_not(clean());
     restart();
     (void)clean();
-    expect(".bA");
+    expect(".bAC");
     rules.now_ms = 5100;
     log_defer_purges(l);
     cr_assert_not(clean(), "a follower copies it");
     restart();
     cr_assert(clean());
-    expect(".b.");
+    expect(".b.C"); /* the last batch waits for another one */
+    cr_assert_not(clean());
     cr_assert_eq(log_purges(l), 1);
 }
 

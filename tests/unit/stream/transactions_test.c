@@ -169,6 +169,7 @@ Test(transactions, a_snapshot_from_before_compaction_leaves_none_open)
     cr_assert_eq(file_read(path, 4096, &old), 0);
     open_table();
     finish(1, false);
+    cr_assert_eq(append(build(2, 0, 0, 0), 0), 0);
     for (rules.now_ms = 1000; log_purges(stream_log(s)) == 0; rules.now_ms++) {
         cr_assert_eq(log_clean(stream_log(s), &rules, &done), 0);
         usleep(1000);
@@ -178,7 +179,7 @@ Test(transactions, a_snapshot_from_before_compaction_leaves_none_open)
     close_table();
     cr_assert_eq(file_replace(path, old.data, old.len), 0);
     open_table();
-    cr_assert_eq(stream_last_stable(s), 2);
+    cr_assert_eq(stream_last_stable(s), 3);
     buf_fini(&old);
 }
 
