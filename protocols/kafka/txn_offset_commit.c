@@ -36,6 +36,8 @@ static enum group_error check_member(struct kafka_session *s, struct groups *gs,
     if (c->generation < 0 && c->member.len == 0 && c->instance.data == NULL)
         return GROUP_OK;
     err = group_may_commit(gs, group, c->member, c->instance, c->generation, kafka_now_ms(s));
+    if (err == GROUP_ERR_STALE_EPOCH) /* producers know only the classic protocol's word for it */
+        return GROUP_ERR_ILLEGAL_GENERATION;
     return err == GROUP_ERR_REBALANCING ? GROUP_OK : err;
 }
 

@@ -76,38 +76,40 @@ static bool same_protocols(const struct group_member *m, const struct group_join
     return true;
 }
 
-static const char *vote_of(const struct group *g, const struct group_member *m)
+struct tally {
+    const char *name; /* of a protocol that all support */
+    unsigned votes;
+};
+
+/* A name is held against all members only until it has its first vote. */
+static void vote(const struct group *g, const struct group_member *m, struct tally *tallies)
 {
-    for (unsigned i = 0; i < m->protocol_count; i++)
-        if (all_have_protocol(g, m->protocols[i].name, NULL))
-            return m->protocols[i].name;
-    return NULL;
+    for (unsigned i = 0; i < m->protocol_count; i++) {
+        struct tally *t = tallies;
+
+        while (t->name != NULL && strcmp(t->name, m->protocols[i].name) != 0)
+            t++;
+        if (t->name != NULL || all_have_protocol(g, m->protocols[i].name, NULL)) {
+            t->name = m->protocols[i].name;
+            t->votes++;
+            return;
+        }
+    }
 }
 
 /* Every member votes for the first of its protocols that all support; most votes win, an earlier member's
  * choice on a tie. */
 static const char *select_protocol(const struct group *g)
 {
-    const char *best = NULL;
-    unsigned best_votes = 0;
+    struct tally *tallies = mem_calloc((size_t)g->member_count + 1, sizeof(*tallies)), best = {0};
 
-    LIST_FOREACH (n, &g->members) {
-        const char *candidate = vote_of(g, LIST_ENTRY(n, struct group_member, node));
-        unsigned votes = 0;
-
-        if (candidate == NULL)
-            continue;
-        LIST_FOREACH (k, &g->members) {
-            const char *v = vote_of(g, LIST_ENTRY(k, struct group_member, node));
-
-            votes += v != NULL && strcmp(v, candidate) == 0;
-        }
-        if (votes > best_votes) {
-            best_votes = votes;
-            best = candidate;
-        }
-    }
-    return best;
+    LIST_FOREACH (n, &g->members)
+        vote(g, LIST_ENTRY(n, struct group_member, node), tallies);
+    for (const struct tally *t = tallies; t->name != NULL; t++)
+        if (t->votes > best.votes)
+            best = *t;
+    mem_free(tallies);
+    return best.name;
 }
 
 /* ---- the rebalance ------------------------------------------------------------------------------------ */

@@ -5,6 +5,7 @@ from access_wire import Client, i64, pack, unpack
 from cluster_kafka_test import KafkaCluster
 from kafka_flexible import ask, describe_group, heartbeat, list_groups
 from node import Node, eventually, run_tests
+from txn_wire import Brokers, Producer
 from wire import longstr
 
 ILLEGAL_GENERATION, UNKNOWN_MEMBER, REBALANCING, INVALID, NOT_FOUND, FENCED, STALE = 22, 25, 27, 42, 69, 110, 113
@@ -125,6 +126,19 @@ def bad_heartbeats_are_refused_and_make_no_group():
         assert list_groups(k) == {}
 
 
+def a_transaction_commits_offsets_only_at_the_members_epoch():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        a, producer = Consumer(k, "a"), Producer(Brokers([node.ports["kafka"]]), "p")
+        producer.init()
+        producer.add_group("g")
+        assert producer.commit_offset("g", "t", 5, a.epoch + 1, "a") == ILLEGAL_GENERATION
+        assert producer.commit_offset("g", "t", 5, a.epoch, "a") == 0
+        producer.end(True)
+        eventually(lambda: fetch(k, "g") == ["t"])
+
+
 def a_group_migrates_there_and_back_while_it_runs():
     with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0").start() as node:
         k = Client(node)
@@ -198,6 +212,7 @@ if __name__ == "__main__":
     run_tests([
         members_share_partitions_and_survive_a_kill,
         bad_heartbeats_are_refused_and_make_no_group,
+        a_transaction_commits_offsets_only_at_the_members_epoch,
         a_group_migrates_there_and_back_while_it_runs,
         silent_members_offsets_and_groups_end_by_themselves,
         the_first_rebalance_waits_for_further_members,

@@ -240,6 +240,40 @@ Test(group, member_that_never_syncs_is_dropped)
     end();
 }
 
+Test(group, all_members_that_never_sync_are_dropped_at_once)
+{
+    struct answer a = {0}, b = {0};
+
+    begin(100);
+    cr_assert_eq(join("", "a", &a, 0), GROUP_OK);
+    cr_assert_eq(join("", "b", &b, 0), GROUP_OK);
+    group_tick(&gs, g, 100);
+    group_tick(&gs, g, 200);
+    cr_assert_eq(group_heartbeat(&gs, g, S("a"), SLICE_NONE, 1, 5000), GROUP_OK);
+    cr_assert_eq(group_heartbeat(&gs, g, S("b"), SLICE_NONE, 1, 5000), GROUP_OK);
+    group_tick(&gs, g, 10200);
+    cr_assert_eq(g->state, GROUP_EMPTY);
+    end();
+}
+
+Test(group, a_thousand_members_choose_their_protocol)
+{
+    struct answer a = {0};
+
+    begin(100);
+    for (int i = 0; i < 1000; i++) {
+        char id[16];
+
+        snprintf(id, sizeof(id), "m%d", i);
+        CHECK(join_as("", NULL, id, i < 499 ? "range" : "sticky", i < 499 ? "sticky" : "range", false, &a, 0) == GROUP_OK);
+    }
+    group_tick(&gs, g, 100);
+    group_tick(&gs, g, 200);
+    cr_assert_eq(a.joined, 1000);
+    cr_assert_str_eq(g->protocol, "sticky");
+    end();
+}
+
 Test(group, leaving_empties_it)
 {
     struct answer a = {0}, b = {0};
