@@ -116,23 +116,6 @@ int kafka_handle_describe_user_scram_credentials(struct kafka_session *s, struct
     return KAFKA_DONE;
 }
 
-/* kafka-configs asks for a user's quotas before its credentials, and gives up without an answer. Quotas
- * cannot be set here, so no filter matches any. */
-int kafka_handle_describe_client_quotas(struct kafka_session *s, struct kafka_request *rq)
-{
-    int16_t code = kafka_cluster_refusal(s, MAY_DESCRIBE_CONFIGS);
-    struct kafka_reply r;
-    struct kout *o = kafka_reply_begin(s, rq, &r);
-
-    kout_i32(o, "ThrottleTimeMs", 0);
-    kout_i16(o, "ErrorCode", code);
-    kout_str(o, "ErrorMessage", code == 0 ? NULL : kafka_error_text(code));
-    kout_array(o, "Entries");
-    kout_array_end(o);
-    kafka_reply_end(s, &r);
-    return KAFKA_DONE;
-}
-
 /* ---- altering ---- */
 
 /* A request's deletions, then its upsertions. */

@@ -16,6 +16,7 @@
 #include "log/clean.h"
 #include "log/message_set.h"
 #include "protocols/kafka/access.h"
+#include "protocols/kafka/quotas.h"
 
 #define FETCH_MAX_BYTES (55u << 20) /* Kafka's fetch.max.bytes: the most one answer holds */
 #define OLD_MAX_BYTES (1 << 20)     /* of versions below 4, whose records are made into messages, in memory */
@@ -869,6 +870,8 @@ int kafka_handle_fetch(struct kafka_session *s, struct kafka_request *rq)
     u.f->max_wait_ms = q.max_wait_ms;
     u.f->min_bytes = q.min_bytes;
     u.f->max_bytes = rq->version < 4 ? MIN_OF(q.max_bytes, OLD_MAX_BYTES) : q.max_bytes;
+    if (GM_UNLIKELY(s->quota != NULL))
+        u.f->max_bytes = kafka_quota_fetch_max(s, u.f->max_bytes);
     u.f->isolation = q.isolation;
     u.f->may_follow = rq->version >= 11;
     mem_free(u.f->rack);

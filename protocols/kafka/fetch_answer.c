@@ -1,6 +1,7 @@
 /* The Fetch response, versions 0 to 18: headers are gathered in a buffer, spans of 16 KiB and more go from
  * the segment file to the socket by sendfile, smaller ones are copied (P20). Versions below 4 get message sets. */
 #include "protocols/kafka/fetch.h"
+#include "protocols/kafka/quotas.h"
 
 #include "base/check.h"
 #include "base/diag.h"
@@ -230,6 +231,12 @@ static void send_pieces(struct kafka_session *s, struct answer *a)
     for (size_t i = 0; i < piece_count; i++)
         total += pieces[i].part->span.len;
     be32_put(text->data, (uint32_t)(total - 4));
+    if (GM_UNLIKELY(s->quota != NULL)) {
+        int32_t throttle_ms = kafka_quota_fetched(s, total);
+
+        if (a->rq->version >= 1) /* behind size, correlation id and tags */
+            be32_put(text->data + 8 + a->rq->flexible, (uint32_t)throttle_ms);
+    }
     for (size_t i = 0; i < piece_count; i++) {
         struct fetch_part *p = pieces[i].part;
         struct sent_span *sent = mem_alloc(sizeof(*sent));

@@ -1,6 +1,7 @@
 /* The front end's life: made after recovery, its timers on worker 0 (deadlines of groups ten times a second,
  * upkeep), freed when no worker runs. See front.h. */
 #include "protocols/kafka/listeners.h"
+#include "protocols/kafka/quotas.h"
 #include "protocols/kafka/txn.h"
 
 #include "base/check.h"
@@ -58,6 +59,7 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options)
     rand_secure(&first_session, sizeof(first_session));
     f->next_fetch_session = first_session;
     kafka_listeners_init(f);
+    kafka_quotas_init(f);
     register_metrics(f);
     return f;
 }
@@ -75,6 +77,7 @@ static void group_tick_timer(struct worker *w, struct io_timer *t)
     kafka_txns_tick(f, w);
     kafka_away_tick(f);
     kafka_listeners_tick(f, w);
+    kafka_quotas_tick(f, w);
 }
 
 void kafka_front_start(struct kafka_front *f)
@@ -114,6 +117,7 @@ void kafka_front_free(struct kafka_front *f)
     mutex_fini(&f->ids_mu);
     kafka_away_fini(f);
     kafka_listeners_fini(f);
+    kafka_quotas_fini(f);
     MAGIC_FINI(f, KAFKA_FRONT_MAGIC);
     mem_free(f);
 }

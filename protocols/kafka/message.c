@@ -300,6 +300,7 @@ void kout_init(struct kout *o, const struct kafka_message *m, int version, struc
     o->depth = 0;
     o->error = 0;
     o->error_count = 0;
+    o->throttle_ms = 0;
     o->frames[0] =
         (struct kout_frame){.next = m->fields, .all = m->fields, .in_item = true, .elem = KAFKA_STRUCT_};
 }
@@ -352,6 +353,8 @@ void kout_u16(struct kout *o, const char *name, uint16_t v)
 }
 void kout_i32(struct kout *o, const char *name, int32_t v)
 {
+    if (o->throttle_ms != 0 && strcmp(name, "ThrottleTimeMs") == 0)
+        v = o->throttle_ms;
     if (next_field(o, name, KAFKA_I32, KAFKA_ONE_) != NULL)
         buf_put_be32(o->b, (uint32_t)v);
 }
@@ -359,6 +362,14 @@ void kout_i64(struct kout *o, const char *name, int64_t v)
 {
     if (next_field(o, name, KAFKA_I64, KAFKA_ONE_) != NULL)
         buf_put_be64(o->b, (uint64_t)v);
+}
+void kout_f64(struct kout *o, const char *name, double v)
+{
+    uint64_t bits;
+
+    memcpy(&bits, &v, sizeof(bits));
+    if (next_field(o, name, KAFKA_F64, KAFKA_ONE_) != NULL)
+        buf_put_be64(o->b, bits);
 }
 
 static struct slice null_or_empty(const struct kout *o, const struct kafka_field *f, struct slice v)

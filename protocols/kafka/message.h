@@ -171,6 +171,7 @@ struct kout {
     int depth;
     int16_t error; /* the last field named ErrorCode that was not 0, and how many there were: for metrics */
     uint32_t error_count;
+    int32_t throttle_ms; /* not 0: it is written for ThrottleTimeMs, whatever the caller says */
     struct kout_frame frames[KAFKA_DEPTH];
 };
 
@@ -186,6 +187,7 @@ void kout_i16(struct kout *o, const char *name, int16_t v);
 void kout_u16(struct kout *o, const char *name, uint16_t v);
 void kout_i32(struct kout *o, const char *name, int32_t v);
 void kout_i64(struct kout *o, const char *name, int64_t v);
+void kout_f64(struct kout *o, const char *name, double v);
 /* data == NULL writes null where the version allows it, else an empty string. */
 void kout_string(struct kout *o, const char *name, struct slice v);
 void kout_str(struct kout *o, const char *name, const char *v); /* NULL: null */

@@ -197,7 +197,8 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
 
     if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name))
         refusal = kafka_creation_refusal(m->s, name);
-    if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_collision(kafka_view(m->s), name) != NULL)
+    if (refusal == 0 && t == NULL && !by_id && m->creates &&
+        kafka_topic_collision(kafka_view(m->s), name) != NULL)
         refusal = KAFKA_ERR_INVALID_TOPIC_EXCEPTION;
     if (refusal != 0)
         put_no_topic(m, refusal, by_id ? SLICE_NONE : name, by_id ? uuid : NULL);

@@ -4,10 +4,10 @@ libkafka_a_SOURCES = \
 	%D%/admin.c %D%/admin.h %D%/api.h %D%/apis.c %D%/apis.def %D%/away.c %D%/cleaner.c %D%/cleaner.h %D%/cluster.c %D%/collide.c %D%/config_table.c %D%/config_table.h %D%/configs.c %D%/credentials.c %D%/cut_off.c \
 	%D%/describe_producers.c %D%/discovery.c %D%/errors.c %D%/errors.def %D%/fetch.c %D%/fetch.h %D%/fetch_answer.c %D%/fetch_session.c %D%/front.c %D%/front.h \
 	%D%/config_resources.c %D%/describe_partitions.c %D%/elect_leaders.c %D%/listeners.c %D%/listeners.h %D%/log_dirs.c \
-	%D%/node_configs.c %D%/node_configs.h %D%/quorum.c %D%/reassignments.c \
+	%D%/node_configs.c %D%/node_configs.h %D%/quorum.c %D%/quota_admin.c %D%/quotas.c %D%/quotas.h %D%/reassignments.c \
 	%D%/messages/alter_partition_reassignments.c %D%/messages/describe_log_dirs.c %D%/messages/describe_quorum.c \
 	%D%/messages/describe_topic_partitions.c %D%/messages/elect_leaders.c %D%/messages/list_config_resources.c \
-	%D%/messages/list_partition_reassignments.c \
+	%D%/messages/alter_client_quotas.c %D%/messages/list_partition_reassignments.c \
 	%D%/group_consumers.c %D%/group_upkeep.c %D%/messages/consumer_group_describe.c %D%/messages/consumer_group_heartbeat.c \
 	%D%/group_admin.c %D%/group_offsets.c %D%/group_requests.c %D%/message.c %D%/message.h %D%/metadata.c %D%/offsets.c %D%/produce.c \
 	%D%/producer_ids.c %D%/remake.c %D%/remake.h %D%/sasl.c %D%/session.c %D%/session.h %D%/topic_access.c %D%/topic_configs.def %D%/topics.c %D%/turns.c %D%/turns.h %D%/upkeep.c %D%/walk.c %D%/walk.h \

@@ -376,7 +376,7 @@ static void answer(struct kafka_session *s, const struct kafka_request *rq, cons
             buf_put_u8(b, 0);
     }
     if (rq->version >= 1)
-        buf_put_be32(b, 0); /* throttle time */
+        buf_put_be32(b, (uint32_t)rq->throttle_ms);
     if (rq->version >= 10)
         kafka_put_node_endpoints(s, b, &hints);
     else if (rq->flexible)

@@ -94,7 +94,9 @@ static bool may_lack_keys(struct slice batch)
     if (batch_header_read(batch.data, batch.len, &h) != 0 || h.length != batch.len)
         return false;
     lacks = (h.attributes & BATCH_ATTR_CODEC) != BATCH_NONE ||
-            (find_keyless(&h, slice_of(batch.data + BATCH_HEADER_SIZE, batch.len - BATCH_HEADER_SIZE), 1, &first) == 0 && first.len != 0);
+            (find_keyless(&h, slice_of(batch.data + BATCH_HEADER_SIZE, batch.len - BATCH_HEADER_SIZE), 1,
+                          &first) == 0 &&
+             first.len != 0);
     buf_fini(&first);
     return lacks;
 }
@@ -115,7 +117,8 @@ static bool choose(const struct config *cfg, const struct topo_topic *t, int ver
         return true;
     codec = records.data[22] & BATCH_ATTR_CODEC;
     ret->keep = ret->keep || codec == ret->codec;
-    return codec <= BATCH_ZSTD && (codec != BATCH_ZSTD || version >= 7) && (!ret->keep || (ret->keyed && may_lack_keys(records)));
+    return codec <= BATCH_ZSTD && (codec != BATCH_ZSTD || version >= 7) &&
+           (!ret->keep || (ret->keyed && may_lack_keys(records)));
 }
 
 struct kafka_remake *kafka_remake_add(struct kafka_remake *m, const struct kafka_session *s,
@@ -184,7 +187,9 @@ static int check_keys(struct remade *r, size_t max_bytes)
     int err = batch_header_read(r->out.data, r->out.len, &h);
 
     if (err == 0)
-        err = batch_decompress((enum batch_codec)(h.attributes & BATCH_ATTR_CODEC), slice_of(r->out.data + BATCH_HEADER_SIZE, r->out.len - BATCH_HEADER_SIZE), max_bytes, &plain);
+        err = batch_decompress((enum batch_codec)(h.attributes & BATCH_ATTR_CODEC),
+                               slice_of(r->out.data + BATCH_HEADER_SIZE, r->out.len - BATCH_HEADER_SIZE),
+                               max_bytes, &plain);
     if (err == 0)
         err = find_keyless(&h, buf_slice(&plain), KEYLESS_MAX, &r->keyless);
     buf_fini(&plain);
@@ -233,7 +238,8 @@ int kafka_remake_start(struct kafka_session *s, struct kafka_remake *m)
     return KAFKA_RETRY;
 }
 
-bool kafka_remade(const struct kafka_remake *m, unsigned part, struct buf **ret_batch, struct slice *ret_keyless, int *ret_err)
+bool kafka_remade(const struct kafka_remake *m, unsigned part, struct buf **ret_batch,
+                  struct slice *ret_keyless, int *ret_err)
 {
     unsigned low = 0, high = m->count; /* they were added in order */
 

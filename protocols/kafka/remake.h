@@ -17,8 +17,8 @@ struct kafka_remake *kafka_remake_add(struct kafka_remake *m, const struct kafka
 int kafka_remake_start(struct kafka_session *s, struct kafka_remake *m);
 /* Whether a part was made anew: a batch, or why not. *ret_keyless: the places (be32) of its records that lack the key
  * that their topic asks for. Both are m's. */
-bool kafka_remade(const struct kafka_remake *m, unsigned part, struct buf **ret_batch, struct slice *ret_keyless,
-                  int *ret_err);
+bool kafka_remade(const struct kafka_remake *m, unsigned part, struct buf **ret_batch,
+                  struct slice *ret_keyless, int *ret_err);
 void kafka_remake_free(struct kafka_remake *m); /* NULL is fine */
 
 #endif

@@ -2,6 +2,7 @@
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/errands.h"
 #include "protocols/kafka/listeners.h"
+#include "protocols/kafka/quotas.h"
 #include "protocols/kafka/remake.h"
 #include "protocols/kafka/turns.h"
 
@@ -28,6 +29,7 @@ void kafka_frame_begin(struct kafka_reply *r, const struct kafka_request *rq, st
     if (rq->flexible && rq->api->key != KAFKA_API_API_VERSIONS)
         buf_put_u8(b, 0);
     kout_init(&r->out, rq->api->response, rq->version, b);
+    r->out.throttle_ms = rq->throttle_ms;
 }
 
 void kafka_frame_end(struct kafka_reply *r)
@@ -342,6 +344,8 @@ static int handle_frame(struct kafka_session *s, uint8_t *data, size_t len)
         return refuse_request(s, "malformed header", key, rq.version);
     rq.body = slice_of(r.p, reader_left(&r));
     rq.body_data = data + (r.p - data);
+    if (GM_UNLIKELY(kafka_quotas_apply(s)) && kafka_quota_admit(s, &rq) != 0)
+        return KAFKA_RETRY;
     /* Produce and Fetch read their bodies themselves. */
     if (s->turns == NULL && key != KAFKA_API_PRODUCE && key != KAFKA_API_FETCH &&
         kafka_check_request(rq.api->request, rq.version, rq.body) != 0)
@@ -351,6 +355,8 @@ static int handle_frame(struct kafka_session *s, uint8_t *data, size_t len)
         return outcome;
     if (GM_UNLIKELY(s->asked != NULL))
         kafka_ask_drop(s);
+    if (GM_UNLIKELY(s->quota != NULL))
+        kafka_quota_done(s, clock_ticks_to_ns(clock_ticks() - began));
     s->retried = false;
     s->retry_err = 0;
     s->election_us = 0;
@@ -501,6 +507,7 @@ static void session_closed(struct conn *c, int reason)
     kafka_remake_free(s->remade);
     kafka_ask_drop(s);
     kafka_access_free(s->access);
+    kafka_quota_free(s->quota);
     kafka_turns_drop(s);
     login_fini(&s->login);
     list_remove(&s->node);

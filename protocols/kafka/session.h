@@ -37,6 +37,7 @@ struct kafka_async;
 struct fetch;
 struct fetch_session;
 struct kafka_listener;
+struct kafka_quota;
 struct kafka_remake;
 struct kafka_turns;
 
@@ -50,6 +51,7 @@ struct kafka_request {
     struct slice body;
     uint8_t *body_data; /* the same, to be written to: produced batches get their offsets in place */
     bool flexible;
+    int32_t throttle_ms; /* for its answer (quotas.h) */
 };
 
 enum kafka_sasl { /* what follows a SaslHandshake */
@@ -66,6 +68,7 @@ struct kafka_session {
     struct kafka_async *async;           /* what this connection waits for; NULL: nothing */
     struct fetch_session *fetch_session; /* KIP-227, owned; NULL: none */
     struct kafka_access *access;         /* owned: decisions that are remembered (access.c); NULL: none */
+    struct kafka_quota *quota;           /* owned (quotas.h); NULL: there were none at its last request */
     struct kafka_remake *remade;         /* owned: what the produce request that runs again appends instead (remake.h); NULL: nothing */
     struct kafka_asked *asked;           /* owned: what leaders told the request that runs again (errands.h); NULL: nothing */
     struct list node;                    /* of its worker's sessions */
@@ -136,6 +139,8 @@ struct kafka_front {
     _Atomic int32_t next_fetch_session;
     struct io_timer group_timer, upkeep_timer;
     struct bg_job upkeep_job;
+    struct kafka_accounts *accounts;  /* owned: what clients have used of their quotas */
+    _Atomic bool quotas_on;           /* the topology has one */
     struct kafka_listener *listeners; /* owned: the named ones (listeners.h) */
     struct buf listener_items;        /* the same as the topology is to have them */
     uint64_t listeners_again_us;      /* on worker 0: when they may be proposed again */

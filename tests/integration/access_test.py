@@ -135,6 +135,7 @@ MATRIX = {
         ("describe-configs", lambda k: k.code(32, 1, "ii", [(i8(4), "", -1)], i8(0))),
         ("describe-configs", lambda k: k.code(48, 0, "i", [], i8(0))),
         ("alter-configs", lambda k: k.code(33, 0, "ii", [(i8(4), "", [])], i8(1))),
+        ("alter-configs", lambda k: k.code(49, 0, "ii", [([("user", "x")], [])], i8(1))),
         ("idempotent-write", lambda k: k.code(22, 0, "i", NULL, 1000)),
         ("cluster-action describe", lambda k: 0 if k.topics([])[1] >> NUMBERS["cluster-action"] & 1 else 31),
     ]),

@@ -2,13 +2,15 @@
 """What Kafka's tools ask: topics in pages, disks, settings, named listeners, elections and reassignments."""
 
 import os
+import select
+import struct
 import subprocess
 
-from access_wire import Client, i8
+from access_wire import NULL, Client, i8, i64, pack
 from cluster_kafka_test import KafkaCluster
 from kafka_flexible import At, ask, describe_partitions
 from node import BUILD, Node, eventually, free_port, run_tests
-from wire import batch
+from wire import batch, longstr
 
 UNKNOWN_TOPIC, INVALID_ASSIGNMENT, PREFERRED_AWAY, NOT_NEEDED, NONE_IN_PROGRESS = 3, 39, 80, 84, 85
 
@@ -72,6 +74,51 @@ def a_node_alone_answers_the_tools():
         assert (told["log.dirs"], told["log.cleanup.policy"]) == (node.data, "delete")
         codes = [k.code(44, 0, "ii", [(i8(4), "1", [("leader.replication.throttled.rate", i8(op), "1")])], i8(0)) for op in (0, 1)]
         assert codes == [40, 0]
+
+
+def set_quota(k, entity, **values):
+    """A name None is the default; a value None removes."""
+    parts = [(kind, NULL if name is None else name) for kind, name in entity.items()]
+    changes = [(key, struct.pack(">d?", value or 0, value is None)) for key, value in values.items()]
+    return k.code(49, 0, "ii", [(parts, changes)], i8(0))
+
+
+def quotas(k, *components):
+    entries = k.ask(48, 0, ["ihs", [["ss"], ["sq"]]], list(components), i8(0))[3]
+    return [(dict(entity), {key: struct.unpack(">d", i64(v))[0] for key, v in values}) for entity, values in entries]
+
+
+def quotas_throttle_and_pause():
+    produce = pack(NULL, b"\0\1", 5000, [("t", [(0, longstr(batch([b"x" * 20000])))])])
+
+    def throttle_of_produce(k):
+        return k.ask(0, 3, [["s", ["ihqq"]], "i"], produce)[1]
+
+    with Node("--cluster.total_partitions=2", "--node.threads=1").start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        assert [throttle_of_produce(k) for _ in range(3)] == [0] * 3
+        for entity, values in ({}, {}), ({"ip": "::1"}, {}), ({"user": "a"}, {"x": 1}), ({"user": "a"}, {"producer_byte_rate": -1}):
+            assert set_quota(k, entity, **values) == 42
+        assert set_quota(k, {"client-id": None}, producer_byte_rate=10, consumer_byte_rate=100) == 0
+        assert set_quota(k, {"client-id": "other"}, producer_byte_rate=1e9) == 0
+        node.kill()
+        k = Client(node.start())
+        assert quotas(k, ("client-id", i8(1), NULL)) == [({"client-id": None}, {"producer_byte_rate": 10, "consumer_byte_rate": 100})]
+        assert (len(quotas(k)), quotas(k, ("user", i8(2), NULL))) == (2, [])
+
+        writer = Client(node)
+        eventually(lambda: Client(node).ask(1, 4, "i", -1, 0, 0, 1 << 20, i8(0), [("t", [(0, i64(0), 1 << 20)])])[0] > 0)
+        assert len(Client(node).fetch("t", 0, 0)[2]) < 40000  # one batch, and not the three that it asks for
+        assert 1900000 < throttle_of_produce(writer) < 2100000
+        writer.request(0, 3, produce)
+        assert select.select([writer.sock], [], [], 0.3)[0] == []
+        assert set_quota(k, {"user": "ANONYMOUS"}, producer_byte_rate=1e9) == 0  # which goes before a client id's
+        assert writer.response()[-4:] == bytes(4)
+        assert set_quota(k, {"user": None}, request_percentage=1e-6) == 0
+        eventually(lambda: writer.ask(16, 1, "i")[0] > 0)
+        assert set_quota(writer, {"user": None}, request_percentage=None) == 0
+        assert writer.ask(16, 1, "i") == [0]
 
 
 def each_listener_tells_its_own_addresses():
@@ -142,6 +189,7 @@ def replicas_move_as_wished_and_leaders_are_elected():
 if __name__ == "__main__":
     run_tests([
         a_node_alone_answers_the_tools,
+        quotas_throttle_and_pause,
         each_listener_tells_its_own_addresses,
         replicas_move_as_wished_and_leaders_are_elected,
     ])  # fmt: skip

@@ -52,7 +52,7 @@ static void make_value(const struct kafka_field *f, int version, bool flexible, 
                        struct buf *b, bool tags)
 {
     static const size_t sizes[] = {[KAFKA_BOOL] = 1, [KAFKA_I8] = 1,  [KAFKA_I16] = 2, [KAFKA_U16] = 2,
-                                   [KAFKA_I32] = 4,  [KAFKA_I64] = 8, [KAFKA_UUID] = 16};
+                                   [KAFKA_I32] = 4,  [KAFKA_I64] = 8, [KAFKA_F64] = 8, [KAFKA_UUID] = 16};
     int64_t n = (int64_t)rand_below(r, rand_below(r, 20) == 0 ? 300 : 8);
 
     if (f->type == KAFKA_STRUCT_) {
@@ -77,14 +77,6 @@ static void make_value(const struct kafka_field *f, int version, bool flexible, 
         put_random(b, r, (size_t)n);
 }
 
-/* No handler reads or writes one: lists with them are always empty. */
-static bool has_float(const struct kafka_field *fields)
-{
-    while (fields != NULL && fields->name != NULL && fields->type != KAFKA_F64)
-        fields++;
-    return fields != NULL && fields->name != NULL;
-}
-
 static void make_fields(const struct kafka_field *fields, int version, bool flexible, struct rand *r,
                         struct buf *b, bool tags)
 {
@@ -101,8 +93,6 @@ static void make_fields(const struct kafka_field *fields, int version, bool flex
         n = nullable && rand_below(r, 3) == 0
                 ? -1
                 : (int64_t)rand_below(r, f->type != KAFKA_STRUCT_ && rand_below(r, 10) == 0 ? 200 : 4);
-        if (has_float(f->fields))
-            n = 0;
         put_length(b, n, 4, flexible);
         for (; n > 0; n--)
             make_value(f, version, flexible, false, r, b, tags);
@@ -198,6 +188,14 @@ static void copy_fields(const struct kafka_field *fields, int version, struct ki
         case KAFKA_I64:
             kout_i64(out, f->name, kin_i64(in, f->name, 0));
             break;
+        case KAFKA_F64: {
+            int64_t bits = kin_i64(in, f->name, 0);
+            double d;
+
+            memcpy(&d, &bits, sizeof(d));
+            kout_f64(out, f->name, d);
+            break;
+        }
         case KAFKA_UUID:
             kout_uuid(out, f->name, kin_uuid(in, f->name));
             break;

@@ -209,7 +209,7 @@ static void plain_fields(const struct kafka_field *fields, int version, bool fle
 {
     for (const struct kafka_field *f = fields; f->name != NULL; f++) {
         static const uint8_t sizes[] = {[KAFKA_BOOL] = 1, [KAFKA_I8] = 1,  [KAFKA_I16] = 2,
-                                        [KAFKA_I32] = 4,  [KAFKA_I64] = 8, [KAFKA_UUID] = 16};
+                                        [KAFKA_I32] = 4,  [KAFKA_I64] = 8, [KAFKA_F64] = 8, [KAFKA_UUID] = 16};
 
         if (version < f->first || version > f->last || f->tag != KAFKA_UNTAGGED)
             continue;
@@ -272,7 +272,7 @@ static void random_fields(const struct kafka_field *fields, int version, bool fl
 
     for (const struct kafka_field *f = fields; f->name != NULL; f++) {
         static const uint8_t sizes[] = {[KAFKA_BOOL] = 1, [KAFKA_I8] = 1,  [KAFKA_I16] = 2,
-                                        [KAFKA_I32] = 4,  [KAFKA_I64] = 8, [KAFKA_UUID] = 16};
+                                        [KAFKA_I32] = 4,  [KAFKA_I64] = 8, [KAFKA_F64] = 8, [KAFKA_UUID] = 16};
         uint64_t count = 1;
 
         if (version < f->first || version > f->last || f->tag != KAFKA_UNTAGGED)

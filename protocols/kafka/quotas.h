@@ -1,0 +1,50 @@
+/* Quotas of users and client ids (KIP-13, KIP-55, KIP-124), from level 3 on.
+ *
+ * Each is a setting of the topology, and holds on each node by itself, as in Kafka. A client may be a
+ * second ahead of its rate. Beyond that its answer says how long it is throttled, and its connection
+ * is not served for so long (KIP-219). Without any quota a request costs one look at a flag.
+ *
+ * On the session's worker unless said otherwise. */
+#ifndef GM_KAFKA_QUOTAS_H
+#define GM_KAFKA_QUOTAS_H
+
+#include "protocols/kafka/session.h"
+
+#define QUOTA_LEVEL 3
+#define QUOTA_SETTING "kafka_quota."
+
+enum quota_kind { QUOTA_PRODUCE, QUOTA_FETCH, QUOTA_REQUEST, QUOTA_KINDS };
+enum quota_part { QUOTA_USER, QUOTA_CLIENT, QUOTA_PARTS };
+enum quota_match { QUOTA_NAMED, QUOTA_DEFAULT, QUOTA_ABSENT }; /* in order of precedence */
+
+struct quota_entity {
+    enum quota_match match[QUOTA_PARTS];
+    struct slice name[QUOTA_PARTS]; /* borrowed; empty unless it is named */
+};
+
+/* The setting's name, with a zero behind it: the prefix, a digit each for the two matches, the user,
+ * a byte 1, the client id, a byte 1, a digit for the kind. Its value is the be64 of a double. */
+const char *quota_setting(struct buf *out, const struct quota_entity *e, enum quota_kind kind);
+/* From a name without the prefix. */
+bool quota_setting_parse(struct slice name, struct quota_entity *ret, enum quota_kind *ret_kind);
+double quota_value(struct slice value); /* 0: none */
+
+void kafka_quotas_init(struct kafka_front *f);
+void kafka_quotas_fini(struct kafka_front *f);
+void kafka_quotas_tick(struct kafka_front *f, struct worker *w); /* on any worker */
+
+static inline bool kafka_quotas_apply(const struct kafka_session *s)
+{
+    return atomic_load_explicit(&s->front->quotas_on, memory_order_relaxed) || s->quota != NULL;
+}
+/* Before a request is handled, if quotas apply. Sets rq->throttle_ms; KAFKA_RETRY: hand it up. */
+int kafka_quota_admit(struct kafka_session *s, struct kafka_request *rq);
+/* The rest is for a session that has `quota`. The request was handled, and took so long. */
+void kafka_quota_done(struct kafka_session *s, uint64_t ns);
+/* A fetch is answered with so many bytes. Returns its throttle time. */
+int32_t kafka_quota_fetched(struct kafka_session *s, size_t bytes);
+/* At most the bytes of ten seconds. */
+int32_t kafka_quota_fetch_max(struct kafka_session *s, int32_t asked);
+void kafka_quota_free(struct kafka_quota *q); /* NULL is fine */
+
+#endif
