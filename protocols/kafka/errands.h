@@ -1,4 +1,4 @@
-/* Errands: the steps of a transaction that lead from one log to another (rule 15). Each is done by
+/* Errands: the steps of a transaction that lead from one log to another. Each is done by
  * the leader of a partition, this node or another, and is over when what it wrote or saw is
  * committed there. Doing one twice, or late, does no harm.
  *

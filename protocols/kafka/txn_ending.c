@@ -1,4 +1,4 @@
-/* How transactions end (rule 15, steps from one log to another): the decision is committed, then a
+/* How transactions end: the decision is committed, then a
  * marker in every target, then the completion is noted. And what a coordinator does unasked: it
  * aborts what has timed out, and takes up endings that failed or were its predecessor's. */
 #include "protocols/kafka/txn.h"

@@ -146,8 +146,6 @@ struct stream_marker {
 /* Appends the marker, unless it or a later one is there; adds what must be committed either way. ERR_FENCED
  * (older producer epoch), ERR_LOCKED (older coordinator epoch), and those of stream_append. */
 int stream_end_txn(struct stream *s, const struct stream_marker *m, int64_t now_ms, struct log_commit *commit);
-/* False: this whole batch is no marker. Pure. */
-bool stream_read_marker(const struct batch_header *h, struct slice batch, struct stream_marker *ret);
 
 /* Every transaction with records below it has its marker below the high watermark. Not below the start. */
 int64_t stream_last_stable(struct stream *s);

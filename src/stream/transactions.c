@@ -14,7 +14,8 @@
 #include "base/check.h"
 #include "base/err.h"
 
-bool stream_read_marker(const struct batch_header *h, struct slice batch, struct stream_marker *ret)
+/* False: this whole batch is none. */
+static bool read_marker(const struct batch_header *h, struct slice batch, struct stream_marker *ret)
 {
     struct record_iter it;
     struct record rec;
@@ -60,7 +61,7 @@ void stream_replay_txn(struct producers *ps, struct txn_index *x, const struct b
     struct stream_marker m;
     struct producer *p = producers_get(ps, h->producer_id);
 
-    if (stream_read_marker(h, batch, &m)) {
+    if (read_marker(h, batch, &m)) {
         note_marker(ps, x, &m, h->base_offset, PRODUCER_LOADED);
     } else if (p->txn_first < 0 && h->record_count > 0 && !(h->attributes & BATCH_ATTR_CONTROL)) {
         p->txn_first = h->base_offset;
