@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/hash.h"
-#include "fixture.h"
+#include "tests/unit/kv/fixture.h"
 #include "stream/txn.h"
 #include "stream/txn_offsets.h"
 
