@@ -19,7 +19,7 @@ static bool is_up(const struct topo_node *n)
     return n->state == TOPO_NODE_ACTIVE || n->state == TOPO_NODE_DRAINING;
 }
 
-bool kafka_node_is_up(const struct kafka_session *s, uint32_t node)
+static bool kafka_node_is_up(const struct kafka_session *s, uint32_t node)
 {
     const struct topo_node *n = topo_node_find(kafka_view(s), node);
 

@@ -269,7 +269,6 @@ int32_t kafka_node_id(const struct kafka_session *s);
 /* Where clients of this connection reach a node; false: it has no Kafka listener, or does not exist. */
 bool kafka_endpoint_of_node(const struct kafka_session *s, int32_t node, struct kafka_endpoint *ret);
 bool kafka_has_room(const struct kafka_session *s); /* a node of the cluster has room on its disk for new data */
-bool kafka_node_is_up(const struct kafka_session *s, uint32_t node);
 struct kafka_broker {
     int32_t id;
     struct kafka_endpoint at;
