@@ -1,6 +1,7 @@
-/* ListConfigResources 0-1 (KIP-1142): topics and nodes have settings. Version 0 asks for
- * subscriptions to client metrics, of which there are none. */
+/* ListConfigResources 0-1 (KIP-1142): topics, nodes and some groups have settings. Version 0
+ * asks for subscriptions to client metrics, of which there are none. */
 #include "protocols/kafka/access.h"
+#include "protocols/kafka/group_configs.h"
 #include "protocols/kafka/turns.h"
 
 #include <stdio.h>
@@ -38,6 +39,13 @@ static void put_broker(const struct kafka_broker *b, void *o)
     put_resource(o, BROKER, slice_str(id));
 }
 
+static bool put_group(struct slice name, struct slice pairs, void *o)
+{
+    (void)pairs;
+    put_resource(o, GROUP, name);
+    return true;
+}
+
 static void begin(struct kafka_session *s, const struct kafka_request *rq)
 {
     struct resources *r = mem_zalloc(sizeof(*r));
@@ -63,6 +71,8 @@ static void begin(struct kafka_session *s, const struct kafka_request *rq)
     kout_array(o, "ConfigResources");
     if (code == 0 && (types & BROKER))
         kafka_each_broker(s, false, put_broker, o);
+    if (code == 0 && (types & GROUP))
+        topo_each_config(kafka_view(s), SLICE_LIT(KAFKA_GROUP_SETTING), put_group, o);
 }
 
 int kafka_handle_list_config_resources(struct kafka_session *s, struct kafka_request *rq)

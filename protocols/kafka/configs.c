@@ -1,9 +1,9 @@
-/* DescribeConfigs 1-4, AlterConfigs 0-2 and IncrementalAlterConfigs 0-1 (KIP-339). Topics can be changed; a
+/* DescribeConfigs 1-4, AlterConfigs 0-2 and IncrementalAlterConfigs 0-1 (KIP-339). Topics and groups can be changed; a
  * node's settings are in its configuration file and can be read. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 #include "protocols/kafka/config_table.h"
-#include "protocols/kafka/node_configs.h"
+#include "protocols/kafka/group_configs.h"
 #include "protocols/kafka/turns.h"
 
 #include <stdio.h>
@@ -13,7 +13,7 @@
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 
-enum { RESOURCE_TOPIC = 2, RESOURCE_BROKER = 4 };
+enum { RESOURCE_TOPIC = 2, RESOURCE_BROKER = 4, RESOURCE_GROUP = 32 };
 enum { OP_SET, OP_DELETE, OP_APPEND, OP_SUBTRACT };
 
 /* ---- DescribeConfigs ---------------------------------------------------------------------------------- */
@@ -79,7 +79,7 @@ static void put_node_setting(const struct kafka_node_config *c, void *arg)
     kout_item(d->o);
     kout_str(d->o, "Name", c->name);
     kout_string(d->o, "Value", c->value);
-    kout_bool(d->o, "ReadOnly", true);
+    kout_bool(d->o, "ReadOnly", !c->alterable);
     kout_i8(d->o, "ConfigSource", c->source);
     kout_bool(d->o, "IsSensitive", false);
     kout_array(d->o, "Synonyms");
@@ -117,10 +117,16 @@ static int16_t check_resource(struct kafka_session *s, uint32_t operation, int8_
             *ret_why = kafka_error_text(KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION);
         return *ret == NULL ? KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION : 0;
     }
+    if (type == RESOURCE_GROUP) {
+        if (name.len != 0 && name.len <= INT16_MAX && memchr(name.data, 0, name.len) == NULL)
+            return 0;
+        *ret_why = kafka_error_text(KAFKA_ERR_INVALID_GROUP_ID);
+        return KAFKA_ERR_INVALID_GROUP_ID;
+    }
     if (type == RESOURCE_BROKER && is_this_node(s, name))
         return 0;
     *ret_why =
-        type == RESOURCE_BROKER ? "there is no node of this id" : "only topics and nodes have settings here";
+        type == RESOURCE_BROKER ? "there is no node of this id" : "only topics, groups and nodes have settings here";
     return KAFKA_ERR_INVALID_REQUEST;
 }
 
@@ -145,6 +151,8 @@ static void put_resource(struct kafka_session *s, struct describe *d)
             put_topic_setting(s, d, t, kafka_topic_config_row(i));
     if (code == 0 && type == RESOURCE_BROKER)
         kafka_each_node_config(s, put_node_setting, d);
+    if (code == 0 && type == RESOURCE_GROUP)
+        kafka_each_group_config(s, name, put_node_setting, d);
     kout_array_end(d->o);
 }
 
@@ -298,6 +306,12 @@ static int alter(struct kafka_session *s, struct kafka_request *rq, bool increme
         struct buf pairs = {0};
 
         item->code = check_resource(s, MAY_ALTER_CONFIGS, type, name, &t, &why);
+        if (item->code == 0 && type == RESOURCE_GROUP) {
+            kafka_group_configs_alter(s, name, &in, incremental, item);
+            if (item->proposal.command.len != 0 && !validate_only)
+                kafka_admin_propose(a, item);
+            continue;
+        }
         if (item->code == 0 && t == NULL && incremental && only_deletes(in))
             continue;
         if (item->code != 0)

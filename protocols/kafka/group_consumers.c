@@ -2,7 +2,7 @@
  * An answer that gives an epoch or partitions leaves when the group's state is committed (rule 14,
  * coordinators): the next coordinator must know of every partition that a member was told of. */
 #include "protocols/kafka/access.h"
-#include "protocols/kafka/admin.h"
+#include "protocols/kafka/group_configs.h"
 #include "protocols/kafka/turns.h"
 
 #include <stdio.h>
@@ -18,6 +18,7 @@ enum {
     TEXT_MAX = INT16_MAX, /* ids are also told in versions whose strings have 16 bits of length */
     SEARCHING_INTERVAL_MS = 10,
     WAITING_INTERVAL_MS = 500,
+    DESCRIPTION_MAX = 256 << 20, /* a request may name a large group again and again */
 };
 
 /* ---- topics, for the engine ---- */
@@ -78,6 +79,7 @@ struct heartbeat {
     struct slice group, assignor;
     struct consumer_heartbeat h;
     struct group_topics topics;
+    struct kafka_group_times times;
     int64_t name_count, owned_topics; /* -1: null */
     struct buf names;
     struct shares owned;
@@ -152,7 +154,6 @@ static bool parse_heartbeat(struct kafka_session *s, const struct kafka_request 
     kafka_client_host(s, q->host, sizeof(q->host));
     h->client_host = slice_str(q->host);
     h->client_id = rq->client_id.data == NULL ? slice_str("") : rq->client_id;
-    h->session_timeout_ms = (int32_t)KAFKA_CONFIG(s, kafka_group_session_timeout_ms);
     h->topics = &q->topics;
     return read_owned(s, &in, q);
 }
@@ -250,27 +251,14 @@ static int refuse_heartbeat(struct kafka_session *s, const struct kafka_request 
     return KAFKA_DONE;
 }
 
-int64_t kafka_group_heartbeat_ms(const struct kafka_session *s)
-{
-    int64_t third = KAFKA_CONFIG(s, kafka_group_session_timeout_ms) / 3,
-            asked = KAFKA_CONFIG(s, kafka_group_heartbeat_interval_ms);
-
-    return MIN_OF(asked, third);
-}
-
 /* A member that waits for something asks more often: that shortens rebalances. */
-static int32_t interval_ms(const struct kafka_session *s, const struct consumer_answer *a)
+static int32_t interval_ms(int32_t usual, const struct consumer_answer *a)
 {
-    int64_t usual = kafka_group_heartbeat_ms(s);
-
-    return (int32_t)MIN_OF(usual, a->searching ? SEARCHING_INTERVAL_MS
-                                  : a->waiting ? WAITING_INTERVAL_MS
-                                               : usual);
+    return MIN_OF(usual, a->searching ? SEARCHING_INTERVAL_MS : a->waiting ? WAITING_INTERVAL_MS : usual);
 }
 
-static void encode_answer(const struct kafka_session *s, const struct kafka_request *rq,
-                          const struct heartbeat *q, const struct group *group,
-                          const struct consumer_answer *a, struct buf *out)
+static void encode_answer(const struct kafka_request *rq, const struct heartbeat *q,
+                          const struct group *group, const struct consumer_answer *a, struct buf *out)
 {
     struct kafka_reply r;
 
@@ -280,7 +268,7 @@ static void encode_answer(const struct kafka_session *s, const struct kafka_requ
     kout_str(&r.out, "ErrorMessage", NULL);
     kout_string(&r.out, "MemberId", q->h.member_id);
     kout_i32(&r.out, "MemberEpoch", a->epoch);
-    kout_i32(&r.out, "HeartbeatIntervalMs", interval_ms(s, a));
+    kout_i32(&r.out, "HeartbeatIntervalMs", interval_ms(q->times.heartbeat_ms, a));
     if (a->assignment != NULL)
         put_assignment(&r.out, "Assignment", group->consumers, a->assignment, false);
     else
@@ -304,13 +292,15 @@ static int beat(struct kafka_session *s, const struct kafka_request *rq, struct 
     if (entered != 0)
         return refuse_heartbeat(s, rq, kafka_coordinator_code(entered), "");
     kafka_group_topics(s, &q->topics);
+    q->times = kafka_group_times(s, q->group);
+    q->h.session_timeout_ms = q->times.session_ms;
     group = kafka_group_get(s, &g, partition, q->group);
     if (group == NULL && q->h.epoch == CONSUMER_EPOCH_JOIN)
         group = group_add(groups, q->group);
     if (group != NULL)
         err = consumer_heartbeat(groups, group, &q->h, kafka_now_ms(s), &answer);
     if (err == GROUP_OK)
-        encode_answer(s, rq, q, group, &answer, &reply);
+        encode_answer(rq, q, group, &answer, &reply);
     left = kafka_group_leave(s->front, &g, partition, group);
     if (left == 0 && err == GROUP_OK) {
         if (g.wrote || answer.assignment != NULL)
@@ -409,6 +399,7 @@ static void describe(struct kafka_session *s, struct kout *o, struct slice id, c
 struct description {
     struct kafka_turns turns;
     int64_t left;
+    size_t told; /* bytes */
     bool operations;
 };
 
@@ -439,6 +430,7 @@ int kafka_handle_consumer_group_describe(struct kafka_session *s, struct kafka_r
         struct kin next = d->turns.in;
         struct slice id = kin_elem_string(&next);
         uint32_t partition = kafka_group_partition(s, id);
+        size_t before = d->turns.reply.out.b->len;
         struct partition_guard g;
         int entered = kafka_enter_group(s, MAY_DESCRIBE, id, &g);
 
@@ -452,6 +444,9 @@ int kafka_handle_consumer_group_describe(struct kafka_session *s, struct kafka_r
         }
         d->turns.in = next;
         d->left--;
+        d->told += d->turns.reply.out.b->len - before;
+        if (d->told > DESCRIPTION_MAX)
+            return ERR_TOO_LARGE;
         if (kafka_turn_is_over(&d->turns))
             return kafka_turns_yield(&d->turns);
     }

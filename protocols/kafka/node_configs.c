@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "protocols/kafka/config_table.h"
+#include "protocols/kafka/group_configs.h"
 #include "protocols/kafka/listeners.h"
 #include "stream/group_consumer.h"
 
@@ -19,7 +20,7 @@ struct telling {
 static void tell(struct telling *t, const char *name, int8_t type, enum kafka_config_source source)
 {
     t->fn(&(struct kafka_node_config){name, type, (int8_t)source,
-                                      t->text.len == 0 ? SLICE_LIT("") : buf_slice(&t->text)},
+                                      t->text.len == 0 ? SLICE_LIT("") : buf_slice(&t->text), false},
           t->arg);
     buf_clear(&t->text);
 }
@@ -96,7 +97,7 @@ static void tell_numbers(const struct kafka_session *s, struct telling *t)
     } rows[] = {
         {"broker.id", INT, kafka_node_id(s)},
         {"default.replication.factor", INT, kafka_replication_factor(s)},
-        {"group.consumer.heartbeat.interval.ms", INT, kafka_group_heartbeat_ms(s)},
+        {"group.consumer.heartbeat.interval.ms", INT, kafka_group_times(s, SLICE_NONE).heartbeat_ms},
         {"group.consumer.max.size", INT, CONSUMER_MEMBERS_MAX},
         {"group.consumer.session.timeout.ms", INT, KAFKA_CONFIG(s, kafka_group_session_timeout_ms)},
         {"group.initial.rebalance.delay.ms", INT, s->front->options.group_initial_rebalance_delay_ms},

@@ -10,6 +10,7 @@ struct kafka_node_config {
     int8_t type;   /* ConfigType of the protocol */
     int8_t source; /* enum kafka_config_source */
     struct slice value;
+    bool alterable;
 };
 
 void kafka_each_node_config(const struct kafka_session *s,

@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "cluster/topology/commands.h"
 
-enum { MATCH_EXACT, MATCH_DEFAULT, MATCH_ANY, NAME_MAX_LEN = 1024, QUOTAS_MAX = 100000 };
+enum { MATCH_EXACT, MATCH_DEFAULT, MATCH_ANY, QUOTAS_MAX = 100000 };
 
 static const char *const kinds[QUOTA_KINDS] = {"producer_byte_rate", "consumer_byte_rate",
                                                "request_percentage"};
@@ -118,7 +118,7 @@ static bool is_name(struct slice name)
     for (size_t i = 0; i < name.len; i++)
         if (name.data[i] < ' ')
             return false;
-    return name.len <= NAME_MAX_LEN;
+    return name.len <= QUOTA_NAME_MAX;
 }
 
 /* NULL, or what is wrong with it. */

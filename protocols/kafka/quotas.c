@@ -269,7 +269,7 @@ int kafka_quota_admit(struct kafka_session *s, struct kafka_request *rq)
         if (is_muted(s))
             return KAFKA_RETRY;
         buf_clear(&q->client_id);
-        buf_put_slice(&q->client_id, rq->client_id);
+        buf_put(&q->client_id, rq->client_id.data, MIN_OF(rq->client_id.len, (size_t)QUOTA_NAME_MAX + 1));
         produce_ms = key == KAFKA_API_PRODUCE ? charge(s, QUOTA_PRODUCE, (double)rq->body.len) : 0;
         q->throttle_ms = charge(s, QUOTA_REQUEST, 0);
         q->throttle_ms = MAX_OF(q->throttle_ms, produce_ms);

@@ -11,6 +11,7 @@
 #include "protocols/kafka/session.h"
 
 #define QUOTA_LEVEL 3
+#define QUOTA_NAME_MAX 1024
 #define QUOTA_SETTING "kafka_quota."
 
 enum quota_kind { QUOTA_PRODUCE, QUOTA_FETCH, QUOTA_REQUEST, QUOTA_KINDS };

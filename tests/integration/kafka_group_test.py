@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Kafka's groups of both protocols: rebalances, offsets, migration, what ends by itself, kill -9 and failover."""
 
-from access_wire import Client, i64, pack, unpack
+from access_wire import Client, i8, i64, pack, unpack
 from cluster_kafka_test import KafkaCluster
 from kafka_flexible import ask, describe_group, heartbeat, list_groups
 from node import Node, eventually, run_tests
@@ -139,6 +139,21 @@ def a_transaction_commits_offsets_only_at_the_members_epoch():
         eventually(lambda: fetch(k, "g") == ["t"])
 
 
+def a_group_has_times_of_its_own():
+    def change(op, value="", key="consumer.session.timeout.ms"):
+        return k.code(44, 0, "ii", [(i8(32), "g", [(key, i8(op), value)])], i8(0))
+
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        assert [change(0, "299"), change(2, "300"), change(0, "1", "other"), change(0, "300")] == [40, 40, 40, 0]
+        assert ask(k, 74, 1, ["ih", ["sb"]], [i8(32)])[2] == [["g", 32]]
+        for group in "h", "g":
+            Consumer(k, "silent", group)
+        eventually(lambda: describe_group(k, "g")[1] == "Empty")
+        assert describe_group(k, "h")[1] == "Stable"
+        assert (change(1), change(1), ask(k, 74, 1, ["ih", ["sb"]], [i8(32)])[2]) == (0, 0, [])
+
+
 def a_group_migrates_there_and_back_while_it_runs():
     with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0").start() as node:
         k = Client(node)
@@ -213,6 +228,7 @@ if __name__ == "__main__":
         members_share_partitions_and_survive_a_kill,
         bad_heartbeats_are_refused_and_make_no_group,
         a_transaction_commits_offsets_only_at_the_members_epoch,
+        a_group_has_times_of_its_own,
         a_group_migrates_there_and_back_while_it_runs,
         silent_members_offsets_and_groups_end_by_themselves,
         the_first_rebalance_waits_for_further_members,

@@ -1,0 +1,24 @@
+/* Settings of single groups of the consumer protocol (KIP-848), from level 3 on. A group's are one
+ * setting of the topology, as pairs (config_table.h); they need no group and outlast it. On the
+ * session's worker. */
+#ifndef GM_KAFKA_GROUP_CONFIGS_H
+#define GM_KAFKA_GROUP_CONFIGS_H
+
+#include "protocols/kafka/admin.h"
+#include "protocols/kafka/node_configs.h"
+
+#define KAFKA_GROUP_SETTING "kafka_group."
+
+struct kafka_group_times {
+    int32_t heartbeat_ms, session_ms;
+};
+/* As they are in force. `group` empty: the node's. */
+struct kafka_group_times kafka_group_times(const struct kafka_session *s, struct slice group);
+void kafka_each_group_config(const struct kafka_session *s, struct slice group,
+                             void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);
+/* Reads the "Configs" that `in` stands before. Fails the item, or writes its command unless nothing
+ * would change. */
+void kafka_group_configs_alter(const struct kafka_session *s, struct slice group, struct kin *in,
+                               bool incremental, struct kafka_admin_item *item);
+
+#endif
