@@ -72,7 +72,10 @@ def a_node_alone_answers_the_tools():
         assert told["advertised.listeners"] == f"PLAINTEXT://127.0.0.1:{node.ports['kafka']}"
         assert (told["default.replication.factor"], told["group.initial.rebalance.delay.ms"]) == ("1", "3000")
         assert (told["log.dirs"], told["log.cleanup.policy"]) == (node.data, "delete")
-        codes = [k.code(44, 0, "ii", [(i8(4), "1", [("leader.replication.throttled.rate", i8(op), "1")])], i8(0)) for op in (0, 1)]
+        codes = [
+            k.code(44, 0, "ii", [(i8(4), "1", [("leader.replication.throttled.rate", i8(op), "1")])], i8(0))
+            for op in (0, 1)
+        ]
         assert codes == [40, 0]
 
 
@@ -98,17 +101,26 @@ def quotas_throttle_and_pause():
         k = Client(node)
         k.create_topic("t", 1)
         assert [throttle_of_produce(k) for _ in range(3)] == [0] * 3
-        for entity, values in ({}, {}), ({"ip": "::1"}, {}), ({"user": "a"}, {"x": 1}), ({"user": "a"}, {"producer_byte_rate": -1}):
+        for entity, values in (
+            ({}, {}),
+            ({"ip": "::1"}, {}),
+            ({"user": "a"}, {"x": 1}),
+            ({"user": "a"}, {"producer_byte_rate": -1}),
+        ):
             assert set_quota(k, entity, **values) == 42
         assert set_quota(k, {"client-id": None}, producer_byte_rate=10, consumer_byte_rate=100) == 0
         assert set_quota(k, {"client-id": "other"}, producer_byte_rate=1e9) == 0
         node.kill()
         k = Client(node.start())
-        assert quotas(k, ("client-id", i8(1), NULL)) == [({"client-id": None}, {"producer_byte_rate": 10, "consumer_byte_rate": 100})]
+        assert quotas(k, ("client-id", i8(1), NULL)) == [
+            ({"client-id": None}, {"producer_byte_rate": 10, "consumer_byte_rate": 100})
+        ]
         assert (len(quotas(k)), quotas(k, ("user", i8(2), NULL))) == (2, [])
 
         writer = Client(node)
-        eventually(lambda: Client(node).ask(1, 4, "i", -1, 0, 0, 1 << 20, i8(0), [("t", [(0, i64(0), 1 << 20)])])[0] > 0)
+        eventually(
+            lambda: Client(node).ask(1, 4, "i", -1, 0, 0, 1 << 20, i8(0), [("t", [(0, i64(0), 1 << 20)])])[0] > 0
+        )
         assert len(Client(node).fetch("t", 0, 0)[2]) < 40000  # one batch, and not the three that it asks for
         assert 1900000 < throttle_of_produce(writer) < 2100000
         writer.request(0, 3, produce)
@@ -123,19 +135,29 @@ def quotas_throttle_and_pause():
 
 def each_listener_tells_its_own_addresses():
     for item in "outside=:1", "outside=:1=a:2", "outside=127.0.0.1:9092=a:2":
-        said = subprocess.run([os.path.join(BUILD, "gomsgd"), "--check-config", "--kafka.listeners=" + item], capture_output=True, text=True)
+        said = subprocess.run(
+            [os.path.join(BUILD, "gomsgd"), "--check-config", "--kafka.listeners=" + item],
+            capture_output=True,
+            text=True,
+        )
         assert said.returncode != 0 and "kafka.listeners cannot take" in said.stderr + said.stdout, said
     with KafkaCluster(2, start=False) as c:
         inside, outside = [[free_port() for _ in c.members] for _ in range(2)]
         for m, first, second in zip(c.members, inside, outside):
-            m.args += [f"--kafka.listen=127.0.0.1:{first},127.0.0.1:{second}", f"--kafka.listeners=out=127.0.0.1:{second}=localhost:{second}"]
+            m.args += [
+                f"--kafka.listen=127.0.0.1:{first},127.0.0.1:{second}",
+                f"--kafka.listeners=out=127.0.0.1:{second}=localhost:{second}",
+            ]
         c.form()
         eventually(lambda: At(inside[0]).code(10, 0, "", "g") == 0)
         for ports, host in (inside, "127.0.0.1"), (outside, "localhost"):
             for port in ports:
                 assert sorted(brokers(At(port)).values()) == sorted((host, p) for p in ports)
             assert tuple(At(ports[0]).ask(10, 0, "hisi", "g")[2:]) in [(host, p) for p in ports]
-        assert settings(At(inside[0]))["advertised.listeners"] == f"PLAINTEXT://127.0.0.1:{inside[0]},out://localhost:{outside[0]}"
+        assert (
+            settings(At(inside[0]))["advertised.listeners"]
+            == f"PLAINTEXT://127.0.0.1:{inside[0]},out://localhost:{outside[0]}"
+        )
 
 
 def replicas_move_as_wished_and_leaders_are_elected():

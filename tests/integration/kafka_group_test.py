@@ -96,7 +96,12 @@ def members_share_partitions_and_survive_a_kill():
         assert settle(a, b) == [3, 3]
         assert k.code(37, 0, "iis", [("t", 8, -1)], 5000, b"\0") == 0
         assert settle(a, b) == [4, 4]
-        assert [commit(k, "g", *who) for who in [("a", a.epoch), ("a", a.epoch - 1), ("c", 1), ()]] == [0, STALE, 25, 25]
+        assert [commit(k, "g", *who) for who in [("a", a.epoch), ("a", a.epoch - 1), ("c", 1), ()]] == [
+            0,
+            STALE,
+            25,
+            25,
+        ]
         assert [fetch(k, "g", *who) for who in [("a", a.epoch), ("a", 1), ("c", 1), ()]] == [["t"], STALE, 25, ["t"]]
         assert k.ask(47, 0, ["hi", ["s", ["ih"]]], "g", [("t", [0])])[2] == [["t", [[0, 86]]]]
         assert [heartbeat(k, "g", "a", epoch)[0] for epoch in (a.epoch + 1, 1)] == [FENCED, FENCED]
@@ -184,7 +189,10 @@ def a_group_migrates_there_and_back_while_it_runs():
 
 
 def silent_members_offsets_and_groups_end_by_themselves():
-    with Node(*SMALL, "--kafka.group_session_timeout=300ms").start() as node, Node(*SMALL, "--kafka.offsets_retention=1s").start() as hasty:
+    with (
+        Node(*SMALL, "--kafka.group_session_timeout=300ms").start() as node,
+        Node(*SMALL, "--kafka.offsets_retention=1s").start() as hasty,
+    ):
         k, h = Client(node), Client(hasty)
         for client, topic in (k, "t"), (k, "stays"), (h, "t"), (h, "unread"):
             client.create_topic(topic, 1)

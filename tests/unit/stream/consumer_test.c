@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/hash.h"
-#include "fixture.h"
+#include "tests/unit/kv/fixture.h"
 #include "stream/group_consumer.h"
 #include "stream/group_store.h"
 
