@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Kafka's groups of both protocols: rebalances, offsets, migration, what ends by itself, kill -9 and failover."""
 
-from access_wire import Client, i64, pack, unpack
+from access_wire import Client, i8, i64, pack, unpack
 from cluster_kafka_test import KafkaCluster
 from kafka_flexible import ask, describe_group, heartbeat, list_groups
 from node import Node, eventually, run_tests
@@ -96,7 +96,12 @@ def members_share_partitions_and_survive_a_kill():
         assert settle(a, b) == [3, 3]
         assert k.code(37, 0, "iis", [("t", 8, -1)], 5000, b"\0") == 0
         assert settle(a, b) == [4, 4]
-        assert [commit(k, "g", *who) for who in [("a", a.epoch), ("a", a.epoch - 1), ("c", 1), ()]] == [0, STALE, 25, 25]
+        assert [commit(k, "g", *who) for who in [("a", a.epoch), ("a", a.epoch - 1), ("c", 1), ()]] == [
+            0,
+            STALE,
+            25,
+            25,
+        ]
         assert [fetch(k, "g", *who) for who in [("a", a.epoch), ("a", 1), ("c", 1), ()]] == [["t"], STALE, 25, ["t"]]
         assert k.ask(47, 0, ["hi", ["s", ["ih"]]], "g", [("t", [0])])[2] == [["t", [[0, 86]]]]
         assert [heartbeat(k, "g", "a", epoch)[0] for epoch in (a.epoch + 1, 1)] == [FENCED, FENCED]
@@ -139,6 +144,21 @@ def a_transaction_commits_offsets_only_at_the_members_epoch():
         eventually(lambda: fetch(k, "g") == ["t"])
 
 
+def a_group_has_times_of_its_own():
+    def change(op, value="", key="consumer.session.timeout.ms"):
+        return k.code(44, 0, "ii", [(i8(32), "g", [(key, i8(op), value)])], i8(0))
+
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        assert [change(0, "299"), change(2, "300"), change(0, "1", "other"), change(0, "300")] == [40, 40, 40, 0]
+        assert ask(k, 74, 1, ["ih", ["sb"]], [i8(32)])[2] == [["g", 32]]
+        for group in "h", "g":
+            Consumer(k, "silent", group)
+        eventually(lambda: describe_group(k, "g")[1] == "Empty")
+        assert describe_group(k, "h")[1] == "Stable"
+        assert (change(1), change(1), ask(k, 74, 1, ["ih", ["sb"]], [i8(32)])[2]) == (0, 0, [])
+
+
 def a_group_migrates_there_and_back_while_it_runs():
     with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0").start() as node:
         k = Client(node)
@@ -169,7 +189,10 @@ def a_group_migrates_there_and_back_while_it_runs():
 
 
 def silent_members_offsets_and_groups_end_by_themselves():
-    with Node(*SMALL, "--kafka.group_session_timeout=300ms").start() as node, Node(*SMALL, "--kafka.offsets_retention=1s").start() as hasty:
+    with (
+        Node(*SMALL, "--kafka.group_session_timeout=300ms").start() as node,
+        Node(*SMALL, "--kafka.offsets_retention=1s").start() as hasty,
+    ):
         k, h = Client(node), Client(hasty)
         for client, topic in (k, "t"), (k, "stays"), (h, "t"), (h, "unread"):
             client.create_topic(topic, 1)
@@ -213,6 +236,7 @@ if __name__ == "__main__":
         members_share_partitions_and_survive_a_kill,
         bad_heartbeats_are_refused_and_make_no_group,
         a_transaction_commits_offsets_only_at_the_members_epoch,
+        a_group_has_times_of_its_own,
         a_group_migrates_there_and_back_while_it_runs,
         silent_members_offsets_and_groups_end_by_themselves,
         the_first_rebalance_waits_for_further_members,
