@@ -269,7 +269,6 @@ int32_t kafka_node_id(const struct kafka_session *s);
 /* Where clients of this connection reach a node; false: it has no Kafka listener, or does not exist. */
 bool kafka_endpoint_of_node(const struct kafka_session *s, int32_t node, struct kafka_endpoint *ret);
 bool kafka_has_room(const struct kafka_session *s); /* a node of the cluster has room on its disk for new data */
-bool kafka_node_is_up(const struct kafka_session *s, uint32_t node);
 struct kafka_broker {
     int32_t id;
     struct kafka_endpoint at;
@@ -333,7 +332,6 @@ void kafka_cluster_id_text(const struct kafka_session *s, char ret[23]);
 /* ---- groups ------------------------------------------------------------------------------------------- */
 #define KAFKA_SESSION_TIMEOUT_MIN_MS 6000 /* of the classic protocol */
 #define KAFKA_SESSION_TIMEOUT_MAX_MS 1800000
-int64_t kafka_group_heartbeat_ms(const struct kafka_session *s); /* of the consumer protocol */
 int16_t kafka_group_code(enum group_error err);
 uint32_t kafka_group_partition(const struct kafka_session *s, struct slice group);
 /* The group's entry, loaded; NULL when there is none. Inside kafka_enter. */
