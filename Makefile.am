@@ -15,7 +15,7 @@ noinst_PROGRAMS =
 check_PROGRAMS =
 TESTS =
 EXTRA_DIST = bootstrap CONTRIBUTING.md ARCHITECTURE.md README.md LICENSE \
-	docs/access.md docs/exchanges.md docs/security.md docs/streams.md \
+	docs/access.md docs/exchanges.md docs/security.md docs/management.md docs/streams.md \
 	docs/cluster.md docs/compatibility.md docs/decisions.md docs/durability.md docs/limits.md docs/moving.md docs/on-disk.md \
 	docs/performance.md docs/policies.md docs/recipes.md docs/replication.md docs/rules.md docs/tls.md
 dist_man_MANS =

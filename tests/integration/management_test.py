@@ -31,6 +31,14 @@ def user(node, name, tags):
     return Api(node.ports["http"], name, "s3cret")
 
 
+def begun(node, api, line, length, more=""):
+    """A socket that has sent the head of a request."""
+    s = socket.create_connection(("127.0.0.1", node.ports["http"]), timeout=30)
+    login = api.login["Authorization"]
+    s.sendall(f"{line} HTTP/1.1\r\nHost: h\r\nAuthorization: {login}\r\nContent-Length: {length}\r\n{more}\r\n".encode())
+    return s
+
+
 def rules_and_the_audit_stream_hold_as_on_amqp():
     node, path = with_file()
     with node.start():
@@ -84,8 +92,12 @@ def nobody_gains_rights():
         ctl(node, "acl", "add", "maker", "run", "verb:*")
         where = "-s", f"127.0.0.1:{node.ports['resp']}", "-u", "maker"
         ctl(None, *where, "definitions", "export", "-", code=1, env=dict(os.environ, GOMSG_PASSWORD="s3cret"))
+        late = begun(node, maker, "PUT /api/global-parameters/late", 11, "Expect: 100-continue\r\n")
+        assert late.recv(25, socket.MSG_WAITALL) == b"HTTP/1.1 100 Continue\r\n\r\n"
         ctl(node, "user", "disable", "maker")
         maker.get("/whoami", 401)
+        late.sendall(b'{"value":1}')
+        assert late.recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 401"
 
 
 def bad_requests_get_clear_answers():
@@ -118,11 +130,10 @@ def a_slow_reader_holds_nobody_up():
         api("PUT", "/queues/%2F/q", {})
         api.publish("%2F", "amq.default", "q", "x" * (8 << 20))
         body = json.dumps({"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"})
-        head = f"POST /api/queues/%2F/q/get HTTP/1.1\r\nHost: h\r\nAuthorization: {api.login['Authorization']}\r\n"
         readers = []
         for _ in range(6):
-            readers.append(socket.create_connection(("127.0.0.1", node.ports["http"]), timeout=30))
-            readers[-1].sendall(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
+            readers.append(begun(node, api, "POST /api/queues/%2F/q/get", len(body)))
+            readers[-1].sendall(body.encode())
             assert readers[-1].recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 200"
         assert "ok" in node.http("/healthz") and api.get("/queues/%2F/q")["messages_ready"] == 1
         assert not list(Path(node.data).glob("answer.*"))
@@ -149,6 +160,18 @@ def definitions_of_rabbitmq(count):
         "exchanges": [{"name": "x", "vhost": "shop", "type": "topic", "durable": True, "auto_delete": False, "internal": False, "arguments": {}}],
         "bindings": [{"destination": name, **binding} for name in names],
     }  # fmt: skip
+
+
+def a_node_stops_while_requests_are_served_and_wait():
+    with Node().start() as node:
+        api = user(node, "root", "administrator")
+        body = json.dumps({"queues": [{"name": f"q{i}", "vhost": "/"} for i in range(20_000)]}).encode()
+        imports = [begun(node, api, "POST /api/definitions", len(body)) for _ in range(8)]
+        for s in imports:
+            s.sendall(body)
+        eventually(lambda: json.loads(ctl(node, "--json", "status"))["queues"] > 0)
+        assert "ok" in node.http("/healthz") and "gomsg_" in node.http("/metrics")
+        node.stop()
 
 
 def definitions_move_by_gomsgctl_and_counts_outlive_a_kill():
@@ -246,6 +269,7 @@ if __name__ == "__main__":
             nobody_gains_rights,
             bad_requests_get_clear_answers,
             a_slow_reader_holds_nobody_up,
+            a_node_stops_while_requests_are_served_and_wait,
             definitions_move_by_gomsgctl_and_counts_outlive_a_kill,
             streams_delays_and_the_firehose_are_shown,
             the_tls_port_serves_it,

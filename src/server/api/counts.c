@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "cluster/topology/stream_queue.h"
 #include "server/api/reports.h"
 
 enum { OPEN_FOR_US = 100000, AGAIN_US = 2000 };
@@ -43,7 +44,7 @@ struct counting {
     uint32_t node;
     struct buf *ids; /* a partition: those whose counts are still to come */
     struct buf *out;
-    uint64_t until_us;
+    uint64_t opening_us; /* spent so far */
     bool out_of_time;
 };
 
@@ -67,7 +68,7 @@ static void count_stream(struct counting *c, const struct topo_queue *q)
     struct api_count count = {.id = q->id, .stream = 1};
     uint64_t bytes;
 
-    if (clock_mono_us() <= c->until_us && amqp_stream_size(c->server->amqp, c->view, q, &count.ready, &bytes))
+    if (amqp_stream_size(c->server->amqp, c->view, q, &count.ready, &bytes))
         put_count(c, &count);
 }
 
@@ -87,14 +88,19 @@ static int open_queue(struct counting *c, struct partition *p, uint64_t id, stru
 {
     const struct topology *v = topology_view(c->server->topology);
     const struct topo_queue *q;
+    uint64_t began_us;
+    int err;
 
-    c->out_of_time = c->out_of_time || clock_mono_us() > c->until_us;
+    c->out_of_time = c->opening_us > OPEN_FOR_US;
     if (c->out_of_time)
         return ERR_NOT_FOUND;
     q = topo_queue_by_id(v, id);
     if (q == NULL || (!q->exclusive && partition_role(p) != PARTITION_LEADER))
         return ERR_NOT_FOUND;
-    return amqp_queue_open_in(v, partition_queues(p), id, clock_wall_ms(), ret);
+    began_us = clock_mono_us();
+    err = amqp_queue_open_in(v, partition_queues(p), id, clock_wall_ms(), ret);
+    c->opening_us += clock_mono_us() - began_us;
+    return err;
 }
 
 /* Under the lock. False: it is being opened, or waits to hear who holds its messages. */
@@ -147,19 +153,18 @@ bool api_counts_report(struct server *s, struct reader *ids, struct buf *out)
     if (!server_has_majority(s)) /* others may lead by now */
         return false;
     c.ids = mem_calloc(partitions, sizeof(*c.ids));
-    c.until_us = clock_mono_us() + OPEN_FOR_US;
     c.view = topology_pin(s->topology);
     if (reader_left(ids) == 0)
         topo_each_queue(c.view, SLICE_NONE, choose, &c);
     while (reader_left(ids) > 0)
         (void)choose(topo_queue_by_id(c.view, reader_uvarint(ids)), &c);
     topology_unpin(s->topology);
-    for (;; usleep(AGAIN_US)) {
+    for (uint64_t until_us = clock_mono_us() + OPEN_FOR_US;; usleep(AGAIN_US)) {
         bool done = true;
 
         for (uint32_t i = 0; i < partitions; i++)
             done = count_partition(&c, i) && done;
-        if (done || clock_mono_us() > c.until_us)
+        if (done || clock_mono_us() > until_us)
             break;
     }
     for (uint32_t i = 0; i < partitions; i++)
@@ -231,9 +236,18 @@ void api_counts_fini(struct api_counts *c)
 }
 
 struct summing {
+    const struct topology *view;
     const struct api_counts *counts;
     struct api_totals *sum;
 };
+
+/* A Kafka topic of several partitions that is read as a stream may have no node that tells of it. */
+static bool has_teller(const struct topology *v, const struct topo_queue *q)
+{
+    const struct topo_topic *topic = topo_stream_topic(v, q);
+
+    return topic == NULL || topic->partitions == 1;
+}
 
 static bool add_queue(const struct topo_queue *q, void *arg)
 {
@@ -244,7 +258,7 @@ static bool add_queue(const struct topo_queue *q, void *arg)
     if (count != NULL && !count->failed) {
         s->sum->ready += count->ready;
         s->sum->unacked += count->unacked;
-    } else if (q->id < s->counts->next_id && !q->stream) {
+    } else if (q->id < s->counts->next_id && has_teller(s->view, q)) {
         s->sum->unknown++;
     }
     return true;
@@ -253,7 +267,7 @@ static bool add_queue(const struct topo_queue *q, void *arg)
 void api_counts_add(const struct api_counts *c, const struct topology *v, struct slice vhost,
                     struct api_totals *sum)
 {
-    topo_each_queue(v, vhost, add_queue, &(struct summing){c, sum});
+    topo_each_queue(v, vhost, add_queue, &(struct summing){v, c, sum});
 }
 
 void api_totals_put(const struct api_totals *sum, json_t *object)

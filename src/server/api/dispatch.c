@@ -35,7 +35,6 @@ struct admitted {
     const struct route *route;
     struct api_path path;
     struct login_proved login;
-    unsigned tags;
     struct slice words[WORDS_MAX];
     unsigned word_count; /* above WORDS_MAX: no route has so many */
     uint8_t bytes[];     /* of the words */
@@ -133,10 +132,10 @@ static bool find_route(struct api_request *r, struct admitted *a)
 /* ---- who asks ---- */
 
 /* guest with the password that everybody knows monitors, as with gomsgctl (topo_user_rights). */
-static unsigned tags_of(const struct topo_user *u, enum topo_rights rights)
+static unsigned tags_of(const struct topo_user *u)
 {
-    if (u == NULL)
-        return 0;
+    enum topo_rights rights = topo_user_rights(u);
+
     if (rights == TOPO_ADMINISTERS)
         return API_MANAGEMENT | API_POLICYMAKER | API_MONITORING | API_ADMINISTRATOR;
     return (rights == TOPO_MONITORS ? API_MANAGEMENT | API_MONITORING : 0) |
@@ -144,11 +143,29 @@ static unsigned tags_of(const struct topo_user *u, enum topo_rights rights)
            (topo_user_has_tag(u, "management") ? API_MANAGEMENT : 0);
 }
 
+/* Asked again when the body has come, which may take long. */
+static bool has_tag(struct api_request *r, const struct admitted *a)
+{
+    const struct topology *v = api_pin(r);
+    const struct topo_user *u;
+    bool held_back;
+
+    r->user = slice_str(a->login.user);
+    u = topo_user_barred(v, r->user, true) == NULL ? topo_user_find(v, r->user) : NULL;
+    r->tags = u == NULL ? 0 : tags_of(u);
+    held_back = u != NULL && topo_tags_administer(u->tags);
+    api_unpin(r);
+    if (r->tags & needs[a->route->who].tag)
+        return true;
+    if (held_back)
+        return api_refuse(r, "Not administrator user: guest needs another password for this "
+                             "(gomsgctl user password guest)");
+    return api_refuse(r, needs[r->tags == 0 ? MANAGEMENT : a->route->who].refusal);
+}
+
 static bool log_in(struct api_request *r, struct admitted *a)
 {
     const struct http_call *call = r->call;
-    const struct topo_user *u;
-    bool held_back;
 
     switch (logins_prove(r->server->logins, call->peer, call->from_loopback, call->user, call->password,
                          &a->login)) {
@@ -163,17 +180,7 @@ static bool log_in(struct api_request *r, struct admitted *a)
                                  SLICE_LIT("Basic realm=\"RabbitMQ Management\""));
         return api_fail(r, 401, "not_authorized", "Not_Authorized");
     }
-    r->user = slice_str(a->login.user);
-    u = topo_user_find(api_pin(r), r->user);
-    a->tags = tags_of(u, a->login.rights);
-    held_back = u != NULL && topo_tags_administer(u->tags);
-    api_unpin(r);
-    if (a->tags & needs[a->route->who].tag)
-        return true;
-    if (held_back)
-        return api_refuse(r, "Not administrator user: guest needs another password for this "
-                             "(gomsgctl user password guest)");
-    return api_refuse(r, needs[a->tags == 0 ? MANAGEMENT : a->route->who].refusal);
+    return has_tag(r, a);
 }
 
 /* A browser sends the credentials that it remembers with the forms of any page. */
@@ -275,23 +282,25 @@ static void request_fini(struct api_request *r)
     buf_fini(&r->reason);
 }
 
+static void serve(struct api_request *r, const struct admitted *a)
+{
+    if (a->route->who != ANYBODY && !has_tag(r, a))
+        return;
+    read_host(&r->call->address, r->host);
+    if (!(r->tags & API_ADMINISTRATOR)) {
+        r->rights = access_rights_new(api_pin(r), r->user);
+        api_unpin(r);
+    }
+    if (may_enter(r, a->route->who) && read_body(r, r->call->body.len == 0 ? SLICE_NONE : uploaded(r->call)))
+        a->route->handler(r);
+}
+
 void api_serve(void *arg, struct http_call *call)
 {
     const struct admitted *a = call->context;
-    struct api_request r = {.server = arg,
-                            .call = call,
-                            .route = a->route->path,
-                            .path = a->path,
-                            .user = slice_str(a->login.user),
-                            .tags = a->tags};
+    struct api_request r = {.server = arg, .call = call, .route = a->route->path, .path = a->path};
 
-    read_host(&call->address, r.host);
-    if (!(r.tags & API_ADMINISTRATOR)) {
-        r.rights = access_rights_new(api_pin(&r), r.user);
-        api_unpin(&r);
-    }
-    if (may_enter(&r, a->route->who) && read_body(&r, call->body.len == 0 ? SLICE_NONE : uploaded(call)))
-        a->route->handler(&r);
+    serve(&r, a);
     CHECK(call->status != 0);
     request_fini(&r);
 }
