@@ -142,7 +142,10 @@ def pages_columns_and_order(target):
         same(api.get(f"/queues/{v}?page=1&page_size=501", 400)["error"], "invalid_pagination_parameters")
         api.publish(v, "amq.default", "a3", "m")
         fullest = f"/queues/{v}?page=1&page_size=1&sort=messages&sort_reverse=true&columns=name,message_stats.publish"
-        until("the fullest is first", lambda: api.get(fullest)["items"] == [{"name": "a3", "message_stats": {"publish": 1}}])
+        until(
+            "the fullest is first",
+            lambda: api.get(fullest)["items"] == [{"name": "a3", "message_stats": {"publish": 1}}],
+        )
 
 
 @test
@@ -204,7 +207,14 @@ def connections_channels_and_consumers(target):
         until("it is counted", lambda: api.get(f"/queues/{v}/q").get("messages_unacknowledged") == 1)
         has(api.get(f"/queues/{v}/q"), messages=3, messages_ready=2, consumers=1)
         (seen,) = until("it is listed", lambda: [c for c in api.get(f"/vhosts/{v}/connections") if c.get("channels")])
-        has(seen, user=api.user, state="running", protocol="AMQP 0-9-1", port=target.port, user_provided_name="<b>mine</b>")
+        has(
+            seen,
+            user=api.user,
+            state="running",
+            protocol="AMQP 0-9-1",
+            port=target.port,
+            user_provided_name="<b>mine</b>",
+        )
         path = "/connections/" + quote(seen["name"], safe="")
         (listed,) = until("its channel is", lambda: [c for c in api.get(path + "/channels") if c.get("consumer_count")])
         has(listed, name=seen["name"] + " (1)", number=1, prefetch_count=1, messages_unacknowledged=1, confirm=False)
@@ -239,7 +249,12 @@ def users_and_permissions(target):
         same(api.get(f"/vhosts/{v}/topic-permissions"), [{"user": u.user, "vhost": v, **topic}])
         channel = connect(target, u.user, "other", v).channel()
         channel.confirm_delivery()
-        same(raises(pika.exceptions.ChannelClosedByBroker, None, channel.basic_publish, "amq.topic", "us", b"").reply_code, 403)
+        same(
+            raises(
+                pika.exceptions.ChannelClosedByBroker, None, channel.basic_publish, "amq.topic", "us", b""
+            ).reply_code,
+            403,
+        )
         channel.connection.close()
         for kind in ("topic-permissions", "permissions"):
             api("DELETE", f"/{kind}/{v}/{u.user}", status=204)
@@ -282,7 +297,9 @@ def policies_limits_and_parameters(target):
 @test
 def definitions_go_from_vhost_to_vhost(target):
     def lists(definitions):
-        return {k: sorted(definitions[k], key=str) for k in ("queues", "exchanges", "bindings", "policies", "parameters")}
+        return {
+            k: sorted(definitions[k], key=str) for k in ("queues", "exchanges", "bindings", "policies", "parameters")
+        }
 
     with vhost_of(target) as (api, v):
         api("PUT", f"/queues/{v}/q", {"durable": True, "arguments": {"x-queue-type": "quorum", "x-max-length": 7}})

@@ -35,7 +35,9 @@ def begun(node, api, line, length, more=""):
     """A socket that has sent the head of a request."""
     s = socket.create_connection(("127.0.0.1", node.ports["http"]), timeout=30)
     login = api.login["Authorization"]
-    s.sendall(f"{line} HTTP/1.1\r\nHost: h\r\nAuthorization: {login}\r\nContent-Length: {length}\r\n{more}\r\n".encode())
+    s.sendall(
+        f"{line} HTTP/1.1\r\nHost: h\r\nAuthorization: {login}\r\nContent-Length: {length}\r\n{more}\r\n".encode()
+    )
     return s
 
 
@@ -80,7 +82,9 @@ def nobody_gains_rights():
         guest = Api(node.ports["http"], "guest", "guest")
         guest("PUT", "/queues/%2F/q", {}, 201)
         assert guest.get("/nodes")[0]["running"]
-        assert "another password" in guest("PUT", "/users/mine", {"password": "x", "tags": "administrator"}, 401)["reason"]
+        assert (
+            "another password" in guest("PUT", "/users/mine", {"password": "x", "tags": "administrator"}, 401)["reason"]
+        )
         maker = user(node, "maker", "policymaker")
         maker("PUT", "/parameters/vhost-limits/%2F/limits", {"value": {"max-queues": 9}}, 401)
         maker("PUT", "/parameters/user-limits/%2F/limits", {"value": {}}, 400)
@@ -104,15 +108,42 @@ def bad_requests_get_clear_answers():
     with Node().start() as node:
         api, long = user(node, "root", "administrator"), "n" * 300
         deep = json.loads("[" * 40 + "]" * 40)
-        for path in (f"/queues/%2F/{long}", f"/exchanges/%2F/{long}", f"/vhosts/{long}", "/queues/%2F/%FF", "/users/a%00"):
+        for path in (
+            f"/queues/%2F/{long}",
+            f"/exchanges/%2F/{long}",
+            f"/vhosts/{long}",
+            "/queues/%2F/%FF",
+            "/users/a%00",
+        ):
             api("PUT", path, {"tags": ""}, 400)
-        for body in (b"[]", b"\xff", {"durable": 7}, {"arguments": 1}, {"arguments": {"a": deep}}, {"arguments": {long: 1}}):
+        for body in (
+            b"[]",
+            b"\xff",
+            {"durable": 7},
+            {"arguments": 1},
+            {"arguments": {"a": deep}},
+            {"arguments": {long: 1}},
+        ):
             api("PUT", "/queues/%2F/q", body, 400)
         api("PUT", "/queues/%2F/q", {"arguments": {"a": "x" * 500_000}}, 400)
         assert "size limit" in api("PUT", "/queues/%2F/q", b" " * (2 << 20), 400)["reason"]
-        for change in ({"routing_key": long}, {"payload": 1}, {"properties": {"priority": -1}}, {"payload_encoding": "base64"}):
+        for change in (
+            {"routing_key": long},
+            {"payload": 1},
+            {"properties": {"priority": -1}},
+            {"payload_encoding": "base64"},
+        ):
             api("POST", "/exchanges/%2F//publish", {**MESSAGE, **change}, 400)
-        for kind in ("users", "vhosts", "permissions", "parameters", "global_parameters", "policies", "queues", "bindings"):
+        for kind in (
+            "users",
+            "vhosts",
+            "permissions",
+            "parameters",
+            "global_parameters",
+            "policies",
+            "queues",
+            "bindings",
+        ):
             for items in (1, [1], [{}], [{"vhost": "/", "name": long}]):
                 api("POST", "/definitions", {kind: items}, 400)
         api("PUT", "/users/u", {"tags": "", "password_hash": "AAAA"}, 400)
@@ -153,13 +184,40 @@ def definitions_of_rabbitmq(count):
         "vhosts": [{"name": "shop", "limits": [], "metadata": {"description": "d", "tags": []}}],
         "permissions": [{"user": "ada", "vhost": "shop", **ALL}],
         "topic_permissions": [{"user": "ada", "vhost": "shop", "exchange": "x", "write": "^k", "read": ".*"}],
-        "parameters": [{"value": {"uri": "amqp://"}, "vhost": "shop", "component": "federation-upstream", "name": "f"}],
+        "parameters": [
+            {"value": {"uri": "amqp://"}, "vhost": "shop", "component": "federation-upstream", "name": "f"},
+            {
+                "value": {"pattern": "", "definition": [["max-length", 9]]},
+                "vhost": "shop",
+                "component": "operator_policy",
+                "name": "o",
+            },
+        ],
         "global_parameters": [{"name": "internal_cluster_id", "value": "id"}, {"name": "cluster_name", "value": "old"}],
-        "policies": [{"vhost": "shop", "name": "p", "pattern": "^q", "apply-to": "all", "definition": {"max-length": 5}, "priority": 0}],
+        "policies": [
+            {
+                "vhost": "shop",
+                "name": "p",
+                "pattern": "^q",
+                "apply-to": "all",
+                "definition": {"max-length": 5},
+                "priority": 0,
+            }
+        ],
         "queues": [{"name": name, **queue} for name in names],
-        "exchanges": [{"name": "x", "vhost": "shop", "type": "topic", "durable": True, "auto_delete": False, "internal": False, "arguments": {}}],
+        "exchanges": [
+            {
+                "name": "x",
+                "vhost": "shop",
+                "type": "topic",
+                "durable": True,
+                "auto_delete": False,
+                "internal": False,
+                "arguments": {},
+            }
+        ],
         "bindings": [{"destination": name, **binding} for name in names],
-    }  # fmt: skip
+    }
 
 
 def a_node_stops_while_requests_are_served_and_wait():
@@ -186,7 +244,9 @@ def definitions_move_by_gomsgctl_and_counts_outlive_a_kill():
         eventually(lambda: ada.get("/overview")["queue_totals"].get("messages") == 200)
         client = Amqp(node.ports["amqp"], "ada", "word", "shop")
         tag = client.consume("q7")
-        assert [(c["queue"], c["tag"], c["user"]) for c in json.loads(ctl(node, "--json", "consumers"))] == [("q7", tag, "ada")]
+        assert [(c["queue"], c["tag"], c["user"]) for c in json.loads(ctl(node, "--json", "consumers"))] == [
+            ("q7", tag, "ada")
+        ]
         assert "no such virtual host" in ctl(node, "definitions", "export", file, "nowhere", code=1)
         assert "line 1" in ctl(node, "definitions", "import", "-", stdin="{x", code=1)
         ctl(node, "definitions", "export", file)
@@ -219,7 +279,10 @@ def the_tls_port_serves_it():
     with Authority() as ca, secure_node(ca).start() as node:
         api = Api(node.ports["http_tls"], "guest", "guest", tls=ca.context())
         api("PUT", "/queues/%2F/q", {})
-        assert api.publish("%2F", "amq.default", "q", "x" * (2 << 20)) and len(api.take("%2F", "q")[0]["payload"]) == 2 << 20
+        assert (
+            api.publish("%2F", "amq.default", "q", "x" * (2 << 20))
+            and len(api.take("%2F", "q")[0]["payload"]) == 2 << 20
+        )
         api.get("/health/checks/certificate-expiration/1/days")
         assert api.get("/health/checks/certificate-expiration/99/years", 503)["expired"]
 
@@ -244,7 +307,9 @@ def every_node_answers_for_the_cluster():
         assert api.get("/queues/%2F/" + own)["messages"] == 0
         overview = api.get("/overview")
         assert overview["queue_totals"]["messages"] == 2 and overview["object_totals"]["connections"] == 1, overview
-        assert overview["message_stats"]["publish"] == 3 and len({n["os_pid"] for n in api.get("/nodes")}) == 3, overview
+        assert overview["message_stats"]["publish"] == 3 and len({n["os_pid"] for n in api.get("/nodes")}) == 3, (
+            overview
+        )
         api.get("/health/checks/node-is-quorum-critical")
         api("DELETE", "/connections/" + quote(api.get("/connections")[0]["name"]), status=204)
         try:

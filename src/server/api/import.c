@@ -68,12 +68,35 @@ static bool import_global(struct api_request *r, const json_t *item)
                              json_object_get(item, "value"));
 }
 
+/* rabbitmqctl of 3.10 writes the definition of an operator policy as a list of pairs. */
+static void mend_definition(json_t *value)
+{
+    const json_t *pairs = json_object_get(value, "definition");
+    json_t *object;
+
+    if (!json_is_array(pairs))
+        return;
+    object = json_object();
+    for (size_t i = 0; i < json_array_size(pairs); i++) {
+        const json_t *pair = json_array_get(pairs, i);
+
+        if (json_object_set(object, json_string_value(json_array_get(pair, 0)), json_array_get(pair, 1)) !=
+            0) {
+            json_decref(object);
+            return;
+        }
+    }
+    json_object_set_new(value, "definition", object);
+}
+
 static bool import_parameter(struct api_request *r, const json_t *item)
 {
     struct slice component = text_of(item, "component");
 
     if (!parameter_is_listed(component) && !slice_eq(component, PARAMETER_POLICY))
         return api_bad(r, "Validation failed\n\ncomponent %.*s not found\n", SHOWN(component));
+    if (slice_eq(component, PARAMETER_OPERATOR_POLICY))
+        mend_definition(json_object_get(item, "value"));
     return vhost_exists(r, vhost_of(r, item)) &&
            api_put_parameter(r, component, vhost_of(r, item), text_of(item, "name"),
                              json_object_get(item, "value"));
