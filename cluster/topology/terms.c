@@ -156,8 +156,8 @@ static void index_under(struct topo_state *s, const struct topo_binding *b, cons
     buf_put_u8(&key, 0);
     buf_put_u8(&key, (uint8_t)b->kind);
     buf_put_be64(&key, b->destination_id);
-    buf_put_be64(&key, siphash13(b->args.data, b->args.len,
-                                 hash_bytes(b->routing_key.data, b->routing_key.len), 0));
+    buf_put_be64(
+        &key, siphash13(b->args.data, b->args.len, hash_bytes(b->routing_key.data, b->routing_key.len), 0));
     if (add)
         pmap_put(&s->v.bindings_by_terms, buf_slice(&key), (void *)b, &s->retired.nodes);
     else
@@ -237,9 +237,8 @@ static bool walk_node(struct walk *w, const struct pmap *above, size_t len, size
     return true;
 }
 
-void topo_match_headers(const struct topology *v, const struct topo_exchange *x,
-                        struct slice headers, bool (*fn)(const struct topo_binding *, void *),
-                        void *arg)
+void topo_match_headers(const struct topology *v, const struct topo_exchange *x, struct slice headers,
+                        bool (*fn)(const struct topo_binding *, void *), void *arg)
 {
     struct reader r = reader_of(headers);
     struct walk w = {.fn = fn, .arg = arg};

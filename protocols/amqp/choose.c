@@ -48,8 +48,7 @@ static uint64_t hash_of_number(uint64_t number, uint64_t key)
 }
 
 /* Messages that lack the header or property all go one way. */
-static uint64_t hash_of_message(const struct topo_exchange *x, const struct amqp_routed *m,
-                                bool *ret_once)
+static uint64_t hash_of_message(const struct topo_exchange *x, const struct amqp_routed *m, bool *ret_once)
 {
     const struct amqp_properties *p = m->properties;
     struct amqp_value arg, v;
@@ -64,8 +63,7 @@ static uint64_t hash_of_message(const struct topo_exchange *x, const struct amqp
     if (amqp_table_find(x->args, "hash-property", &arg)) {
         if (slice_eq(arg.bytes, SLICE_LIT("timestamp")))
             return hash_of_number(p->timestamp, 0);
-        return hash_of(slice_eq(arg.bytes, SLICE_LIT("message_id")) ? p->message_id
-                                                                    : p->correlation_id);
+        return hash_of(slice_eq(arg.bytes, SLICE_LIT("message_id")) ? p->message_id : p->correlation_id);
     }
     *ret_once = false;
     return hash_of(m->routing_key);

@@ -322,6 +322,15 @@ void amqp_properties_write(const struct amqp_properties *p, struct buf *out)
 #undef P
 }
 
+int64_t amqp_expiration_of(const struct amqp_properties *p)
+{
+    int64_t ms = 0;
+
+    for (size_t i = 0; i < p->expiration.len && i < 18; i++)
+        ms = ms * 10 + (p->expiration.data[i] - '0');
+    return p->flags & AMQP_HAS_expiration ? ms : -1;
+}
+
 int amqp_content_header_read(struct slice payload, uint16_t *ret_class, uint64_t *ret_body_size,
                              struct slice *ret_properties)
 {

@@ -141,6 +141,8 @@ enum {
 int amqp_properties_read(struct slice raw, struct amqp_properties *ret);
 /* Writes flags and list from the fields that flags names (raw is not looked at). */
 void amqp_properties_write(const struct amqp_properties *p, struct buf *out);
+/* The milliseconds of an expiration that was checked when it was published; -1: there is none. */
+int64_t amqp_expiration_of(const struct amqp_properties *p);
 /* The payload of a header frame. ERR_MALFORMED. */
 int amqp_content_header_read(struct slice payload, uint16_t *ret_class, uint64_t *ret_body_size,
                              struct slice *ret_properties);

@@ -14,8 +14,7 @@ static bool put_message(const struct queue_message_view *m, void *arg)
                                                        .routing_key = m->routing_key,
                                                        .properties = m->properties,
                                                        .body = m->body,
-                                                       .persistent =
-                                                           m->flags & QUEUE_MESSAGE_PERSISTENT,
+                                                       .persistent = m->flags & QUEUE_MESSAGE_PERSISTENT,
                                                        .priority = m->priority,
                                                        .expiration_ms = -1});
     return out->len <= READ_MAX;
@@ -63,20 +62,8 @@ static int fetch(struct amqp_session *s, const struct topo_queue *history, struc
     return q != NULL && err == ERR_AGAIN ? amqp_session_await_disk(s, &cold) : err;
 }
 
-/* The time to live begins again. It was checked when the message was published. */
-static int64_t expiration_of(const struct amqp_properties *p)
-{
-    int64_t ms = 0;
-
-    if (!(p->flags & AMQP_HAS_expiration))
-        return -1;
-    for (size_t i = 0; i < p->expiration.len && i < 18; i++)
-        ms = ms * 10 + (p->expiration.data[i] - '0');
-    return ms;
-}
-
-static void replay_one(struct amqp_channel *ch, const struct forward_message *m,
-                       enum amqp_kind kind, struct slice destination)
+static void replay_one(struct amqp_channel *ch, const struct forward_message *m, enum amqp_kind kind,
+                       struct slice destination)
 {
     struct amqp_session *s = ch->session;
     struct amqp_properties properties;
@@ -98,7 +85,7 @@ static void replay_one(struct amqp_channel *ch, const struct forward_message *m,
 
     if (amqp_properties_read(m->properties, &properties) != 0)
         return;
-    p.expiration_ms = expiration_of(&properties);
+    p.expiration_ms = amqp_expiration_of(&properties); /* it begins again */
     if (kind == AMQP_QUEUE)
         properties.headers = SLICE_NONE; /* CC would name other queues */
     if (amqp_route_message(amqp_session_view(s), &to, &route) != 0)

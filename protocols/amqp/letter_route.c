@@ -26,16 +26,6 @@ static struct slice text_arg(struct slice args, const char *name)
     return v.bytes;
 }
 
-/* It was checked when it was published. */
-static int64_t expiration_of(const struct amqp_properties *p)
-{
-    int64_t ms = 0;
-
-    for (size_t i = 0; i < p->expiration.len && i < 18; i++)
-        ms = ms * 10 + (p->expiration.data[i] - '0');
-    return p->flags & AMQP_HAS_expiration ? ms : -1;
-}
-
 static bool is_cycle(const struct sorting *s, struct slice headers, const struct amqp_target *t)
 {
     const struct topo_queue *q = s->delayed ? NULL : topo_queue_by_id(s->view, t->queue_id);
@@ -90,7 +80,7 @@ static void rewrite(struct sorting *s, const struct queue_message_view *m, enum 
     buf_clear(&s->properties);
     amqp_properties_write(p, &s->properties);
     letter->properties = buf_slice(&s->properties);
-    letter->expiration_ms = expiration_of(p);
+    letter->expiration_ms = amqp_expiration_of(p);
     if (letter->blind_keys.len != 0) { /* for routing alone */
         amqp_table_put_array(&s->headers, "BCC", letter->blind_keys);
         p->headers = buf_slice(&s->headers);

@@ -4,7 +4,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 
-#define CACHE_SIZE_MAX 10000000 /* the keys have to fit into a checkpoint */
+#define CACHE_SIZE_MAX 10000000       /* the keys have to fit into a checkpoint */
 #define CACHE_TTL_MAX_MS 315360000000 /* ten years */
 #define HISTORY_LENGTH 20
 #define HISTORY_BYTES (16 << 20) /* of bodies: a new binding gets them in one step */
@@ -78,8 +78,7 @@ static void check_recent_history(struct slice args, struct buf *why)
 {
     struct amqp_value v;
 
-    if (!amqp_table_find(args, "x-recent-history-length", &v) ||
-        (amqp_value_is_integer(&v) && v.i > 0))
+    if (!amqp_table_find(args, "x-recent-history-length", &v) || (amqp_value_is_integer(&v) && v.i > 0))
         return;
     buf_put_str(why, "Invalid argument ");
     put_term(why, &v);
@@ -92,8 +91,7 @@ static void check_deduplication(struct slice args, struct buf *why)
     struct amqp_value v;
 
     if (size <= 0)
-        buf_put_str(why,
-                    "Missing or invalid argument, 'x-cache-size' must be an integer greater than 0");
+        buf_put_str(why, "Missing or invalid argument, 'x-cache-size' must be an integer greater than 0");
     else if (size > CACHE_SIZE_MAX)
         buf_printf(why, "Invalid argument, 'x-cache-size' must be at most %d", CACHE_SIZE_MAX);
     else if (positive_in(args, "x-cache-ttl") == 0)
@@ -108,8 +106,9 @@ bool amqp_delayed_type(struct slice args, enum topo_exchange_type *ret)
 {
     struct amqp_value v;
 
-    return amqp_table_find(args, "x-delayed-type", &v) && v.type == 'S' && topo_exchange_type_of(v.bytes, ret) &&
-           *ret != TOPO_DELAYED && *ret != TOPO_RECENT_HISTORY && *ret != TOPO_DEDUPLICATION;
+    return amqp_table_find(args, "x-delayed-type", &v) && v.type == 'S' &&
+           topo_exchange_type_of(v.bytes, ret) && *ret != TOPO_DELAYED && *ret != TOPO_RECENT_HISTORY &&
+           *ret != TOPO_DEDUPLICATION;
 }
 
 bool amqp_exchange_args_check(enum topo_exchange_type type, struct slice args, struct buf *why)
@@ -127,8 +126,7 @@ bool amqp_exchange_args_check(enum topo_exchange_type type, struct slice args, s
     return why->len == before;
 }
 
-bool amqp_binding_check(const struct topo_exchange *x, const struct topo_binding *b,
-                        struct buf *why)
+bool amqp_binding_check(const struct topo_exchange *x, const struct topo_binding *b, struct buf *why)
 {
     size_t before = why->len;
     int64_t weight;

@@ -14,8 +14,7 @@
 
 /* False: RabbitMQ's words for what is wrong were appended to `why`. */
 bool amqp_exchange_args_check(enum topo_exchange_type type, struct slice args, struct buf *why);
-bool amqp_binding_check(const struct topo_exchange *x, const struct topo_binding *b,
-                        struct buf *why);
+bool amqp_binding_check(const struct topo_exchange *x, const struct topo_binding *b, struct buf *why);
 /* Of x-delayed-message: how it routes. False: its arguments name no type that it can have. */
 bool amqp_delayed_type(struct slice args, enum topo_exchange_type *ret);
 /* Of a binding to x-consistent-hash. False: the key is no integer. */

@@ -52,8 +52,8 @@ static void put_properties(struct buf *out, const struct amqp_properties *p)
 {
     struct buf table = {0};
 
-#define P(bit, ptype, pname)                                                                       \
-    if (p->flags & AMQP_HAS_##pname)                                                               \
+#define P(bit, ptype, pname)                                                                                 \
+    if (p->flags & AMQP_HAS_##pname)                                                                         \
         PUT_##ptype(&table, #pname, p->pname);
 #include "protocols/amqp/properties.def"
 #undef P
@@ -131,8 +131,7 @@ static struct amqp_tracer *tracer_of(struct amqp_worker *aw)
     return t;
 }
 
-static void trace(struct amqp_channel *ch, const char *verb, struct slice name,
-                  const struct traced *m)
+static void trace(struct amqp_channel *ch, const char *verb, struct slice name, const struct traced *m)
 {
     struct amqp_session *s = ch->session;
     struct amqp_tracer *tracer = tracer_of(s->aw);
@@ -146,8 +145,8 @@ static void trace(struct amqp_channel *ch, const char *verb, struct slice name,
     struct amqp_route *route = NULL;
 
     if (tracer->bytes > WAITING_MAX) {
-        DIAG_EVERY(DIAG_WARN, "amqp: the firehose drops messages: its queues are too slow",
-                   "conn=%llu", (unsigned long long)s->conn_id);
+        DIAG_EVERY(DIAG_WARN, "amqp: the firehose drops messages: its queues are too slow", "conn=%llu",
+                   (unsigned long long)s->conn_id);
         return;
     }
     buf_printf(&bytes, "%s.", verb);
@@ -174,8 +173,8 @@ static void trace(struct amqp_channel *ch, const char *verb, struct slice name,
     buf_fini(&headers);
 }
 
-void amqp_trace_publish(struct amqp_channel *ch, const struct amqp_route *route,
-                        struct slice headers, struct slice properties, struct slice body)
+void amqp_trace_publish(struct amqp_channel *ch, const struct amqp_route *route, struct slice headers,
+                        struct slice properties, struct slice body)
 {
     trace(ch, "publish", route->exchange,
           &(struct traced){.exchange = route->exchange,

@@ -34,10 +34,9 @@ static inline bool amqp_may_trace(const struct amqp_session *s)
 }
 
 /* `properties` are as they are stored; `headers` as they came, with BCC. */
-void amqp_trace_publish(struct amqp_channel *ch, const struct amqp_route *route,
-                        struct slice headers, struct slice properties, struct slice body);
-void amqp_trace_delivery(struct amqp_channel *ch, uint64_t queue_id,
-                         const struct queue_delivery *d);
+void amqp_trace_publish(struct amqp_channel *ch, const struct amqp_route *route, struct slice headers,
+                        struct slice properties, struct slice body);
+void amqp_trace_delivery(struct amqp_channel *ch, uint64_t queue_id, const struct queue_delivery *d);
 
 /* Of a worker that has a tracer: publishes what waits, as far as partitions let it. */
 void amqp_trace_send(struct amqp_worker *aw);

@@ -137,8 +137,7 @@ static void remember(struct queue *q, uint64_t filter, uint64_t size, struct kno
 {
     struct keys *k = keys_get(q, filter);
 
-    while (k->first < k->end &&
-           (k->end - k->first >= size || !holds(q, k, known_at(k, k->first), now_ms)))
+    while (k->first < k->end && (k->end - k->first >= size || !holds(q, k, known_at(k, k->first), now_ms)))
         k->first++;
     if (k->end - k->first == k->cap || (k->cap > RING_MIN && k->end - k->first < k->cap / 16))
         keys_rebuild(q, k, now_ms);
@@ -184,8 +183,7 @@ bool queue_drops_duplicate(struct queue *q, const struct queue_message *m)
     struct queue_pending *p;
     struct queue_key key;
 
-    if (!filtered &&
-        (q->spec.key_of == NULL || !q->spec.key_of(m->properties, &key) || !knows(q, 0, &key)))
+    if (!filtered && (q->spec.key_of == NULL || !q->spec.key_of(m->properties, &key) || !knows(q, 0, &key)))
         return false;
     p = queue_pending_open(q);
     effect_add(&p->fx, EFFECT_NOOP, QUEUE_LOG_DB, SLICE_NONE, SLICE_LIT("d"));

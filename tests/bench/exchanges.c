@@ -96,20 +96,18 @@ static void make(struct topo_state *s, size_t c, unsigned bindings)
     struct buf b = {0}, key = {0}, table = {0};
     uint64_t queues[QUEUES];
 
-    topo_cmd_form(&b, (const uint8_t *)"0123456789abcdef", 32, EFFECT_LEVEL_MAX,
-                  (const uint8_t *)"salt");
+    topo_cmd_form(&b, (const uint8_t *)"0123456789abcdef", 32, EFFECT_LEVEL_MAX, (const uint8_t *)"salt");
     apply(s, &b);
     topo_cmd_exchange_declare(&b, &x);
     x.id = apply(s, &b);
     for (unsigned i = 0; i < QUEUES; i++) {
-        topo_cmd_queue_declare(
-            &b, &(struct topo_queue){.vhost = x.vhost, .name = slice_of(&i, sizeof(i))});
+        topo_cmd_queue_declare(&b, &(struct topo_queue){.vhost = x.vhost, .name = slice_of(&i, sizeof(i))});
         queues[i] = apply(s, &b);
     }
     for (unsigned i = 0; i < bindings; i++) {
         cases[c].describe(i, true, &key, &table);
-        topo_cmd_bind(&b, &(struct topo_binding){x.id, TOPO_TO_QUEUE, queues[i % QUEUES],
-                                                 buf_slice(&key), buf_slice(&table)});
+        topo_cmd_bind(&b, &(struct topo_binding){x.id, TOPO_TO_QUEUE, queues[i % QUEUES], buf_slice(&key),
+                                                 buf_slice(&table)});
         apply(s, &b);
         buf_fini(&key);
         buf_fini(&table);
@@ -162,8 +160,8 @@ int main(int argc, char **argv)
         make(&s, c, bindings);
         for (; spent < 0.1; messages += CHUNK)
             spent += route_some(&s.v, c, bindings, &found);
-        printf("{\"case\": \"%s\", \"bindings\": %u, \"queues\": %.1f, \"us\": %.2f}\n",
-               cases[c].name, bindings, (double)found / messages, spent * 1e6 / messages);
+        printf("{\"case\": \"%s\", \"bindings\": %u, \"queues\": %.1f, \"us\": %.2f}\n", cases[c].name,
+               bindings, (double)found / messages, spent * 1e6 / messages);
         topo_state_free(&s);
     }
     return 0;

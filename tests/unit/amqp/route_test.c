@@ -25,8 +25,7 @@ static int apply(uint64_t *ret_id)
 static int declare(enum topo_exchange_type type, uint64_t *ret_id)
 {
     topo_cmd_exchange_declare(
-        &command,
-        &(struct topo_exchange){.vhost = SLICE_LIT("/"), .name = SLICE_LIT("x"), .type = type});
+        &command, &(struct topo_exchange){.vhost = SLICE_LIT("/"), .name = SLICE_LIT("x"), .type = type});
     return apply(ret_id);
 }
 
@@ -37,8 +36,7 @@ static void set_up(void)
     topo_cmd_form(&command, (const uint8_t *)"0123456789abcdef", 32, EFFECT_LEVEL_MAX,
                   (const uint8_t *)"salt");
     cr_assert_eq(apply(&id), 0);
-    topo_cmd_queue_declare(&command,
-                           &(struct topo_queue){.vhost = SLICE_LIT("/"), .name = SLICE_LIT("q")});
+    topo_cmd_queue_declare(&command, &(struct topo_queue){.vhost = SLICE_LIT("/"), .name = SLICE_LIT("q")});
     cr_assert_eq(apply(&queue_id), 0);
 }
 
@@ -66,10 +64,9 @@ static void delete_exchange(void)
 
 static void bind_with(struct buf *args, bool add)
 {
-    (add ? topo_cmd_bind : topo_cmd_unbind)(&command,
-                                            &(struct topo_binding){.source_id = exchange->id,
-                                                                   .destination_id = queue_id,
-                                                                   .args = buf_slice(args)});
+    (add ? topo_cmd_bind : topo_cmd_unbind)(&command, &(struct topo_binding){.source_id = exchange->id,
+                                                                             .destination_id = queue_id,
+                                                                             .args = buf_slice(args)});
     cr_assert_eq(apply(&(uint64_t){0}), 0);
 }
 
@@ -77,19 +74,31 @@ static void bind_with(struct buf *args, bool add)
 static void put_some_headers(struct buf *out, struct rand *r, uint64_t most)
 {
     static const char *const names[] = {"a", "b", "c", "x-d"};
-#define V(text) {(const uint8_t *)text, sizeof(text) - 1}
-    static const struct slice values[] = {
-        V("b\xff"),           V("s\xff\xff"),
-        V("I\xff\xff\xff\xff"), V("L\xff\xff\xff\xff\xff\xff\xff\xff"),
-        V("f\xbf\x80\0\0"),   V("B\1"),
-        V("u\0\1"),           V("i\0\0\0\1"),
-        V("l\0\0\0\0\0\0\0\1"), V("T\0\0\0\0\0\0\0\1"),
-        V("d\x3f\xf0\0\0\0\0\0\0"), V("d\x3f\xf8\0\0\0\0\0\0"),
-        V("f\x3f\xc0\0\0"),   V("t\1"),
-        V("t\2"),             V("S\0\0\0\1v"),
-        V("x\0\0\0\1v"),      V("A\0\0\0\1V"),
-        V("F\0\0\0\0"),       V("D\1\0\0\0\1"),
-        V("V")};
+#define V(text)                                                                                              \
+    {                                                                                                        \
+        (const uint8_t *)text, sizeof(text) - 1                                                              \
+    }
+    static const struct slice values[] = {V("b\xff"),
+                                          V("s\xff\xff"),
+                                          V("I\xff\xff\xff\xff"),
+                                          V("L\xff\xff\xff\xff\xff\xff\xff\xff"),
+                                          V("f\xbf\x80\0\0"),
+                                          V("B\1"),
+                                          V("u\0\1"),
+                                          V("i\0\0\0\1"),
+                                          V("l\0\0\0\0\0\0\0\1"),
+                                          V("T\0\0\0\0\0\0\0\1"),
+                                          V("d\x3f\xf0\0\0\0\0\0\0"),
+                                          V("d\x3f\xf8\0\0\0\0\0\0"),
+                                          V("f\x3f\xc0\0\0"),
+                                          V("t\1"),
+                                          V("t\2"),
+                                          V("S\0\0\0\1v"),
+                                          V("x\0\0\0\1v"),
+                                          V("A\0\0\0\1V"),
+                                          V("F\0\0\0\0"),
+                                          V("D\1\0\0\0\1"),
+                                          V("V")};
 
     for (uint64_t n = rand_below(r, most + 1); n > 0; n--) {
         buf_put_lslice(out, slice_str(names[rand_below(r, ARRAY_LEN(names))]));

@@ -44,9 +44,8 @@ static struct queue *open_queue(bool deduplicating)
 static bool kept(struct queue *q, uint32_t key, uint32_t size, int64_t ttl_ms)
 {
     struct queue_filter filter = {.id = 9, .size = size, .ttl_ms = ttl_ms};
-    struct queue_message m = {.properties = slice_of(&key, sizeof(key)),
-                              .filter = size == 0 ? NULL : &filter,
-                              .expiration_ms = -1};
+    struct queue_message m = {
+        .properties = slice_of(&key, sizeof(key)), .filter = size == 0 ? NULL : &filter, .expiration_ms = -1};
     uint64_t before = queue_ready(q);
 
     key_of(m.properties, &filter.key);
