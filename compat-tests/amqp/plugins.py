@@ -3,11 +3,10 @@
 import sys
 
 import pika
+from compat import Skip, contains, main, raises, same, test, unique, until
 from extensions import args
 from pika import exceptions
 from pika_client import Opened, counts, drain, get, queue_of
-
-from compat import Skip, contains, main, raises, same, test, unique, until
 
 
 def exchange_of(ch, kind, **arguments):

@@ -233,4 +233,11 @@ def in_a_cluster():
 
 
 if __name__ == "__main__":
-    run_tests([keys_history_and_firehose_outlive_a_kill, a_fan_out_writes_each_log_once_for_many_messages, a_get_does_not_overtake_a_waiting_consumer, in_a_cluster])
+    run_tests(
+        [
+            keys_history_and_firehose_outlive_a_kill,
+            a_fan_out_writes_each_log_once_for_many_messages,
+            a_get_does_not_overtake_a_waiting_consumer,
+            in_a_cluster,
+        ]
+    )

@@ -76,7 +76,7 @@ static void put_some_headers(struct buf *out, struct rand *r, uint64_t most)
     static const char *const names[] = {"a", "b", "c", "x-d"};
 #define V(text)                                                                                              \
     {                                                                                                        \
-        (const uint8_t *)text, sizeof(text) - 1                                                              \
+        (const uint8_t *)(text), sizeof(text) - 1                                                            \
     }
     static const struct slice values[] = {V("b\xff"),
                                           V("s\xff\xff"),
