@@ -14,7 +14,8 @@ struct slice topo_delays_name(char text[TOPO_HISTORY_NAME_MAX], uint64_t exchang
 
 bool topo_queue_is_delays(const struct topo_queue *q)
 {
-    return topo_queue_is_hidden(q) && q->name.len > PREFIX_LEN && memcmp(q->name.data, PREFIX, PREFIX_LEN) == 0;
+    return topo_queue_is_hidden(q) && q->name.len > PREFIX_LEN &&
+           memcmp(q->name.data, PREFIX, PREFIX_LEN) == 0;
 }
 
 const struct topo_queue *topo_delays_of(const struct topology *v, const struct topo_exchange *x)

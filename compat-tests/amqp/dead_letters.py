@@ -242,6 +242,28 @@ def at_least_once_waits_for_room(t):
 
 
 @test
+def at_most_once_does_not(t):
+    with Opened(t) as ch:
+        dlx = exchange_of(ch, "fanout")
+        full = bound(ch, dlx, "", arguments=args(x_max_length=1, x_overflow="reject-publish"))
+        more = dict(x_queue_type="quorum", x_dead_letter_strategy="at-most-once", x_expires=300)
+        q = queue_of(ch, True, arguments=args(x_dead_letter_exchange=dlx, x_message_ttl=0, **more))
+        for i in range(5):
+            publish(ch, q, b"%d" % i)
+        ch.confirm_delivery()
+
+        def gone():
+            try:
+                ch.basic_publish("", q, b"probe", mandatory=True)
+            except exceptions.UnroutableError:
+                return True
+            return time.sleep(0.05)
+
+        until("its letters have left, so that it expires", gone)
+        same(drain(ch, full), [b"0"])
+
+
+@test
 def a_letter_outlives_its_queue(t):
     with Opened(t) as ch:
         dead = queue_of(ch, True)

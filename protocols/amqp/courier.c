@@ -10,6 +10,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
+#include "metrics/metrics.h"
 #include "protocols/amqp/letters.h"
 #include "protocols/amqp/stream_private.h"
 
@@ -26,7 +27,7 @@ struct courier {
     struct amqp_front *front;
     struct worker *worker;
     struct mail mail;
-    size_t carried; /* bytes of its errands' requests */
+    size_t carried;    /* bytes of its errands' requests */
     struct mutex lock; /* a leaf, for the rest */
     struct list all, ready;
     bool posted, stopped;
@@ -44,7 +45,8 @@ struct errand {
     uint64_t source, opened;
     uint64_t target; /* 0: the queue's errand */
     uint32_t partition;
-    bool exclusive, may_drop;
+    bool exclusive;
+    bool may_drop; /* asked when the target refuses */
     bool read_cold;
     bool stuck;        /* the target has refused */
     unsigned failures; /* in a row */
@@ -136,6 +138,7 @@ static void parcel_ended(struct errand *e, int err, int64_t end)
 {
     if (err != 0) {
         e->stuck |= err != ERR_BUSY && err != ERR_AGAIN;
+        metrics_add(METRIC_LETTERS_RETRIES, e->stuck);
         if (e->failures > 2 * PAUSE_SHIFT_MAX)
             DIAG_EVERY(DIAG_WARN, "amqp: dead letters or delayed messages wait for their target",
                        "source=%llu target=%llu error=\"%s\"", (unsigned long long)e->source,
@@ -180,8 +183,8 @@ static void send_to_stream(struct errand *e, const struct topo_queue *q)
     struct slice letters = slice_of(e->request.data + AMQP_PARCEL_HEAD, e->request.len - AMQP_PARCEL_HEAD);
 
     e->stream.done = taken_by_stream;
-    e->commit_end =
-        stream_letters_request(&e->stream, &c->front->workers[worker_index(c->worker)], q, e->source, letters);
+    e->commit_end = stream_letters_request(&e->stream, &c->front->workers[worker_index(c->worker)], q,
+                                           e->source, letters);
     if (e->commit_end == 0)
         parcel_ended(e, ERR_MALFORMED, 0);
     else
@@ -265,8 +268,10 @@ static void step_lane(struct errand *e, struct queue *q, struct partition_guard 
 
     if (e->taken_end != 0)
         queue_parcel_done(q, e->target, e->taken_end);
-    if (e->stuck)
+    if (e->stuck) {
         queue_parcel_failed(q, e->target);
+        e->may_drop = amqp_letters_may_drop(topology_view(c->front->o.topology), e->source);
+    }
     e->taken_end = 0;
     e->read_cold = false;
     amqp_parcel_begin(&e->request, e->target, e->source, e->may_drop);
@@ -295,7 +300,7 @@ static void step_lane(struct errand *e, struct queue *q, struct partition_guard 
 static void step_queue(struct errand *e, struct queue *q, struct partition_guard *g)
 {
     struct courier *c = e->courier;
-    struct amqp_letter_routing r = {.routing.read_cold = e->read_cold};
+    struct queue_routing r = {.read_cold = e->read_cold};
     int err = amqp_letters_route(c->front, c->worker, q, &r);
     uint64_t target;
     bool rests;
@@ -305,17 +310,16 @@ static void step_queue(struct errand *e, struct queue *q, struct partition_guard
         struct errand *lane = errand_new(c, e->partition, e->source, e->opened, e->exclusive);
 
         lane->target = target;
-        lane->may_drop = r.may_drop;
         make_ready(lane);
     }
     /* Only a step that found nothing rests: routing also drives expiry, of which more may be due. */
-    rests = err == 0 && r.routing.count == 0 && queue_letters_rest(q);
+    rests = err == 0 && r.count == 0 && queue_letters_rest(q);
     (void)partition_leave(g); /* what it appended is sent only when it is committed */
     if (rests) {
         errand_free(e);
     } else if (err == ERR_AGAIN) {
-        amqp_warm(c->front, c->worker, &r.routing.cold, warmed, e);
-    } else if (err != 0 || r.routing.put_off) {
+        amqp_warm(c->front, c->worker, &r.cold, warmed, e);
+    } else if (err != 0 || r.put_off) {
         try_later(e);
     } else {
         e->failures = 0;

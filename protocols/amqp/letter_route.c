@@ -1,6 +1,7 @@
 /* A dead letter is routed as a publish to the dead-letter exchange would be, with the arguments and policies
  * that hold now. Nobody's permissions are asked: the queue's declaration needed them. */
 #include "base/diag.h"
+#include "metrics/metrics.h"
 #include "protocols/amqp/letters.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/route.h"
@@ -103,6 +104,7 @@ static bool route_one(struct queue_routing *r, const struct queue_message_view *
     struct queue_message letter = queue_message_of(m);
     struct amqp_route *route = NULL;
     struct amqp_properties p;
+    size_t before = r->intents.len;
     bool routed;
 
     if (s->exchange.data == NULL || amqp_properties_read(m->properties, &p) != 0)
@@ -118,18 +120,21 @@ static bool route_one(struct queue_routing *r, const struct queue_message_view *
                                 &route) == 0 &&
              !route->unroutable;
     if (!routed && s->needs_route)
-        DIAG_EVERY(DIAG_WARN, "amqp: dead letters wait for a route", "vhost=\"%.*s\" queue=\"%.*s\" exchange=\"%.*s\"",
-                   SLICE_FMT(s->vhost), SLICE_FMT(s->queue), SLICE_FMT(s->exchange));
+        DIAG_EVERY(DIAG_WARN, "amqp: dead letters wait for a route",
+                   "vhost=\"%.*s\" queue=\"%.*s\" exchange=\"%.*s\"", SLICE_FMT(s->vhost),
+                   SLICE_FMT(s->queue), SLICE_FMT(s->exchange));
     else if (route != NULL)
         add_intents(s, route, p.headers, &letter);
     amqp_route_free(route);
-    return routed || !s->needs_route;
+    if (!routed && s->needs_route)
+        return false;
+    metrics_add(r->intents.len != before ? METRIC_LETTERS_ROUTED : METRIC_LETTERS_DROPPED, 1);
+    return true;
 }
 
-int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queue *q,
-                       struct amqp_letter_routing *r)
+int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queue *q, struct queue_routing *r)
 {
-    struct sorting s = {.routing = r->routing,
+    struct sorting s = {.routing = *r,
                         .view = topology_view(f->o.topology),
                         .node = topology_node_id(f->o.topology),
                         .now_ms = worker_wall_ms(w)};
@@ -140,29 +145,40 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
 
     if (declared == NULL)
         return ERR_NOT_FOUND;
-    r->may_drop = !declared->durable;
     if (x != NULL) {
         s.delayed = true;
         s.vhost = x->vhost;
         s.exchange = x->name;
     } else {
         struct slice args = amqp_queue_effective(s.view, declared, &space).args;
-        struct slice strategy = text_arg(args, "x-dead-letter-strategy");
 
         s.vhost = declared->vhost;
         s.queue = declared->name;
         s.exchange = text_arg(args, "x-dead-letter-exchange");
         s.key = text_arg(args, "x-dead-letter-routing-key");
-        s.needs_route = slice_eq(strategy, SLICE_LIT("at-least-once"));
-        if (strategy.data != NULL)
-            r->may_drop = !s.needs_route;
+        s.needs_route = slice_eq(text_arg(args, "x-dead-letter-strategy"), SLICE_LIT("at-least-once"));
     }
     s.routing.route = route_one;
     err = queue_route_dead(q, &s.routing, s.now_ms);
-    r->routing = s.routing;
+    *r = s.routing;
     buf_fini(&s.headers);
     buf_fini(&s.properties);
     buf_fini(&s.targets);
     buf_fini(&space);
     return err;
+}
+
+bool amqp_letters_may_drop(const struct topology *v, uint64_t source)
+{
+    const struct topo_queue *q = topo_queue_by_id(v, source);
+    struct buf space = {0};
+    struct slice strategy;
+    bool may;
+
+    if (q == NULL)
+        return true;
+    strategy = text_arg(amqp_queue_effective(v, q, &space).args, "x-dead-letter-strategy");
+    may = strategy.data == NULL ? !q->durable : slice_eq(strategy, SLICE_LIT("at-most-once"));
+    buf_fini(&space);
+    return may;
 }

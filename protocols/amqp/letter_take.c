@@ -17,7 +17,8 @@ int amqp_letters_enter(const struct amqp_front *f, uint32_t partition, bool excl
 {
     struct partition *p = partitions_get(f->o.partitions, partition);
 
-    return exclusive && f->o.bus != NULL ? partition_enter_upkeep(p, NULL, g) : partition_enter(p, 0, NULL, g);
+    return exclusive && f->o.bus != NULL ? partition_enter_upkeep(p, NULL, g)
+                                         : partition_enter(p, 0, NULL, g);
 }
 
 /* An id that this view has not given out yet is of a queue to come. */
@@ -40,7 +41,8 @@ int amqp_parcel_take(const struct amqp_front *f, struct worker *w, struct slice 
     const struct topology *v = topology_view(f->o.topology);
     struct reader r = reader_of(request);
     const struct topo_queue *target = topo_queue_by_id(v, reader_be64(&r));
-    struct queue_receipt receipt = {.source = reader_be64(&r), .gone = is_gone, .filter_of = filter_of, .arg = v};
+    struct queue_receipt receipt = {
+        .source = reader_be64(&r), .gone = is_gone, .filter_of = filter_of, .arg = v};
     struct partition_guard g;
     struct queue *q;
     int err, left;

@@ -14,13 +14,11 @@
 
 /* ---- letter_route.c; under the partition's lock ---- */
 
-struct amqp_letter_routing {
-    struct queue_routing routing; /* the caller's: read_cold, and the results */
-    bool may_drop;                /* result: a target that is full need not be waited for */
-};
-/* As queue_route_dead; ERR_NOT_FOUND: the queue was deleted. */
+/* As queue_route_dead, but for `route`; ERR_NOT_FOUND: the queue was deleted. */
 int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queue *q,
-                       struct amqp_letter_routing *r);
+                       struct queue_routing *r);
+/* Whether the letters of this queue need not wait for a target that is full. */
+bool amqp_letters_may_drop(const struct topology *v, uint64_t source);
 
 /* ---- letter_take.c ---- */
 

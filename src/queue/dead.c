@@ -4,6 +4,7 @@
 #define ROUTE_COUNT 256 /* in one hold of the lock */
 #define ROUTE_BYTES (256u << 10)
 #define READ_BYTES (32u << 10)
+#define READ_MAX (2u << 20) /* scattered messages cost their whole batches */
 
 static struct queue_entry run_of(int64_t first, int64_t count, unsigned reason)
 {
@@ -180,19 +181,20 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
     const struct queue_ring *dead = &q->extra->dead;
     struct queue_reader reader;
     uint32_t run = 0, within = 0;
-    int64_t before = 0;
-    size_t bytes = 0;
+    int64_t before = 0, span = -1;
+    size_t bytes = 0, read = 0;
     int err = 0;
 
     queue_reader_init(&reader);
-    while (r->count < ROUTE_COUNT && bytes < ROUTE_BYTES && run < dead->count) {
+    while (r->count < ROUTE_COUNT && bytes < ROUTE_BYTES && read < READ_MAX && run < dead->count) {
         const struct queue_entry *e = queue_ring_at(dead, run);
         int64_t offset = queue_entry_offset(e) + within;
         struct queue_message_view m;
         struct record record;
         struct effect effect;
 
-        err = queue_reader_find(&reader, q, offset, READ_BYTES, r->read_cold && r->count == 0, &record, &r->cold);
+        err = queue_reader_find(&reader, q, offset, READ_BYTES, r->read_cold && r->count == 0, &record,
+                                &r->cold);
         if (err != 0 || (err = effect_read(&record, &effect)) != 0 ||
             (err = queue_message_decode(effect.value, &m)) != 0)
             break;
@@ -201,6 +203,8 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
             break;
         r->count++;
         bytes += effect.value.len;
+        read += reader.span.base == span ? 0 : reader.len;
+        span = reader.span.base;
         buf_put_varint(routed, offset - before);
         before = offset;
         if (++within == e->size) {

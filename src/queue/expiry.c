@@ -9,7 +9,7 @@
 #define SPAN_OFFSETS 64
 #define SPAN_BYTES (64u << 10)
 #define SWEEP_FROM 64     /* spans; then whenever they have doubled */
-#define BUDGET 2048       /* messages looked at in one hold of the lock */
+#define BUDGET 2048       /* messages looked at, and KiB read, in one hold of the lock */
 #define HELD_AGAIN_MS 500 /* an overdue message that a client holds may come back */
 #define DEAD_MAX 65536    /* expiry waits while routing is so far behind */
 
@@ -128,6 +128,7 @@ static int read_span(struct queue *q, const struct queue_timer *span, int64_t no
             l->due[i] = l->due[i - 1];
         l->due[i] = (struct overdue){at, o, (uint32_t)m.body.len, MIN_OF(m.priority, q->spec.max_priority)};
     }
+    l->budget -= (int)(r.len >> 10);
     if (r.open)
         q->tick_cold = false;
     queue_reader_close(&r);

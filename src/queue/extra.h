@@ -69,7 +69,7 @@ void queue_extra_trim(struct queue *q, int64_t start, int64_t end);
 /* The first offset that letters need, INT64_MAX when they need none; whether they may need one of these. */
 int64_t queue_letters_start(const struct queue *q);
 bool queue_letters_need(const struct queue *q, int64_t from, int64_t to);
-void queue_extra_enter(struct queue *q);       /* the queue was opened */
+void queue_extra_enter(struct queue *q);        /* the queue was opened */
 int64_t queue_extra_due(const struct queue *q); /* when it wants a tick */
 /* A record that is no message joins the pending batch. */
 void queue_log_note(struct queue *q, enum effect_kind kind, struct slice value);
@@ -84,7 +84,7 @@ static inline void queue_died(struct queue *q, int64_t offset, enum queue_death 
 }
 void queue_letters_tell(struct queue *q);
 void queue_letters_left(struct queue *q); /* some have: an end that waited for them may come */
-void queue_dead_log(struct queue *q); /* the unlogged ones join the pending batch */
+void queue_dead_log(struct queue *q);     /* the unlogged ones join the pending batch */
 void queue_dead_encode(const struct queue_extra *x, uint32_t from, struct buf *out);
 int queue_dead_decode(struct queue *q, struct slice runs, int64_t end);
 int queue_dead_apply_routed(struct queue *q, struct slice value);

@@ -156,7 +156,8 @@ int queue_parcel_read(struct queue *q, uint64_t target, struct queue_parcel *p)
     }
     p->end = lane->intents.origin;
     queue_reader_init(&reader);
-    for (unsigned n = 0; err == 0 && n < PARCEL_COUNT && (n == 0 || p->out->len - start < p->max_bytes); n++) {
+    for (unsigned n = 0; err == 0 && n < PARCEL_COUNT && (n == 0 || p->out->len - start < p->max_bytes);
+         n++) {
         int64_t offset = ackmap_next_live(&lane->intents, p->end);
         struct record record;
 

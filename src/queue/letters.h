@@ -29,7 +29,7 @@ struct queue_routing {
     struct log_span cold; /* with ERR_AGAIN, as there */
     uint32_t count;       /* result: how many were routed */
     bool put_off;         /* result: `route` said false */
-    struct buf intents;   /* private */
+    struct buf intents;   /* grows with queue_routing_add */
 };
 /* `filter`: the id of a struct queue_filter on the way to these targets; 0: none. */
 void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t n, uint64_t filter,
@@ -76,7 +76,7 @@ bool queue_letter_next(struct reader *parcel, struct queue_letter *ret); /* fals
 struct queue_receipt {
     uint64_t source;
     struct slice letters;
-    bool may_drop; /* what x-overflow refuses counts as taken */
+    bool may_drop;                                    /* what x-overflow refuses counts as taken */
     bool (*gone)(const void *arg, uint64_t queue_id); /* a source that need not be remembered */
     const struct queue_filter *(*filter_of)(const void *arg, uint64_t id, struct slice properties,
                                             struct queue_filter *space);

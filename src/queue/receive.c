@@ -104,7 +104,8 @@ static bool is_sound(struct slice letters)
 }
 
 /* The first one opens the batch. */
-static int take_letter(struct queue *q, const struct queue_receipt *r, const struct queue_letter *l, int64_t now_ms)
+static int take_letter(struct queue *q, const struct queue_receipt *r, const struct queue_letter *l,
+                       int64_t now_ms)
 {
     struct queue_message m = queue_message_of(&l->m);
     struct queue_filter filter;

@@ -5,6 +5,7 @@ import collections
 import json
 import os
 import struct
+import time
 import types
 
 from amqp_cluster import amqp, confirmed_to, formed, healthy, move_leader, queue_led_by
@@ -109,6 +110,7 @@ def a_policy_sends_on_what_is_there_and_permissions_are_asked():
         policy = {"message-ttl": 1, "dead-letter-exchange": "", "dead-letter-routing-key": "end"}
         ctl(node, "policy", "set", "/", "p", "^old$", json.dumps(policy))
         has_once(alone(node), "end", range(10))
+        assert node.metric("gomsg_amqp_letters_routed_total") == 10
         ctl(node, "user", "add", "u", "secret")
         for write, read, what in (("^$", ".*", "write access to exchange 'x'"), (".*", "^$", "read access to queue")):
             ctl(node, "permission", "set", "u", "/", ".*", write, read)
@@ -171,8 +173,37 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
         assert len(set(got)) == 5, got
 
 
+def each_step_waits_for_its_commit(cluster):
+    """A paused follower holds up commits for a second at least, until it is fenced."""
+    leader, follower, _ = cluster.living()
+    source, target = queue_led_by(cluster, leader, "source"), queue_led_by(cluster, leader, "target")
+    c, looks = amqp(leader), amqp(leader)
+    looks.declare("in memory", exclusive=True)
+    c.declare(source, arguments=into("in memory", x_max_length=0))
+    looks.declare(target)
+    c.declare("from memory", exclusive=True, arguments=into(target, x_max_length=0))
+    c.publish(source, b"0")
+    c.publish("from memory", b"0")
+    eventually(lambda: count(looks, "in memory") == count(looks, target) == 1)
+    time.sleep(0.1)
+    follower.pause()
+    paused = time.monotonic()
+    for _ in range(3):
+        c.publish(source, b"0")
+        c.publish("from memory", b"0")
+        time.sleep(0.05)
+    arrived = count(looks, "in memory"), count(looks, target)
+    late = time.monotonic() - paused > 0.8
+    follower.resume()
+    assert late or arrived[0] == 1, "sent before its intent was committed"
+    assert late or arrived[1] < 4, "the next were sent before the target had committed"
+    eventually(lambda: count(looks, "in memory") == count(looks, target) == 4)
+
+
 def through_a_gateway_returns_are_counted_and_refusals_go_on():
     with formed() as cluster:
+        each_step_waits_for_its_commit(cluster)
+        eventually(lambda: healthy(cluster), 30)
         gateway, leader, _ = cluster.living()
         queue, small = queue_led_by(cluster, leader), queue_led_by(cluster, leader, "small")
         c = amqp(gateway)
