@@ -3,6 +3,7 @@
 
 #define ROUTE_COUNT 256 /* in one hold of the lock */
 #define ROUTE_BYTES (256u << 10)
+#define RUNS_FEW 4096
 #define READ_BYTES (32u << 10)
 #define READ_MAX (2u << 20) /* scattered messages cost their whole batches */
 
@@ -100,11 +101,24 @@ int queue_dead_decode(struct queue *q, struct slice runs, int64_t end)
 /* Looking at all runs after each step would cost their square: the bound stays low until they are few. */
 static void raise_low(struct queue_extra *x)
 {
-    if (x->dead.count > 16 * ROUTE_COUNT)
+    if (x->dead.count > RUNS_FEW)
         return;
     x->dead_low = INT64_MAX;
     for (uint32_t i = 0; i < x->dead.count; i++)
         x->dead_low = MIN_OF(x->dead_low, queue_entry_offset(queue_ring_at(&x->dead, i)));
+}
+
+bool queue_dead_need(const struct queue_extra *x, int64_t from, int64_t to)
+{
+    if (x->dead.count > RUNS_FEW)
+        return to > x->dead_low;
+    for (uint32_t i = 0; i < x->dead.count; i++) {
+        const struct queue_entry *run = queue_ring_at(&x->dead, i);
+
+        if (queue_entry_offset(run) < to && queue_entry_offset(run) + run->size > from)
+            return true;
+    }
+    return false;
 }
 
 /* A follower may have let go of some of them with the start of its log. */

@@ -212,7 +212,7 @@ bool queue_letters_need(const struct queue *q, int64_t from, int64_t to)
 
     if (x == NULL)
         return false;
-    if (x->dead.count != 0 && to > x->dead_low)
+    if (queue_dead_need(x, from, to))
         return true;
     for (uint32_t i = 0; i < x->lane_count; i++) {
         const struct ackmap *m = &x->lanes[i].intents;

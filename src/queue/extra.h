@@ -88,6 +88,7 @@ void queue_dead_log(struct queue *q);     /* the unlogged ones join the pending 
 void queue_dead_encode(const struct queue_extra *x, uint32_t from, struct buf *out);
 int queue_dead_decode(struct queue *q, struct slice runs, int64_t end);
 int queue_dead_apply_routed(struct queue *q, struct slice value);
+bool queue_dead_need(const struct queue_extra *x, int64_t from, int64_t to);
 void queue_dead_trim(struct queue_extra *x, int64_t start, int64_t end);
 
 /* lanes.c */

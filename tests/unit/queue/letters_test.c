@@ -262,9 +262,12 @@ Test(letters, checkpoints_keep_what_is_on_its_way)
 {
     struct queue *q = source();
 
-    reject_n(q, 0, 300);
+    for (uint64_t i = 0; i < 300; i += 10)
+        reject_n(q, i, 10);
     tick(2000);
     cr_assert_gt(q->checkpoint_end, 0);
+    cr_assert_eq(queue_route_dead(q, &(struct queue_routing){.route = to_targets}, f.now_ms), 0);
+    cr_assert_gt(queue_dead_count(q), 0);
     fixture_crash(&f);
     route(source());
     cr_assert_eq(carry(source(), FIRST, 4000, false), 0);
