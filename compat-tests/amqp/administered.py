@@ -12,10 +12,9 @@ import time
 import urllib.request
 
 import pika
-from pika import exceptions
-
 from compat import Skip, command, contains, main, raises, same, test, unique, until
 from extensions import args
+from pika import exceptions
 from pika_client import Opened, connect, counts, drain, get, queue_of
 
 
@@ -172,6 +171,17 @@ def a_policy_names_the_alternate_exchange(t):
         p.clear("ae")
         ch.basic_publish("x1", "k", b"after")
         same([drain(ch, q) for q in queues.values()], [[b"1"], [b"2"]])
+
+
+@test
+def what_a_new_policy_drops_goes_to_its_dead_letter_exchange(t):
+    with Place(t) as p, p.channel() as ch:
+        for name in ("work", "dead"):
+            ch.queue_declare(name, durable=True)
+        fill(ch, "work", 3)
+        p.policy("dlx", "^work", {"max-length": 1, "dead-letter-exchange": "", "dead-letter-routing-key": "dead"})
+        holds(ch, "dead", 2)
+        same((drain(ch, "dead"), drain(ch, "work")), ([b"0", b"1"], [b"2"]))
 
 
 @test

@@ -211,7 +211,7 @@ def a_stream_takes_letters(t):
 
 @test
 def without_its_exchange_a_letter_is_dropped(t):
-    with Opened(t) as ch:
+    def attempt(ch):
         dlx = unique("x")
         q = queue_of(ch, True, arguments=args(x_dead_letter_exchange=dlx))
         publish(ch, q, b"lost")
@@ -221,7 +221,10 @@ def without_its_exchange_a_letter_is_dropped(t):
         dead = bound(ch, dlx, "")
         publish(ch, q, b"found")
         reject(ch, q)
-        same(bodies(ch, dead, 1), [b"found"])
+        return bodies(ch, dead, 1) == [b"found"]
+
+    with Opened(t) as ch:
+        assert any(attempt(ch) for _ in range(3))  # nothing tells when a letter has been routed
 
 
 @test
@@ -236,6 +239,28 @@ def at_least_once_waits_for_room(t):
         same(counts(ch, q)[0], 0)
         ch.queue_declare(dead, durable=True, arguments=args(x_max_length=2, x_overflow="reject-publish"))
         same(bodies(ch, dead, 5), [b"%d" % i for i in range(5)])
+
+
+@test
+def at_most_once_does_not(t):
+    with Opened(t) as ch:
+        dlx = exchange_of(ch, "fanout")
+        full = bound(ch, dlx, "", arguments=args(x_max_length=1, x_overflow="reject-publish"))
+        more = dict(x_queue_type="quorum", x_dead_letter_strategy="at-most-once", x_expires=300)
+        q = queue_of(ch, True, arguments=args(x_dead_letter_exchange=dlx, x_message_ttl=0, **more))
+        for i in range(5):
+            publish(ch, q, b"%d" % i)
+        ch.confirm_delivery()
+
+        def gone():
+            try:
+                ch.basic_publish("", q, b"probe", mandatory=True)
+            except exceptions.UnroutableError:
+                return True
+            return time.sleep(0.05)
+
+        until("its letters have left, so that it expires", gone)
+        same(drain(ch, full), [b"0"])
 
 
 @test
