@@ -1,11 +1,10 @@
 """Quorum queues, and what clients seldom do: each with RabbitMQ's answer."""
 
 import pika
-from pika import exceptions
-
 from compat import Skip, main, raises, same, test, unique, until
 from errors import channel_error
 from extensions import args
+from pika import exceptions
 from pika_client import Opened, connect, drain, get, queue_of
 
 QUORUM = args(x_queue_type="quorum")
@@ -51,7 +50,8 @@ def each_type_of_queue_has_its_arguments(t):
     with Opened(t) as ch:
         ch.queue_delete(queue_of(ch, True, arguments=args(x_queue_mode="lazy", x_queue_version=2)))
         q = queue_of(ch, True, arguments=args(x_quorum_initial_group_size=1, **QUORUM))
-        text = f"inequivalent arg 'x-queue-type' for queue '{q}' in vhost '/': received 'classic' but current is 'quorum'"
+        text = f"inequivalent arg 'x-queue-type' for queue '{q}' in vhost '/': "
+        text += "received 'classic' but current is 'quorum'"
         channel_error(t, 406, "PRECONDITION_FAILED - " + text, lambda c: c.queue_declare(q, durable=True))
         ch.queue_delete(q)
 
@@ -81,6 +81,20 @@ def a_single_active_consumer_of_a_quorum_queue_gives_way_to_a_higher_priority(t)
         del got[high]
         until("it is back", lambda: pump() == [[b"1", b"2"]])
         low.queue_delete(q)
+
+
+@test
+def a_quorum_queue_has_priorities_without_asking(t):
+    needs_version(t, 4, 0)
+    with Opened(t) as ch:
+        q = queue_of(ch, True, arguments=QUORUM)
+        ch.confirm_delivery()
+        for body, priority in ((b"first", 0), (b"a", 0), (b"b", 0), (b"urgent", 9)):
+            ch.basic_publish("", q, body, pika.BasicProperties(priority=priority))
+            if body == b"first":  # RabbitMQ before 4.3 lets every third go by
+                same(get(ch, q), body)
+        same(drain(ch, q), [b"urgent", b"a", b"b"])
+        ch.queue_delete(q)
 
 
 @test
