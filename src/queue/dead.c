@@ -3,7 +3,9 @@
 
 #define ROUTE_COUNT 256 /* in one hold of the lock */
 #define ROUTE_BYTES (256u << 10)
+#define RUNS_FEW 4096
 #define READ_BYTES (32u << 10)
+#define READ_MAX (2u << 20) /* scattered messages cost their whole batches */
 
 static struct queue_entry run_of(int64_t first, int64_t count, unsigned reason)
 {
@@ -99,11 +101,24 @@ int queue_dead_decode(struct queue *q, struct slice runs, int64_t end)
 /* Looking at all runs after each step would cost their square: the bound stays low until they are few. */
 static void raise_low(struct queue_extra *x)
 {
-    if (x->dead.count > 16 * ROUTE_COUNT)
+    if (x->dead.count > RUNS_FEW)
         return;
     x->dead_low = INT64_MAX;
     for (uint32_t i = 0; i < x->dead.count; i++)
         x->dead_low = MIN_OF(x->dead_low, queue_entry_offset(queue_ring_at(&x->dead, i)));
+}
+
+bool queue_dead_need(const struct queue_extra *x, int64_t from, int64_t to)
+{
+    if (x->dead.count > RUNS_FEW)
+        return to > x->dead_low;
+    for (uint32_t i = 0; i < x->dead.count; i++) {
+        const struct queue_entry *run = queue_ring_at(&x->dead, i);
+
+        if (queue_entry_offset(run) < to && queue_entry_offset(run) + run->size > from)
+            return true;
+    }
+    return false;
 }
 
 /* A follower may have let go of some of them with the start of its log. */
@@ -180,19 +195,20 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
     const struct queue_ring *dead = &q->extra->dead;
     struct queue_reader reader;
     uint32_t run = 0, within = 0;
-    int64_t before = 0;
-    size_t bytes = 0;
+    int64_t before = 0, span = -1;
+    size_t bytes = 0, read = 0;
     int err = 0;
 
     queue_reader_init(&reader);
-    while (r->count < ROUTE_COUNT && bytes < ROUTE_BYTES && run < dead->count) {
+    while (r->count < ROUTE_COUNT && bytes < ROUTE_BYTES && read < READ_MAX && run < dead->count) {
         const struct queue_entry *e = queue_ring_at(dead, run);
         int64_t offset = queue_entry_offset(e) + within;
         struct queue_message_view m;
         struct record record;
         struct effect effect;
 
-        err = queue_reader_find(&reader, q, offset, READ_BYTES, r->read_cold && r->count == 0, &record, &r->cold);
+        err = queue_reader_find(&reader, q, offset, READ_BYTES, r->read_cold && r->count == 0, &record,
+                                &r->cold);
         if (err != 0 || (err = effect_read(&record, &effect)) != 0 ||
             (err = queue_message_decode(effect.value, &m)) != 0)
             break;
@@ -201,6 +217,8 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
             break;
         r->count++;
         bytes += effect.value.len;
+        read += reader.span.base == span ? 0 : reader.len;
+        span = reader.span.base;
         buf_put_varint(routed, offset - before);
         before = offset;
         if (++within == e->size) {
