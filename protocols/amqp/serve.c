@@ -240,7 +240,7 @@ static void reconcile(struct ask *a, struct served *c, uint64_t n)
     }
     for (uint32_t i = 0; h->slots != NULL && i <= h->mask; i++) {
         if (h->slots[i].offset_flags != UINT64_MAX && holding_find(&told, queue_handle_offset(&h->slots[i])) == NULL)
-            queue_settle(a->q, c->attached ? &c->qc : NULL, QUEUE_REQUEUE, &h->slots[i], 1);
+            queue_settle(a->q, c->attached ? &c->qc : NULL, QUEUE_UNSEEN, &h->slots[i], 1);
     }
     holding_clear(h);
     c->holding = told;

@@ -402,10 +402,11 @@ enum queue_settle {
     QUEUE_REQUEUE,
     QUEUE_DISCARD, /* reject, nack without requeue */
     QUEUE_RETURN,  /* nack with requeue: as QUEUE_REQUEUE, but no failure to delayed retries; from level 3 on */
+    QUEUE_UNSEEN,  /* it never reached its client: as QUEUE_REQUEUE, but not counted. Not between nodes */
 };
 static inline bool queue_settle_keeps(enum queue_settle how)
 {
-    return how == QUEUE_REQUEUE || how == QUEUE_RETURN;
+    return how != QUEUE_ACK && how != QUEUE_DISCARD;
 }
 /* Settles n deliveries of this queue; c is the consumer that took them, NULL for basic.get or a consumer that
  * is gone. Requeued messages are ready again at their position, redelivered. The caller asks once for a

@@ -127,7 +127,8 @@ enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h
     uint32_t at_delivery = (uint32_t)(h->offset_flags & QUEUE_HANDLE_COUNT) >> 8;
     bool failed = how != QUEUE_RETURN || q->spec.retry == 0;
 
-    if (!queue_may_extend(q) || (at_delivery < HANDLE_COUNT_MAX && c.returns > at_delivery))
+    if (how == QUEUE_UNSEEN || !queue_may_extend(q) ||
+        (at_delivery < HANDLE_COUNT_MAX && c.returns > at_delivery))
         return QUEUE_FATE_READY;
     c.handle = *h;
     c.returns += c.returns < UINT32_MAX;

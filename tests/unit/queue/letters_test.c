@@ -319,6 +319,26 @@ Test(letters, a_follower_goes_on_where_its_leader_was)
     fixture_fini(&next);
 }
 
+Test(letters, those_of_a_queue_in_memory_go_along_with_a_handover)
+{
+    struct buf pieces = {0};
+    struct fixture next;
+
+    spec.durable = false;
+    reject_n(source(), 0, 50);
+    route(source());
+    cr_assert_eq(carry(source(), FIRST, 500, false), 0);
+    reject_n(source(), 50, 50);
+    fixture_init(&next);
+    fixture_open(&next);
+    cr_assert(!queue_carry(f.table, true, true, 1 << 20, &pieces));
+    cr_assert_eq(queue_carried(next.table, buf_slice(&pieces)), 0);
+    carry_all(source_in(&next), FIRST);
+    has_exactly(FIRST, 100);
+    buf_fini(&pieces);
+    fixture_fini(&next);
+}
+
 Test(letters, a_target_that_is_down_costs_little_and_holds_up_nobody)
 {
     struct queue_info info;

@@ -180,6 +180,17 @@ Test(times, a_return_that_is_repeated_to_the_next_leader_counts_once)
     cr_assert_eq(last.returns, 1);
 }
 
+Test(times, what_never_reached_its_client_is_not_counted)
+{
+    spec.counts_returns = true;
+    spec.delivery_limit = 0;
+    publish_n(&f, queue(), 0, 1);
+    cr_assert(get());
+    settle(QUEUE_UNSEEN, last.handle);
+    cr_assert(get());
+    cr_assert_eq(last.returns, 0);
+}
+
 Test(times, retries_wait_longer_each_time_also_through_a_restart)
 {
     static const int64_t delays[] = {100, 200, 250, 250};
