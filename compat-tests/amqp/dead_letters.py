@@ -4,10 +4,9 @@ import datetime
 import time
 
 import pika
-from pika import exceptions
-
 from compat import Skip, contains, main, raises, same, test, unique, until
 from extensions import args, take
+from pika import exceptions
 from pika_client import Opened, counts, drain, queue_of
 
 
@@ -26,9 +25,7 @@ def bodies(ch, queue, n):
 
 def into(ch, target, **more):
     """A durable queue whose dead go to that one."""
-    return queue_of(
-        ch, True, arguments=args(x_dead_letter_exchange="", x_dead_letter_routing_key=target, **more)
-    )
+    return queue_of(ch, True, arguments=args(x_dead_letter_exchange="", x_dead_letter_routing_key=target, **more))
 
 
 def exchange_of(ch, kind="direct", **kw):
@@ -67,7 +64,7 @@ def a_rejected_message_tells_its_death(t):
         method, p, body = next_of(ch, dead)
         same((method.exchange, method.routing_key, method.redelivered, body), (dlx, "k", False, b"m"))
         same((p.expiration, p.priority, p.message_id, p.delivery_mode), (None, 3, "id", 2))
-        when = p.headers["x-death"][0].pop("time").replace(tzinfo=datetime.timezone.utc)
+        when = p.headers["x-death"][0].pop("time").replace(tzinfo=datetime.UTC)
         assert abs(when.timestamp() - time.time()) < 600, when
         death = {"count": 1, "reason": "rejected", "queue": q, "exchange": x, "routing-keys": ["k"]}
         want = {"mine": 1, "x-death": [{**death, "original-expiration": "600000"}]}
@@ -96,9 +93,7 @@ def a_retry_loop_counts_its_rounds(t):
     with Opened(t) as ch:
         work = unique("q")
         wait = into(ch, work, x_message_ttl=20)
-        ch.queue_declare(
-            work, durable=True, arguments=args(x_dead_letter_exchange="", x_dead_letter_routing_key=wait)
-        )
+        ch.queue_declare(work, durable=True, arguments=args(x_dead_letter_exchange="", x_dead_letter_routing_key=wait))
         publish(ch, work, b"m")
         for _ in range(3):
             reject(ch, work)
@@ -289,7 +284,9 @@ def wrong_arguments_are_named(t):
     for arguments, name, why in cases:
         with Opened(t) as ch:
             q = unique("q")
-            exc = raises(exceptions.ChannelClosedByBroker, None, ch.queue_declare, q, False, True, arguments=args(**arguments))
+            exc = raises(
+                exceptions.ChannelClosedByBroker, None, ch.queue_declare, q, False, True, arguments=args(**arguments)
+            )
             same(exc.reply_text, f"PRECONDITION_FAILED - invalid arg '{name}' for queue '{q}' in vhost '/': {why}")
     with Opened(t) as ch:
         q = queue_of(ch, True, arguments=args(x_queue_type="quorum", x_delivery_limit=1))
@@ -385,7 +382,9 @@ def a_delayed_exchange_routes_when_the_time_has_come(t):
         ch.exchange_delete(x)
     for arguments in (None, args(x_delayed_type="nothing"), args(x_delayed_type="x-delayed-message")):
         with Opened(t) as ch:
-            exc = raises(exceptions.ChannelClosedByBroker, None, exchange_of, ch, "x-delayed-message", arguments=arguments)
+            exc = raises(
+                exceptions.ChannelClosedByBroker, None, exchange_of, ch, "x-delayed-message", arguments=arguments
+            )
             same(exc.reply_code, 406)
             contains(exc.reply_text, "Invalid argument, 'x-delayed-type'")
 

@@ -84,7 +84,7 @@ struct queue_receipt {
     int64_t end; /* result: for queue_parcel_done, once the log's end is committed */
 };
 /* Takes the letters that it has not yet, as far as there is room. 0: it has one at least; ERR_MALFORMED;
- * or what queue_publish says. */
+ * ERR_AGAIN: not before its claims are in; or what queue_publish says. */
 int queue_parcel_take(struct queue *q, struct queue_receipt *r, int64_t now_ms);
 
 #endif

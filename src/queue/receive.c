@@ -149,6 +149,8 @@ int queue_parcel_take(struct queue *q, struct queue_receipt *r, int64_t now_ms)
 
     if (!is_sound(r->letters))
         return ERR_MALFORMED;
+    if (q->unclaimed && queue_refuses_when_full(q)) /* its length is not known yet, and letters can wait */
+        return ERR_AGAIN;
     if (i < x->source_count && x->sources[i].id == r->source)
         last = x->sources[i];
     r->end = 0;

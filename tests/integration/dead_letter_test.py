@@ -3,7 +3,6 @@ nothing comes twice."""
 
 import collections
 import json
-import os
 import struct
 import time
 import types
@@ -115,7 +114,9 @@ def a_policy_sends_on_what_is_there_and_permissions_are_asked():
         for write, read, what in (("^$", ".*", "write access to exchange 'x'"), (".*", "^$", "read access to queue")):
             ctl(node, "permission", "set", "u", "/", ".*", write, read)
             try:
-                Amqp(node.ports["amqp"], user="u", password="secret").declare("q", arguments=table(x_dead_letter_exchange="x"))
+                Amqp(node.ports["amqp"], user="u", password="secret").declare(
+                    "q", arguments=table(x_dead_letter_exchange="x")
+                )
                 raise AssertionError("declared without " + what)
             except AmqpClosed as e:
                 assert e.code == 403 and what in str(e), e
@@ -154,7 +155,7 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
                 move_leader(cluster, queue, via if cluster.leader_of_queue(queue) is not via else node)
 
         ids = {n: x["node"] for n in (a, b, d) for x in a.ctl("cluster", "nodes") if x["name"] == n.name}
-        faults = [(kill, second), (pause, end), (hand_over, first), (kill, first)] * int(os.environ.get("ROUNDS", "1"))
+        faults = [(kill, second), (pause, end), (hand_over, first), (kill, first)]
         for i, (fault, queue) in enumerate(faults):
             node = cluster.leader_of_queue(queue)
             via = next(n for n in (a, b, d) if n is not node)

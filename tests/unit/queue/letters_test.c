@@ -378,6 +378,8 @@ Test(letters, a_full_target_takes_the_first_and_the_rest_later)
         cr_assert_eq(carry(source(), FIRST, 1 << 16, true), ERR_LIMIT);
         cr_assert_eq(settle_next(target, QUEUE_ACK), i);
     }
+    target->unclaimed = true; /* as after a failover, when publishes pass the limit */
+    cr_assert_eq(carry(source(), FIRST, 1 << 16, true), ERR_AGAIN);
 }
 
 Test(letters, a_source_that_lost_its_tail_is_heard_again)
