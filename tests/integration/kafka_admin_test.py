@@ -10,7 +10,7 @@ from access_wire import NULL, Client, i8, i64, pack
 from cluster_kafka_test import KafkaCluster
 from kafka_flexible import At, ask, describe_partitions
 from node import BUILD, Node, eventually, free_port, run_tests
-from wire import batch, longstr
+from wire import Resp, batch, longstr
 
 UNKNOWN_TOPIC, INVALID_ASSIGNMENT, PREFERRED_AWAY, NOT_NEEDED, NONE_IN_PROGRESS = 3, 39, 80, 84, 85
 
@@ -195,6 +195,14 @@ def replicas_move_as_wished_and_leaders_are_elected():
         eventually(lambda: Client(node_of[third]).read_all("t", 0) == [(0, b"kept")], 20, 0.1)
         assert ("t", 0) in sizes(k)
         eventually(lambda: ("t", 0) not in sizes(Client(node_of[first])), 20, 0.1)
+
+        # A transfer by hand changes the wish's first choice too, so the controller does not take it back.
+        for to, other in (second, third), (third, second):
+            control = Resp(node_of[to].control)
+            for row in node_of[to].gomsg("cluster", "partitions"):
+                if row["replicas"] == f"{other},{to}":
+                    control.call("GOMSG", "cluster", "transfer-leader", row["partition"], to)
+            assert placement(k)[:2] == (to, [to, other]) and 0 not in moves(k)
 
         # The follower falls behind, the leader dies: only an unclean election brings the partition back.
         node_of[second].kill()
