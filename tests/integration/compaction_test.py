@@ -11,7 +11,7 @@ import time
 from cluster_kafka_test import KafkaCluster
 from node import Node, eventually, run_tests
 from txn_wire import Brokers, Consumer, Producer, ask, fetch, transactional
-from wire import Kafka, batch, crc32c, unvarint, varint
+from wire import Kafka, Resp, batch, crc32c, unvarint, varint
 
 QUICK = "--log.cleaner_interval=20ms"
 EAGER = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
@@ -111,6 +111,26 @@ def the_last_record_of_each_key_stays():
         k = Kafka(node.start().ports["kafka"])
         assert put(k, "t", (b"a", b"1"), (b"b", b"1"), producer=(7, 0, 0)) == 0, "known as a repeat"
         assert read(k, "t") == want
+
+
+def the_cleaners_options_are_followed_while_it_runs():
+    with Node("--log.cleaner_interval=1h", "--log.cleaner_rate=64KiB", "--log.cleaner_memory=64KiB") as node:
+        k = Kafka(node.start().ports["kafka"])
+
+        def passes_for(topic, pairs, name, value):
+            """Until the last of the pairs, which comes twice, is there once."""
+            create(k, topic, EAGER)
+            before = node.metric("gomsg_cleaner_passes_total")
+            assert Resp(node.ports["resp"]).call("CONFIG", "SET", name, value) == b"OK"
+            offset = put(k, topic, *pairs, pairs[-1]) + len(pairs) - 1
+            eventually(lambda: read(k, topic, offset)[0][0] > offset, timeout=20)
+            return node.metric("gomsg_cleaner_passes_total") - before
+
+        passes_for("interval", [(b"a", b"1")], "log.cleaner_interval", "20ms")
+        passes_for("rate", [(b"a", b"x" * 450000)], "log.cleaner_rate", "1GiB")
+        keys = [(b"%d" % i, b"") for i in range(8000)]
+        assert passes_for("little", keys, "log.cleaner_memory", "64KiB") >= 5
+        assert passes_for("much", keys, "log.cleaner_memory", "64MiB") <= 2
 
 
 def what_a_compacted_topic_refuses():
@@ -254,6 +274,7 @@ if __name__ == "__main__":
     run_tests(
         [
             the_last_record_of_each_key_stays,
+            the_cleaners_options_are_followed_while_it_runs,
             what_a_compacted_topic_refuses,
             records_that_are_too_old_are_refused,
             aborted_records_go_and_no_purged_marker_is_waited_for,
