@@ -156,6 +156,20 @@ def a_batch_that_cannot_be_read_ends_the_channel():
         assert "cannot be read at offset 1 of partition 0" in refusal(c.delivery)
 
 
+def a_policy_ages_a_stream_but_not_a_topic_that_kafka_made():
+    with Node() as n:
+        c = Amqp(n.start().ports["amqp"])
+        assert Kafka(n.ports["kafka"]).create_topic("kafkas", 1) == 0
+        c.confirm_select()
+        for name in "kafkas", "own":
+            c.declare(name, arguments=STREAM)
+            c.publish(name, b"x")
+        assert confirmed_to(c, 2) == []
+        Admin(n)("policy set / short .", '{"max-age": "1s"}')
+        eventually(lambda: c.declare("own", passive=True)[1] == 0, 20)
+        assert c.declare("kafkas", passive=True)[1] == 1
+
+
 def only_committed_transactions_are_delivered():
     with Node() as n:
         c = Amqp(n.start().ports["amqp"])
@@ -282,6 +296,7 @@ if __name__ == "__main__":
             a_queue_is_no_way_around_its_topics_rules,
             letters_and_histories_are_no_way_around_them,
             a_topic_is_no_way_around_its_queues_rules,
+            a_policy_ages_a_stream_but_not_a_topic_that_kafka_made,
             only_committed_transactions_are_delivered,
             a_compacted_topic_is_read_over_its_gaps_and_needs_keys,
             confirmed_messages_survive_a_kill_and_are_read_from_disk,
