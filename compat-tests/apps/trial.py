@@ -1,4 +1,4 @@
-"""An application's library against a Redis: what each NAME/run beside this file shares.
+"""An application's library against a Redis or a RabbitMQ: what each NAME/run beside this file shares.
 
 The program gets HOST PORT, prints `ok NAME` or `not ok NAME` for each of its checks, and ends with 1 if one failed.
 """
@@ -15,6 +15,7 @@ from node import TOP, Gomsgd, Peer  # noqa: E402
 from packages import Packages  # noqa: E402
 
 LIMIT_S = 300
+REAL = {"resp": "redis", "amqp": "rabbitmq"}
 
 
 def run(argv: list[str], host: str, port: int) -> str | None:
@@ -26,12 +27,12 @@ def run(argv: list[str], host: str, port: int) -> str | None:
     return "it ended with %d" % code if code else None
 
 
-def main(doc: str | None, here: str, program: Callable[[Packages], list[str] | None]) -> None:
+def main(doc: str | None, here: str, program: Callable[[Packages], list[str] | None], protocol: str = "resp") -> None:
     """program: installs the packages, and says how to run what uses them; None: the tools are not here."""
     p = argparse.ArgumentParser(description=doc, formatter_class=argparse.RawDescriptionHelpFormatter)
     p.add_argument("address", nargs="?", metavar="HOST:PORT", help="a running server, instead of a new gomsgd")
     p.add_argument("--build", default=os.path.join(TOP, "build"))
-    p.add_argument("--real", action="store_true", help="a new Redis instead, to compare")
+    p.add_argument("--real", action="store_true", help="a new real server instead, to compare")
     options = p.parse_args()
     build, name = os.path.abspath(options.build), os.path.basename(here)
     argv = program(Packages(here, os.path.join(build, "apps", name)))
@@ -41,7 +42,7 @@ def main(doc: str | None, here: str, program: Callable[[Packages], list[str] | N
         host, _, port = options.address.rpartition(":")
         wrong = run(argv, host or "127.0.0.1", int(port))
     elif options.real:
-        peer = Peer("redis", build)
+        peer = Peer(REAL[protocol], build)
         peer.start()
         try:
             wrong = run(argv, "127.0.0.1", peer.port)
@@ -51,7 +52,7 @@ def main(doc: str | None, here: str, program: Callable[[Packages], list[str] | N
         node = Gomsgd(os.path.join(build, "gomsgd"))
         try:
             node.start()
-            wrong = run(argv, "127.0.0.1", node.ports["resp"])
+            wrong = run(argv, "127.0.0.1", node.ports[protocol])
         finally:
             ended = node.stop()
         wrong = wrong or ended
