@@ -219,12 +219,8 @@ static bool find_queue(const struct topo_queue *q, void *arg)
     struct topo_state *s = ((void **)arg)[1];
     const struct topology *now = ((void **)arg)[0];
 
-    if (topo_queue_by_id(now, q->id) == NULL) {
-        struct topology_change *c = topo_add_change(s, TOPO_QUEUE_DELETED, q->name);
-
-        c->id = q->id;
-        c->partition = q->partition;
-    }
+    if (topo_queue_by_id(now, q->id) == NULL)
+        topo_add_queue_deleted(s, q);
     return true;
 }
 

@@ -47,8 +47,10 @@ struct topology_change *topo_add_change(struct topo_state *s, enum topology_chan
 
 void topo_state_clear_changes(struct topo_state *s)
 {
-    for (size_t i = 0; i < s->change_count; i++)
+    for (size_t i = 0; i < s->change_count; i++) {
         mem_free((void *)s->changes[i].name.data);
+        mem_free(s->changes[i].queue);
+    }
     mem_free(s->changes);
     s->changes = NULL;
     s->change_count = s->change_cap = 0;

@@ -18,6 +18,7 @@ void topo_retire_object(struct topo_state *s, void *object);
 struct topology_change *topo_add_change(struct topo_state *s, enum topology_change_kind kind, struct slice name);
 
 /* state_vhost.c */
+void topo_add_queue_deleted(struct topo_state *s, const struct topo_queue *q); /* the change alone */
 int topo_add_vhost(struct topo_state *s, struct slice name, uint64_t *ret_id);
 /* Removes the queues, and of exchanges those, that `gone` names; with what hangs on them. */
 void topo_remove_queues(struct topo_state *s, bool (*gone)(const struct topo_queue *q, const void *arg), const void *arg);

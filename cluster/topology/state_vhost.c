@@ -103,17 +103,34 @@ static void remove_exchange(struct topo_state *s, const struct topo_exchange *x)
     topo_retire_object(s, (void *)x);
 }
 
-static void remove_queue(struct topo_state *s, const struct topo_queue *q)
+void topo_add_queue_deleted(struct topo_state *s, const struct topo_queue *q)
 {
     struct topology_change *c = topo_add_change(s, TOPO_QUEUE_DELETED, q->name);
+    uint8_t *bytes;
+
+    c->id = q->id;
+    c->partition = q->partition;
+    c->queue = mem_alloc(sizeof(*q) + q->vhost.len + q->args.len);
+    *c->queue = *q;
+    bytes = (uint8_t *)(c->queue + 1);
+    c->queue->name = c->name;
+    c->queue->vhost.data = bytes;
+    c->queue->args.data = bytes + q->vhost.len;
+    if (q->vhost.len != 0)
+        memcpy(bytes, q->vhost.data, q->vhost.len);
+    if (q->args.len != 0)
+        memcpy(bytes + q->vhost.len, q->args.data, q->args.len);
+}
+
+static void remove_queue(struct topo_state *s, const struct topo_queue *q)
+{
     struct topo_vhost *vhost = pmap_get(&s->v.vhosts, q->vhost);
     struct buf b = {0};
     uint8_t id[8];
 
     if (vhost != NULL)
         vhost->queue_count--;
-    c->id = q->id;
-    c->partition = q->partition;
+    topo_add_queue_deleted(s, q);
     topo_key_scoped(&b, q->vhost, q->name);
     topo_map_remove(s, &s->v.queues, buf_slice(&b));
     topo_map_remove(s, &s->v.queues_by_id, topo_key_id(id, q->id));
@@ -394,7 +411,7 @@ static void add_hidden_queue(struct topo_state *s, const struct topo_exchange *x
                            .vhost_id = x->vhost_id,
                            .vhost = SLICE_LIT(""),
                            .name = (x->type == TOPO_DELAYED ? topo_delays_name : topo_history_name)(text, x->id),
-                           .durable = x->durable,
+                           .durable = x->durable || x->type == TOPO_DELAYED, /* in memory, a long delay would keep all behind it */
                            .args = x->args};
 
     q.partition = partition_of_queue(&s->v, &q);

@@ -298,6 +298,7 @@ struct topology_change {
     struct slice name;      /* topic, vhost, user (empty: any of them) or config; borrowed for the call */
     uint32_t partition;     /* of a queue, or which changed */
     uint32_t partitions;    /* of a topic */
+    struct topo_queue *queue; /* QUEUE_DELETED: as it was declared; borrowed for the call */
 };
 
 /* ---- proposing --------------------------------------------------------------------------------------------------------------- */

@@ -98,6 +98,23 @@ def a_quorum_queue_has_priorities_without_asking(t):
 
 
 @test
+def no_priority_is_four_on_a_quorum_queue(t):
+    needs_version(t, 4, 3)
+    with Opened(t) as ch:
+        q = queue_of(ch, True, arguments=QUORUM)
+        ch.confirm_delivery()
+        ch.basic_publish("", q, b"back")
+        ch.basic_publish("", q, b"none")
+        held = ch.basic_get(q)[0]
+        for priority in (0, 3, 4, 5):
+            ch.basic_publish("", q, b"%d" % priority, pika.BasicProperties(priority=priority))
+        same(get(ch, q), b"5")
+        ch.basic_nack(held.delivery_tag)
+        same(drain(ch, q), [b"back", b"none", b"4", b"3", b"0"])
+        ch.queue_delete(q)
+
+
+@test
 def a_single_active_consumer_is_not_exclusive(t):
     with Opened(t) as ch:
         q = queue_of(ch, True, arguments=args(x_single_active_consumer=True))

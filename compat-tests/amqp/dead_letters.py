@@ -237,6 +237,57 @@ def at_least_once_waits_for_room(t):
 
 
 @test
+def a_letter_without_a_route_holds_up_no_other(t):
+    with Opened(t) as ch:
+        x, dlx = exchange_of(ch, "fanout"), exchange_of(ch)
+        more = dict(x_queue_type="quorum", x_overflow="reject-publish", x_dead_letter_strategy="at-least-once")
+        bound(ch, x, "", arguments=args(x_dead_letter_exchange=dlx, x_message_ttl=1, **more))
+        dead = bound(ch, dlx, "known")
+        for key in ("known", "unknown", "known", "unknown", "known"):
+            publish(ch, key, key.encode(), x)
+        same(bodies(ch, dead, 3), [b"known"] * 3)
+        if not t.real:  # its second try comes after minutes
+            ch.queue_bind(dead, dlx, "unknown")
+            same(bodies(ch, dead, 2), [b"unknown"] * 2)
+
+
+def reject_many(ch, queue, n):
+    for _ in range(n):
+        publish(ch, queue, b"m")
+    for method, _, _ in ch.consume(queue):
+        if method.delivery_tag == n:
+            break
+    ch.basic_nack(n, multiple=True, requeue=False)
+
+
+@test
+def the_rejected_arrive_though_their_queue_goes_at_once(t):
+    with Opened(t) as ch:
+        for ending in ("delete", "close"):
+            dead = queue_of(ch, True)
+            with Opened(t) as own:
+                q = unique("q")
+                arguments = args(x_dead_letter_exchange="", x_dead_letter_routing_key=dead)
+                own.queue_declare(q, exclusive=True, arguments=arguments)
+                reject_many(own, q, 1500)
+                if ending == "delete":
+                    own.queue_delete(q)
+            until("all after " + ending, lambda dead=dead: counts(ch, dead)[0] == 1500)
+
+
+@test
+def the_last_cancel_leaves_letters_that_wait(t):
+    with Opened(t) as ch:
+        only_here(t, "waiting for a classic queue's target")
+        dead, q = queue_of(ch, True, arguments=args(x_max_length=1, x_overflow="reject-publish")), unique("q")
+        arguments = args(x_dead_letter_exchange="", x_dead_letter_routing_key=dead)
+        ch.queue_declare(q, durable=True, auto_delete=True, arguments=arguments)
+        reject_many(ch, q, 3)
+        ch.cancel()
+        same(bodies(ch, dead, 3), [b"m"] * 3)
+
+
+@test
 def at_most_once_does_not(t):
     with Opened(t) as ch:
         dlx = exchange_of(ch, "fanout")

@@ -10,6 +10,7 @@
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/stream.h"
+#include "queue/letters.h"
 
 #define CONSUMERS_PER_CHANNEL_MAX 16384
 
@@ -217,7 +218,7 @@ int amqp_on_basic_cancel(struct amqp_channel *ch, const struct amqp_basic_cancel
         id = c->qc.queue_id;
         amqp_consumer_detach(c, worker_wall_ms(s->aw->worker));
         q = queue_find(partition_queues(g.p), id);
-        unused = q != NULL && queue_consumers(q) == 0;
+        unused = q != NULL && queue_consumers(q) == 0 && !queue_has_letters(q); /* else it ends when they have left */
         (void)partition_leave(&g);
         tq = topo_queue_by_id(amqp_session_view(s), id);
         if (unused && tq != NULL && tq->auto_delete && !m->nowait) {

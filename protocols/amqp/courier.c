@@ -323,7 +323,7 @@ static void step_queue(struct errand *e, struct queue *q, struct partition_guard
         errand_free(e);
     } else if (err == ERR_AGAIN) {
         amqp_warm(c->front, c->worker, &r.cold, warmed, e);
-    } else if (err != 0 || r.put_off) {
+    } else if (err != 0 || (r.put_off && r.count == 0)) {
         try_later(e);
     } else {
         e->failures = 0;

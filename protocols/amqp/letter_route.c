@@ -133,7 +133,7 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
     struct buf space = {0};
     int err;
 
-    if (declared == NULL)
+    if (declared == NULL && (declared = queue_letters_declared(q)) == NULL)
         return ERR_NOT_FOUND;
     if (x != NULL) {
         s.delayed = true;
@@ -149,6 +149,7 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
         s.needs_route = slice_eq(text_arg(args, "x-dead-letter-strategy"), SLICE_LIT("at-least-once"));
     }
     s.routing.route = route_one;
+    s.routing.version = s.view->index;
     err = queue_route_dead(q, &s.routing, s.now_ms);
     *r = s.routing;
     buf_fini(&s.headers);

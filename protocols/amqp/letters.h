@@ -14,7 +14,7 @@
 
 /* ---- letter_route.c; under the partition's lock ---- */
 
-/* As queue_route_dead, but for `route`; ERR_NOT_FOUND: the queue was deleted. */
+/* As queue_route_dead, but for `route`; ERR_NOT_FOUND: the queue was deleted, and has not had its last call. */
 int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queue *q,
                        struct queue_routing *r);
 /* Whether the letters of this queue need not wait for a target that is full. */

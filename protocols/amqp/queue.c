@@ -7,6 +7,7 @@
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/forward.h"
 #include "protocols/amqp/methods.h"
+#include "protocols/amqp/policy.h"
 #include "protocols/amqp/queue_type.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
@@ -362,6 +363,18 @@ static int delete_ok(struct amqp_channel *ch, const struct amqp_queue_delete *m,
     return 0;
 }
 
+/* Then its leader is asked even with nowait: the question follows the rejections that are still on their way. */
+static bool has_dead_letters(struct amqp_session *s, const struct topo_queue *tq)
+{
+    struct buf space = {0};
+    struct topo_queue effective = amqp_queue_effective(amqp_session_view(s), tq, &space);
+    struct queue_spec spec;
+
+    amqp_queue_spec(&effective, &spec);
+    buf_fini(&space);
+    return spec.dead_letters;
+}
+
 int amqp_on_queue_delete(struct amqp_channel *ch, const struct amqp_queue_delete *m)
 {
     struct amqp_session *s = ch->session;
@@ -404,7 +417,7 @@ int amqp_on_queue_delete(struct amqp_channel *ch, const struct amqp_queue_delete
     err = remote ? ERR_NOT_LEADER : amqp_session_enter_queue(s, tq, &g);
     if (err == ERR_PARKED)
         return AMQP_AGAIN;
-    if ((remote || amqp_is_role_error(s->aw, err)) && (m->if_unused || m->if_empty || !m->nowait)) {
+    if ((remote || amqp_is_role_error(s->aw, err)) && (m->if_unused || m->if_empty || !m->nowait || has_dead_letters(s, tq))) {
         bool ok;
         int r = ask_remote(ch, tq, FORWARD_COUNTS, &ready, &consumers, &ok);
 

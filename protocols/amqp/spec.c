@@ -6,6 +6,7 @@
 #include "queue/queue.h"
 
 #define QUORUM_DELIVERY_LIMIT 20 /* RabbitMQ's default since 4.0 */
+#define QUORUM_PRIORITY 4        /* of a message without one */
 
 static int64_t integer_arg(struct slice args, const char *name)
 {
@@ -19,6 +20,13 @@ static bool arg_is(struct slice args, const char *name, const char *word)
     struct amqp_value v;
 
     return amqp_table_find(args, name, &v) && v.type == 'S' && slice_eq(v.bytes, slice_str(word));
+}
+
+static uint8_t quorum_priority(struct slice properties)
+{
+    struct reader r = reader_of(properties);
+
+    return reader_be16(&r) & AMQP_HAS_priority ? 0 : QUORUM_PRIORITY;
 }
 
 /* As in RabbitMQ, delayed retries without a least delay are none. */
@@ -62,6 +70,7 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
     if (ret->yields && ret->durable) { /* a quorum queue has RabbitMQ's 32 levels */
         ret->max_priority = 31;
         ret->ranks_on_demand = true;
+        ret->priority_of = quorum_priority;
     }
     ret->overflow = amqp_table_find(q->args, "x-overflow", &v) && v.type == 'S' &&
                             slice_eq(v.bytes, SLICE_LIT("reject-publish"))

@@ -121,7 +121,32 @@ bool queue_dead_need(const struct queue_extra *x, int64_t from, int64_t to)
     return false;
 }
 
-/* A follower may have let go of some of them with the start of its log. */
+/* Only letters that wait for a route are in front of it. A follower may have let go of it with the start of
+ * its log. */
+static void remove_dead(struct queue_extra *x, int64_t offset)
+{
+    struct queue_entry passed[QUEUE_WAITING_MAX + 1];
+    uint32_t n = 0;
+
+    while (n < ARRAY_LEN(passed) && x->dead.count != 0) {
+        struct queue_entry run = queue_ring_pop(&x->dead);
+        int64_t first = queue_entry_offset(&run), end = first + run.size;
+
+        if (offset < first || offset >= end) {
+            passed[n++] = run;
+            continue;
+        }
+        if (offset + 1 < end)
+            queue_ring_push_front(&x->dead, run_of(offset + 1, end - offset - 1, queue_entry_priority(&run)));
+        if (offset > first)
+            passed[n++] = run_of(first, offset - first, queue_entry_priority(&run));
+        x->dead_count--;
+        break;
+    }
+    while (n > 0)
+        queue_ring_push_front(&x->dead, passed[--n]);
+}
+
 int queue_dead_apply_routed(struct queue *q, struct slice value)
 {
     struct queue_extra *x = queue_extra(q);
@@ -129,17 +154,10 @@ int queue_dead_apply_routed(struct queue *q, struct slice value)
     uint64_t offset = 0;
 
     while (reader_left(&r) > 0) {
-        struct queue_entry *run = x->dead.count == 0 ? NULL : queue_ring_at(&x->dead, 0);
-
         offset += (uint64_t)reader_varint(&r);
         if (r.bad)
             return ERR_CORRUPT;
-        if (run == NULL || (uint64_t)queue_entry_offset(run) != offset)
-            continue;
-        x->dead_count--;
-        *run = run_of((int64_t)offset + 1, run->size - 1, queue_entry_priority(run));
-        if (run->size == 0)
-            queue_ring_pop(&x->dead);
+        remove_dead(x, (int64_t)offset);
     }
     raise_low(x);
     return 0;
@@ -189,38 +207,48 @@ void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t 
     be32_put(r->intents.data + start, (uint32_t)(r->intents.len - start - 4));
 }
 
-/* Has the first of the dead routed; `routed` gets the value of the record that names them. */
+bool queue_dead_move(const struct queue_extra *x)
+{
+    return x->dead_count > x->dead_waiting && x->dead_waiting < QUEUE_WAITING_MAX;
+}
+
+/* Has the first of the dead routed that do not wait; `routed` gets the value of the record that names them. */
 static int route_some(struct queue *q, struct queue_routing *r, struct buf *routed)
 {
-    const struct queue_ring *dead = &q->extra->dead;
+    struct queue_extra *x = q->extra;
+    const struct queue_ring *dead = &x->dead;
     struct queue_reader reader;
-    uint32_t run = 0, within = 0;
+    uint32_t run = 0, within = x->dead_waiting;
     int64_t before = 0, span = -1;
     size_t bytes = 0, read = 0;
     int err = 0;
 
+    while (run < dead->count && within >= queue_ring_at(dead, run)->size)
+        within -= queue_ring_at(dead, run++)->size;
     queue_reader_init(&reader);
-    while (r->count < ROUTE_COUNT && bytes < ROUTE_BYTES && read < READ_MAX && run < dead->count) {
+    while (r->count < ROUTE_COUNT && bytes < ROUTE_BYTES && read < READ_MAX && run < dead->count &&
+           x->dead_waiting < QUEUE_WAITING_MAX) {
         const struct queue_entry *e = queue_ring_at(dead, run);
         int64_t offset = queue_entry_offset(e) + within;
         struct queue_message_view m;
         struct record record;
         struct effect effect;
 
-        err = queue_reader_find(&reader, q, offset, READ_BYTES, r->read_cold && r->count == 0, &record,
-                                &r->cold);
+        err =
+            queue_reader_find(&reader, q, offset, READ_BYTES, r->read_cold && bytes == 0, &record, &r->cold);
         if (err != 0 || (err = effect_read(&record, &effect)) != 0 ||
             (err = queue_message_decode(effect.value, &m)) != 0)
             break;
-        r->put_off = !r->route(r, &m, (enum queue_death)queue_entry_priority(e));
-        if (r->put_off)
-            break;
-        r->count++;
+        if (r->route(r, &m, (enum queue_death)queue_entry_priority(e))) {
+            r->count++;
+            buf_put_varint(routed, offset - before);
+            before = offset;
+        } else {
+            x->dead_waiting++;
+        }
         bytes += effect.value.len;
         read += reader.span.base == span ? 0 : reader.len;
         span = reader.span.base;
-        buf_put_varint(routed, offset - before);
-        before = offset;
         if (++within == e->size) {
             run++;
             within = 0;
@@ -248,23 +276,30 @@ static int log_intents(struct queue *q, struct slice intents, struct slice route
 
 int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms)
 {
+    struct queue_extra *x = queue_extra(q);
     struct buf routed = {0};
     int err, logged = 0;
 
     r->put_off = false;
     r->count = 0;
     queue_see_time(q->table, now_ms);
-    if (queue_dead_count(q) <= ROUTE_COUNT) /* ticks alone would set the pace */
+    if (x->routes != r->version)
+        x->dead_waiting = 0;
+    x->routes = r->version;
+    if (x->dead_count <= ROUTE_COUNT) /* ticks alone would set the pace */
         queue_expire(q, now_ms);
-    if (queue_dead_count(q) == 0)
+    if (x->dead_count == 0)
         return 0;
-    if (q->on_disk && !log_store_may_grow(q->table->options.store))
+    if (!queue_may_route(q))
         return ERR_NOSPACE;
     err = q->failed != 0 ? q->failed : queue_flush(q);
     if (err == 0)
         err = route_some(q, r, &routed);
     if (routed.len != 0)
         logged = log_intents(q, buf_slice(&r->intents), buf_slice(&routed));
+    if (logged != 0) /* those that passed are among them still */
+        x->dead_waiting = 0;
+    r->put_off = x->dead_count != 0 && !queue_dead_move(x);
     buf_fini(&routed);
     buf_fini(&r->intents);
     queue_letters_left(q);
@@ -283,6 +318,22 @@ bool queue_letters_rest(struct queue *q)
     }
     x->told = false;
     return true;
+}
+
+void queue_letters_last_call(struct queue *q, const void *declared)
+{
+    if (q->extra == NULL)
+        return;
+    q->extra->declared = declared;
+    if (q->extra->dead_count == 0)
+        return;
+    q->extra->told = false; /* whoever was called has found no declaration, and pauses */
+    queue_letters_tell(q);
+}
+
+const void *queue_letters_declared(const struct queue *q)
+{
+    return q->extra == NULL ? NULL : q->extra->declared;
 }
 
 void queue_letters_left(struct queue *q)

@@ -126,7 +126,8 @@ static int read_span(struct queue *q, const struct queue_timer *span, int64_t no
         }
         for (l->count++; i > 0 && l->due[i - 1].at_ms > at; i--)
             l->due[i] = l->due[i - 1];
-        l->due[i] = (struct overdue){at, o, (uint32_t)m.body.len, MIN_OF(m.priority, q->spec.max_priority)};
+        l->due[i] =
+            (struct overdue){at, o, (uint32_t)m.body.len, queue_priority(q, m.priority, m.properties)};
     }
     l->budget -= (int)(r.len >> 10);
     if (r.open)

@@ -33,6 +33,9 @@ struct queue_extra {
     uint64_t dead_count;
     int64_t dead_low;       /* none of them lies below it */
     uint32_t dead_unlogged; /* the last entries, which go with the pending batch */
+    uint32_t dead_waiting;  /* the leader's: so many of the first have no route ... */
+    uint64_t routes;        /* ... in this version of the routes */
+    const void *declared;   /* the leader's; borrowed: queue_letters_last_call */
     bool told;              /* the leader's: the host was called and has not come to rest */
     bool end_put_off;       /* the leader's: the queue's deletion waits for its letters */
     /* lanes.c: by target */
@@ -55,6 +58,12 @@ struct queue_extra {
 static inline bool queue_may_extend(const struct queue *q)
 {
     return log_store_level(q->table->options.store) >= effect_kind_since(EFFECT_QUEUE_DEAD);
+}
+
+/* Intents are messages: a disk that is short takes none. */
+static inline bool queue_may_route(const struct queue *q)
+{
+    return !q->on_disk || log_store_may_grow(q->table->options.store);
 }
 
 /* extra.c */
@@ -88,6 +97,7 @@ void queue_dead_log(struct queue *q);     /* the unlogged ones join the pending 
 void queue_dead_encode(const struct queue_extra *x, uint32_t from, struct buf *out);
 int queue_dead_decode(struct queue *q, struct slice runs, int64_t end);
 int queue_dead_apply_routed(struct queue *q, struct slice value);
+bool queue_dead_move(const struct queue_extra *x); /* some are yet to be tried */
 bool queue_dead_need(const struct queue_extra *x, int64_t from, int64_t to);
 void queue_dead_trim(struct queue_extra *x, int64_t start, int64_t end);
 

@@ -90,6 +90,13 @@ void queue_ring_push(struct queue_ring *r, struct queue_entry e)
     r->entries[(r->head + r->count++) & (r->cap - 1)] = e;
 }
 
+void queue_ring_push_front(struct queue_ring *r, struct queue_entry e)
+{
+    queue_ring_push(r, e); /* for its room */
+    r->head = (r->head - 1) & (r->cap - 1);
+    *queue_ring_at(r, 0) = e;
+}
+
 struct queue_entry queue_ring_pop(struct queue_ring *r)
 {
     struct queue_entry e = *queue_ring_at(r, 0);

@@ -38,6 +38,7 @@ struct queue_ring {
     uint32_t removed; /* of `count`; never the first */
 };
 void queue_ring_push(struct queue_ring *r, struct queue_entry e);
+void queue_ring_push_front(struct queue_ring *r, struct queue_entry e);
 struct queue_entry queue_ring_pop(struct queue_ring *r); /* not empty */
 static inline struct queue_entry *queue_ring_at(const struct queue_ring *r, uint32_t i)
 {

@@ -152,6 +152,14 @@ struct queue {
     uint64_t published, delivered, redelivered, acked, expired, dropped;
 };
 
+/* The ring of a message. */
+static inline uint8_t queue_priority(const struct queue *q, uint8_t priority, struct slice properties)
+{
+    if (priority == 0 && q->spec.priority_of != NULL)
+        priority = q->spec.priority_of(properties);
+    return MIN_OF(priority, q->spec.max_priority);
+}
+
 /* Whether anything was ever appended to it. */
 static inline bool queue_has_past(const struct queue *q)
 {

@@ -213,5 +213,7 @@ bool queue_has_letters(const struct queue *q)
 
 bool queue_letters_move(const struct queue *q)
 {
-    return any_lane(q, false);
+    if (q->extra == NULL || q->failed != 0)
+        return false;
+    return any_lane(q, false) || (queue_dead_move(q->extra) && queue_may_route(q));
 }

@@ -21,14 +21,17 @@ enum queue_death { QUEUE_REJECTED, QUEUE_EXPIRED, QUEUE_MAXLEN, QUEUE_DELIVERY_L
 
 /* ---- routing ---- */
 
+enum { QUEUE_WAITING_MAX = 128 }; /* the readers of logs rely on it: it may not shrink */
+
 struct queue_routing {
-    /* Calls queue_routing_add, unless the message goes nowhere. False: this message and
-     * those behind it stay for later. */
+    /* Calls queue_routing_add, unless the message goes nowhere. False: this message waits
+     * for a route. Those behind it pass, unless QUEUE_WAITING_MAX wait. */
     bool (*route)(struct queue_routing *r, const struct queue_message_view *m, enum queue_death reason);
+    uint64_t version;     /* of the routes: what waits is tried again when it is another */
     bool read_cold;       /* as in struct queue_take */
     struct log_span cold; /* with ERR_AGAIN, as there */
     uint32_t count;       /* result: how many were routed */
-    bool put_off;         /* result: `route` said false */
+    bool put_off;         /* result: only letters that wait are left, or too many of them */
     struct buf intents;   /* grows with queue_routing_add */
 };
 /* `filter`: the id of a struct queue_filter on the way to these targets; 0: none. */
@@ -62,7 +65,11 @@ void queue_parcel_done(struct queue *q, uint64_t target, int64_t end);
 void queue_parcel_failed(struct queue *q, uint64_t target);
 
 bool queue_has_letters(const struct queue *q);  /* dead, or in a lane */
-bool queue_letters_move(const struct queue *q); /* in a lane whose last parcel has not failed */
+bool queue_letters_move(const struct queue *q); /* some wait for no route, target or space */
+/* The queue is about to be deleted, and the host's tables have it no more. It keeps for the host what routing
+ * needs, which is borrowed until queue_delete. */
+void queue_letters_last_call(struct queue *q, const void *declared);
+const void *queue_letters_declared(const struct queue *q); /* NULL before that */
 
 /* ---- receiving ---- */
 

@@ -187,7 +187,7 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
                           ? (uint32_t)MIN_OF(size, 1u << 20) + 64
                           : (uint32_t)((q->average_size * 15ull + MIN_OF(size, 1u << 20) + 64) / 16);
     if (q->rings != NULL) {
-        uint8_t priority = MIN_OF(m->priority, q->spec.max_priority);
+        uint8_t priority = queue_priority(q, m->priority, m->properties);
 
         queue_ring_push(&q->rings[priority],
                         (struct queue_entry){(uint64_t)offset << 16 | priority, (uint32_t)size, 0});

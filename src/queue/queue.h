@@ -188,6 +188,7 @@ struct queue_spec {
     bool yields;          /* ... who gives way to one of a higher priority, once it has settled what it holds */
     uint8_t max_priority; /* x-max-priority; 0: not a priority queue */
     bool ranks_on_demand; /* ... of a durable one: not before a message has a priority (rank.c) */
+    uint8_t (*priority_of)(struct slice properties); /* of a message whose record has none. Any thread. NULL: 0 */
     enum queue_overflow overflow;
     int64_t message_ttl_ms;   /* x-message-ttl; -1 none */
     int64_t expires_ms;       /* x-expires; -1 none */

@@ -23,7 +23,7 @@ static int fill(struct queue *q, struct queue_ring *rings, uint64_t *bytes)
         if ((err = queue_reader_find(&r, q, o, 256 << 10, true, &record, &cold)) != 0 ||
             (err = effect_read(&record, &e)) != 0 || (err = queue_message_decode(e.value, &m)) != 0)
             break;
-        p = MIN_OF(m.priority, q->spec.max_priority);
+        p = queue_priority(q, m.priority, m.properties);
         queue_ring_push(&rings[p], (struct queue_entry){(uint64_t)o << 16 | p, (uint32_t)m.body.len, 0});
         *bytes += m.body.len;
         if (q->spec.message_ttl_ms >= 0) /* the oldest will not be the head */

@@ -309,7 +309,7 @@ int queue_rebuild_ready(struct queue *q)
         q->ready_bytes += m.body.len;
         queue_note_live_key(q, m.properties, o);
         if (q->rings != NULL) {
-            uint8_t p = MIN_OF(m.priority, q->spec.max_priority);
+            uint8_t p = queue_priority(q, m.priority, m.properties);
 
             queue_ring_push(&q->rings[p],
                             (struct queue_entry){(uint64_t)o << 16 | p, (uint32_t)m.body.len, 0});

@@ -123,7 +123,7 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
             before = 1;
         d.handle = (struct queue_handle){
             .offset_flags = (uint64_t)offset << 16 | (d.redelivered ? QUEUE_HANDLE_REDELIVERED : 0) |
-                            before << 8 | (q->rings != NULL ? queue_entry_priority(&n.entry) : 0),
+                            before << 8 | queue_priority(q, m.priority, m.properties), /* it may come back to rings */
             .size = (uint32_t)m.body.len,
         };
         d.exchange = m.exchange;

@@ -16,12 +16,14 @@
 
 /* A client may reject a message and delete the queue, or close its connection, at once: what is on its way
  * to a target that answers gets there first. Entered, before and after. */
-static void let_letters_leave(struct partition_guard *g, uint64_t id)
+static void let_letters_leave(struct partition_guard *g, uint64_t id, const struct topo_queue *declared)
 {
     uint64_t until_us = clock_mono_us() + LETTERS_WAIT_US;
     struct partition *p = g->p;
-    const struct queue *q;
+    struct queue *q = queue_find(partition_queues(p), id);
 
+    if (q != NULL)
+        queue_letters_last_call(q, declared);
     while ((q = queue_find(partition_queues(p), id)) != NULL && queue_letters_move(q) && clock_mono_us() < until_us) {
         partition_leave(g);
         usleep(1000);
@@ -38,7 +40,7 @@ void server_topology_changed(void *arg, const struct topology_change *c)
     switch (c->kind) {
     case TOPO_QUEUE_DELETED:
         partition_enter_background(partitions_get(s->partitions, c->partition), 0, &g);
-        let_letters_leave(&g, c->id);
+        let_letters_leave(&g, c->id, c->queue);
         queue_delete(partition_queues(g.p), c->id);
         partition_leave(&g);
         break;

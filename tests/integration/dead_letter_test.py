@@ -2,7 +2,9 @@
 nothing comes twice."""
 
 import collections
+import glob
 import json
+import os
 import struct
 import time
 import types
@@ -96,6 +98,19 @@ def queues_that_nobody_opens_go_on_after_a_kill_and_a_power_cut():
             node.start()
             c = alone(node)
         has_once(c, "end", range(3000))
+
+
+def what_waits_in_a_transient_exchange_is_not_kept_in_memory():
+    with Node() as node:
+        node.start()
+        c = alone(node)
+        c.method(1, 40, 10, b"\0\0\5later" + shortstr("x-delayed-message") + b"\0" + longstr(table(x_delayed_type="fanout")))
+        c.expect(40, 11)
+        assert not publish(c, [1], "later", "", lambda _: table(x_delay=10**9))
+        logs = os.path.join(node.data, "p-*", "queue", "*")
+        assert glob.glob(logs)
+        node.restart()
+        eventually(lambda: not glob.glob(logs))
 
 
 def a_policy_sends_on_what_is_there_and_permissions_are_asked():
@@ -221,6 +236,18 @@ def through_a_gateway_returns_are_counted_and_refusals_go_on():
         assert not publish(c, range(3), "", mine)
         has_once(owner, sink, range(3))
 
+        # The deletion does not overtake rejections, though the client waits for nothing.
+        doomed, hasty = queue_led_by(cluster, leader, "doomed"), amqp(gateway)
+        hasty.declare(doomed, arguments=into(sink))
+        assert not publish(hasty, range(600), "", doomed)
+        hasty.consume(doomed)
+        last = [hasty.delivery() for _ in range(600)][-1][0]
+        hasty.send(
+            hasty.frame(1, 1, struct.pack(">HHQB", 60, 120, last, 1))
+            + hasty.frame(1, 1, struct.pack(">HHH", 50, 40, 0) + shortstr(doomed) + b"\4")
+        )
+        has_once(owner, sink, range(600))
+
         c.declare(queue, arguments=into("end", x_delivery_limit=3))
         assert not publish(c, [7], "", queue)
         for i in range(4):
@@ -236,6 +263,7 @@ if __name__ == "__main__":
     run_tests(
         [
             queues_that_nobody_opens_go_on_after_a_kill_and_a_power_cut,
+            what_waits_in_a_transient_exchange_is_not_kept_in_memory,
             a_policy_sends_on_what_is_there_and_permissions_are_asked,
             a_chain_over_all_nodes_loses_and_repeats_nothing,
             through_a_gateway_returns_are_counted_and_refusals_go_on,

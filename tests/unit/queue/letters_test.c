@@ -415,6 +415,52 @@ Test(letters, a_rejection_holds_while_the_disk_is_full)
     has_exactly(FIRST, 1);
 }
 
+static bool but_each_third(struct queue_routing *r, const struct queue_message_view *m,
+                           enum queue_death reason)
+{
+    uint64_t number;
+
+    memcpy(&number, m->body.data, sizeof(number));
+    return number % 3 != 1 && to_targets(r, m, reason);
+}
+
+static void route_what_can(struct queue *q)
+{
+    struct queue_routing r;
+
+    do {
+        r = (struct queue_routing){.route = but_each_third, .read_cold = true, .version = 1};
+        cr_assert_eq(queue_route_dead(q, &r, f.now_ms), 0);
+    } while (!r.put_off);
+}
+
+Test(letters, those_without_a_route_are_passed_and_keep_their_order)
+{
+    enum { ALL = 600, TRIED = 3 * QUEUE_WAITING_MAX - 1 };
+    struct queue *target;
+
+    spec.max_length = 0;
+    publish_n(&f, source(), 0, ALL);
+    for (int life = 0; life < 2; life++) {
+        route_what_can(source());
+        cr_assert_eq(queue_dead_count(source()), ALL - TRIED + QUEUE_WAITING_MAX);
+        fixture_crash(&f);
+        cr_assert_eq(queue_dead_count(source()), ALL - TRIED + QUEUE_WAITING_MAX);
+    }
+    route_what_can(source());
+    carry_all(source(), FIRST);
+    target = fixture_queue(&f, FIRST, true);
+    for (int64_t i = 0; i < TRIED; i++) {
+        if (i % 3 != 1)
+            cr_assert_eq(settle_next(target, QUEUE_ACK), i);
+    }
+    for (int64_t i = 0; i < ALL; i++) {
+        if (i % 3 == 1 || i >= TRIED)
+            cr_assert_eq(settle_next(target, QUEUE_ACK), i);
+    }
+    cr_assert_eq(queue_ready(target), 0);
+}
+
 Test(letters, an_unused_queue_ends_when_its_letters_have_left)
 {
     spec.expires_ms = spec.message_ttl_ms = 100;
