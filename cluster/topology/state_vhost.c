@@ -84,7 +84,8 @@ static void remove_bindings_to(struct topo_state *s, enum topo_binding_kind kind
 
 static void remove_exchange(struct topo_state *s, const struct topo_exchange *x)
 {
-    const struct topo_queue *hidden = x->type == TOPO_DELAYED ? topo_delays_of(&s->v, x) : topo_history_of(&s->v, x);
+    const struct topo_queue *hidden =
+        x->type == TOPO_DELAYED ? topo_delays_of(&s->v, x) : topo_history_of(&s->v, x);
     struct gather g = {0};
     struct buf b = {0};
     uint8_t id[8];
@@ -404,14 +405,16 @@ int topo_apply_permission_delete(struct topo_state *s, struct reader *r, struct 
 
 static uint32_t partition_of_queue(const struct topology *v, const struct topo_queue *q);
 
+/* Delays are on disk in any case: in memory, a long one would keep all that came after it. */
 static void add_hidden_queue(struct topo_state *s, const struct topo_exchange *x)
 {
     char text[TOPO_HISTORY_NAME_MAX];
     struct topo_queue q = {.id = s->v.next_id++,
                            .vhost_id = x->vhost_id,
                            .vhost = SLICE_LIT(""),
-                           .name = (x->type == TOPO_DELAYED ? topo_delays_name : topo_history_name)(text, x->id),
-                           .durable = x->durable || x->type == TOPO_DELAYED, /* in memory, a long delay would keep all behind it */
+                           .name =
+                               (x->type == TOPO_DELAYED ? topo_delays_name : topo_history_name)(text, x->id),
+                           .durable = x->durable || x->type == TOPO_DELAYED,
                            .args = x->args};
 
     q.partition = partition_of_queue(&s->v, &q);

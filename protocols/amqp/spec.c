@@ -65,7 +65,8 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
     ret->exclusive = q->exclusive;
     ret->auto_delete = q->auto_delete;
     ret->single_active = amqp_table_find(q->args, "x-single-active-consumer", &v) && v.type == 't' && v.i;
-    ret->yields = amqp_table_find(q->args, "x-queue-type", &v) && v.type == 'S' && slice_eq(v.bytes, SLICE_LIT("quorum"));
+    ret->yields = amqp_table_find(q->args, "x-queue-type", &v) && v.type == 'S' &&
+                  slice_eq(v.bytes, SLICE_LIT("quorum"));
     ret->max_priority = priority > 0 && priority <= 255 ? (uint8_t)priority : 0;
     if (ret->yields && ret->durable) { /* a quorum queue has RabbitMQ's 32 levels */
         ret->max_priority = 31;

@@ -104,7 +104,8 @@ def what_waits_in_a_transient_exchange_is_not_kept_in_memory():
     with Node() as node:
         node.start()
         c = alone(node)
-        c.method(1, 40, 10, b"\0\0\5later" + shortstr("x-delayed-message") + b"\0" + longstr(table(x_delayed_type="fanout")))
+        arguments = table(x_delayed_type="fanout")
+        c.method(1, 40, 10, b"\0\0\5later" + shortstr("x-delayed-message") + b"\0" + longstr(arguments))
         c.expect(40, 11)
         assert not publish(c, [1], "later", "", lambda _: table(x_delay=10**9))
         logs = os.path.join(node.data, "p-*", "queue", "*")
@@ -239,14 +240,14 @@ def through_a_gateway_returns_are_counted_and_refusals_go_on():
         # The deletion does not overtake rejections, though the client waits for nothing.
         doomed, hasty = queue_led_by(cluster, leader, "doomed"), amqp(gateway)
         hasty.declare(doomed, arguments=into(sink))
-        assert not publish(hasty, range(600), "", doomed)
+        assert not publish(hasty, range(2000), "", doomed)
         hasty.consume(doomed)
-        last = [hasty.delivery() for _ in range(600)][-1][0]
+        last = [hasty.delivery() for _ in range(2000)][-1][0]
         hasty.send(
             hasty.frame(1, 1, struct.pack(">HHQB", 60, 120, last, 1))
             + hasty.frame(1, 1, struct.pack(">HHH", 50, 40, 0) + shortstr(doomed) + b"\4")
         )
-        has_once(owner, sink, range(600))
+        has_once(owner, sink, range(2000))
 
         c.declare(queue, arguments=into("end", x_delivery_limit=3))
         assert not publish(c, [7], "", queue)
