@@ -42,7 +42,7 @@ endif
 fuzz_amqp_frame_SOURCES = %D%/fuzz_amqp_frame.c $(FUZZ_MAIN)
 fuzz_amqp_frame_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"amqp_frame\"
 fuzz_amqp_frame_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
-fuzz_amqp_frame_LDADD = libamqp.a libtopology.a libbase.a $(CRYPTO_LIBS) $(JEMALLOC_LIBS)
+fuzz_amqp_frame_LDADD = libamqp.a libqueue.a libtopology.a liblog.a libio.a libmetrics.a libbase.a $(LOG_LIBS) $(EV_LIBS) $(SSL_LIBS) $(CRYPTO_LIBS) $(JEMALLOC_LIBS)
 EXTRA_DIST += \
 	%D%/corpus/amqp_frame/methods %D%/corpus/amqp_frame/content %D%/corpus/amqp_frame/tables %D%/corpus/amqp_frame/hostile
 
