@@ -29,6 +29,7 @@ struct entries {
 struct access_rights {
     struct slice user; /* owned */
     enum topo_rights tagged;
+    bool confined; /* nothing of Kafka's is open to it */
     struct entries denied[RULE_KINDS], allowed[RULE_KINDS];
 };
 
@@ -135,8 +136,10 @@ struct access_rights *access_rights_new(const struct topology *v, struct slice u
         return r;
     u = topo_user_find(v, user);
     /* A tag on such a name would make an administrator of everybody. */
-    if (u != NULL && !slice_eq(user, ACCESS_NOBODY_OF_KAFKA) && !slice_eq(user, ACCESS_NOBODY_OF_REDIS))
+    if (u != NULL && !slice_eq(user, ACCESS_NOBODY_OF_KAFKA) && !slice_eq(user, ACCESS_NOBODY_OF_REDIS)) {
         r->tagged = topo_user_rights(u);
+        r->confined = u->confined && !topo_user_has_tag(u, "kafka");
+    }
     topo_key_permission(&key, user, SLICE_NONE);
     pmap_each_prefix(&v->permissions, buf_slice(&key), take_permission, r);
     buf_fini(&key);
@@ -267,6 +270,12 @@ static bool is_audit_topic(const struct access_question *q)
     return q->kind == RULE_TOPIC && slice_eq(q->name, AUDIT_TOPIC);
 }
 
+/* Declaring a stream queue over a topic that has none would be a way to any topic. */
+static bool is_use_of_queue(const struct topology *v, const struct access_question *q)
+{
+    return q->by_queue && (topo_topic_find(v, q->name) == NULL || topo_stream_queue(v, q->name) != NULL);
+}
+
 static struct access_verdict usual_of_kafka(const struct access_rights *r, const struct topology *v,
                                             const struct access_question *q)
 {
@@ -276,6 +285,8 @@ static struct access_verdict usual_of_kafka(const struct access_rights *r, const
         return because(false, "the audit topic is for administrators and those whom a rule allows");
     if (topo_rules_name(v, q->kind, q->name))
         return because(false, "rules name the resource, and none of them allows this");
+    if (r->confined && !is_use_of_queue(v, q))
+        return because(false, "the user came by the management API, and has no rule and no tag kafka");
     /* Whoever alters the cluster writes rules and sets passwords, and so may do everything. */
     if (q->kind == RULE_CLUSTER && (q->operations & MAY_ALTER) &&
         !(slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) && q->local))

@@ -141,6 +141,8 @@ void audit_describe(const struct topology *v, struct slice command, audit_descri
     }
     if (number == TOPO_CMD_USER_VERIFIERS) /* they only follow a change of the password */
         return;
+    if (number == TOPO_CMD_USER_PUT_CONFINED)
+        name = topo_command_name(TOPO_CMD_USER_PUT);
     for (size_t i = 0; name[i] != '\0' && i + 1 < sizeof(action); i++)
         action[i] = (char)(name[i] == '_' ? '-' : tolower(name[i]));
     put_resource(&resource, v, number, &r);

@@ -4,7 +4,8 @@
  *
  * From level 2 on (rule 10: written only when the topology is there): 'n' instead of 'N', 'S' the cluster's settings, 'R' a partition's record. From level 3 on 'u': a
  * user with rules; 'v': the verifiers of the user in front; 'A': a rule of the table (rule.h); 'p': a parameter.
- * 'F' instead of 'V', also from level 3 on: a virtual host whose firehose is on. */
+ * 'F' instead of 'V', also from level 3 on: a virtual host whose firehose is on.
+ * 'c', from level 3 on: the user in front is confined. */
 #include "base/err.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/partition.h"
@@ -69,6 +70,10 @@ EACH(users, topo_user, {
         buf_put_u8(b, 'v');
         buf_put_lslice(b, o->name);
         buf_put_lslice(b, o->verifiers);
+    }
+    if (o->confined) {
+        buf_put_u8(b, 'c');
+        buf_put_lslice(b, o->name);
     }
 })
 EACH(permissions, topo_permission, {
@@ -350,6 +355,19 @@ static int decode_verifiers(struct topo_state *s, struct reader *r)
     return 0;
 }
 
+static int decode_confined(struct topo_state *s, struct reader *r)
+{
+    const struct topo_user *u = topo_user_find(&s->v, reader_lslice(r));
+    struct topo_user o;
+
+    if (u == NULL)
+        return ERR_CORRUPT;
+    o = *u;
+    o.confined = true;
+    topo_insert_user(s, &o);
+    return 0;
+}
+
 static int decode_permission(struct topo_state *s, struct reader *r)
 {
     struct topo_permission o = {.user = reader_lslice(r)};
@@ -479,7 +497,7 @@ static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
     ['N'] = decode_node_of_level_1, ['n'] = decode_node,       ['R'] = decode_partition, ['S'] = decode_settings,
     ['V'] = decode_vhost,           ['U'] = decode_user,       ['P'] = decode_permission, ['X'] = decode_exchange,
     ['Q'] = decode_queue,           ['B'] = decode_binding,    ['T'] = decode_topic,      ['C'] = decode_config,
-    ['u'] = decode_user_with_rules, ['v'] = decode_verifiers,
+    ['u'] = decode_user_with_rules, ['v'] = decode_verifiers,  ['c'] = decode_confined,
 };
 
 int topo_state_read(struct topo_state *s, struct reader *r)

@@ -189,6 +189,19 @@ static int append(const char *text, size_t len, void *arg)
     return out->len > PARAMETER_VALUE_MAX ? -1 : 0;
 }
 
+/* A value with a zero in a string is not read back, and would be null for all who look at it. */
+static bool reads_back(struct slice text, struct buf *why)
+{
+    json_t *again = json_loadb((const char *)text.data, text.len, JSON_DECODE_ANY, NULL);
+
+    if (again == NULL) {
+        buf_put_str(why, "the value must not hold the character \\u0000");
+        return false;
+    }
+    json_decref(again);
+    return true;
+}
+
 bool parameter_put(struct buf *out, struct slice component, struct slice scope, struct slice name,
                    const json_t *value, struct buf *why)
 {
@@ -201,6 +214,7 @@ bool parameter_put(struct buf *out, struct slice component, struct slice scope, 
         buf_printf(&reason, "the value must not exceed %d bytes", PARAMETER_VALUE_MAX);
         good = false;
     }
+    good = good && reads_back(buf_slice(&text), &reason);
     if (good) {
         topo_cmd_parameter_put(
             out, &(struct topo_parameter){

@@ -9,8 +9,7 @@
 enum { STEPS_MAX = 100000, HEAP_KIB_MAX = 1024 };
 
 struct pattern {
-    pcre2_code *code;            /* owned */
-    pcre2_match_context *limits; /* owned */
+    pcre2_code *code; /* owned */
 };
 
 static PCRE2_SPTR bytes_of(struct slice s)
@@ -23,7 +22,8 @@ struct pattern *pattern_new(struct slice text, struct buf *why)
     PCRE2_UCHAR reason[200];
     PCRE2_SIZE at;
     int err;
-    pcre2_code *code = pcre2_compile(bytes_of(text), text.len, PCRE2_DOLLAR_ENDONLY, &err, &at, NULL);
+    pcre2_code *code =
+        pcre2_compile(bytes_of(text), text.len, PCRE2_DOLLAR_ENDONLY | PCRE2_AUTO_CALLOUT, &err, &at, NULL);
     struct pattern *p;
 
     if (code == NULL) {
@@ -33,10 +33,6 @@ struct pattern *pattern_new(struct slice text, struct buf *why)
     }
     p = mem_alloc(sizeof(*p));
     p->code = code;
-    p->limits = pcre2_match_context_create(NULL);
-    CHECK(p->limits != NULL);
-    (void)pcre2_set_match_limit(p->limits, STEPS_MAX);
-    (void)pcre2_set_heap_limit(p->limits, HEAP_KIB_MAX);
     return p;
 }
 
@@ -44,20 +40,40 @@ void pattern_free(struct pattern *p)
 {
     if (p == NULL)
         return;
-    pcre2_match_context_free(p->limits);
     pcre2_code_free(p->code);
     mem_free(p);
 }
 
-enum pattern_result pattern_match(const struct pattern *p, struct slice name)
+/* PCRE's own limit begins again at each byte of the name, so the steps are counted here. */
+static int count_step(pcre2_callout_block *block, void *arg)
+{
+    uint32_t *steps = arg;
+
+    (void)block;
+    return ++*steps > STEPS_MAX ? PCRE2_ERROR_MATCHLIMIT : 0;
+}
+
+enum pattern_result pattern_match_counted(const struct pattern *p, struct slice name, uint64_t *steps)
 {
     pcre2_match_data *data = pcre2_match_data_create(1, NULL);
+    pcre2_match_context *limits = pcre2_match_context_create(NULL);
+    uint32_t own = 0;
     int found;
 
-    CHECK(data != NULL);
-    found = pcre2_match(p->code, bytes_of(name), name.len, 0, 0, data, p->limits);
+    CHECK(data != NULL && limits != NULL);
+    (void)pcre2_set_callout(limits, count_step, &own);
+    (void)pcre2_set_match_limit(limits, STEPS_MAX);
+    (void)pcre2_set_heap_limit(limits, HEAP_KIB_MAX);
+    found = pcre2_match(p->code, bytes_of(name), name.len, 0, 0, data, limits);
+    pcre2_match_context_free(limits);
     pcre2_match_data_free(data);
+    *steps += own;
     if (found == PCRE2_ERROR_NOMATCH)
         return PATTERN_MISSES;
     return found >= 0 ? PATTERN_MATCHES : PATTERN_GAVE_UP;
+}
+
+enum pattern_result pattern_match(const struct pattern *p, struct slice name)
+{
+    return pattern_match_counted(p, name, &(uint64_t){0});
 }

@@ -14,5 +14,7 @@ struct pattern *pattern_new(struct slice text, struct buf *why);
 void pattern_free(struct pattern *p); /* NULL is fine */
 /* Looks anywhere in the name. Gives up after about a millisecond's worth of steps. */
 enum pattern_result pattern_match(const struct pattern *p, struct slice name);
+/* The same; adds its steps to *steps, for a caller that bounds the sum of many matches. */
+enum pattern_result pattern_match_counted(const struct pattern *p, struct slice name, uint64_t *steps);
 
 #endif

@@ -2,6 +2,7 @@
 
 #include <stdatomic.h>
 
+#include "base/diag.h"
 #include "base/mem.h"
 #include "cluster/topology/pattern.h"
 
@@ -30,7 +31,8 @@ static const struct key {
 #include "cluster/topology/policy_keys.def"
 };
 
-enum { REMEMBERED = 256 };
+/* A worker looks for the policy, so the patterns of a vhost share a number of steps for one name. */
+enum { REMEMBERED = 256, STEPS_OF_ALL_MAX = 2000000 };
 
 struct policy {
     struct pattern *pattern; /* owned */
@@ -187,19 +189,19 @@ void policy_free(struct policy *p)
 struct search {
     enum policy_target target;
     struct slice name;
-    uint64_t id;
+    uint64_t id, steps;
     const struct topo_parameter *best;
 };
 
-static bool matches(const struct policy *p, const struct search *s)
+static bool matches(const struct policy *p, struct search *s)
 {
     uint64_t entry;
 
     if (s->target != POLICY_EXCHANGE)
-        return pattern_match(p->pattern, s->name) == PATTERN_MATCHES;
+        return pattern_match_counted(p->pattern, s->name, &s->steps) == PATTERN_MATCHES;
     entry = atomic_load_explicit(&p->matched[s->id % REMEMBERED], memory_order_relaxed);
     if (entry >> 1 != s->id) {
-        entry = s->id << 1 | (pattern_match(p->pattern, s->name) == PATTERN_MATCHES);
+        entry = s->id << 1 | (pattern_match_counted(p->pattern, s->name, &s->steps) == PATTERN_MATCHES);
         atomic_store_explicit(&p->matched[s->id % REMEMBERED], entry, memory_order_relaxed);
     }
     return (entry & 1) != 0;
@@ -213,7 +215,11 @@ static bool consider(const struct topo_parameter *candidate, void *arg)
     if (p != NULL && (p->targets & s->target) &&
         (s->best == NULL || p->priority > s->best->policy->priority) && matches(p, s))
         s->best = candidate;
-    return true;
+    if (s->steps <= STEPS_OF_ALL_MAX)
+        return true;
+    DIAG_EVERY(DIAG_WARN, "policies are passed over: their patterns take too long", "vhost=\"%.*s\"",
+               (int)candidate->scope.len, (const char *)candidate->scope.data);
+    return false;
 }
 
 static const struct topo_parameter *best_of(const struct topology *v, struct slice component,

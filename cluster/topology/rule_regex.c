@@ -72,17 +72,20 @@ enum pattern_result rule_regex_match(const struct rule_regex *r, struct slice na
 bool rule_regex_check(struct slice pattern, struct buf *why)
 {
     struct rule_regex *r = NULL;
-    size_t before = why->len;
+    struct buf reason = {0};
+    bool good;
 
-    buf_printf(why, "\"%.*s\" is no regular expression: ", (int)MIN_OF(pattern.len, 100u),
-               pattern.len == 0 ? "" : (const char *)pattern.data);
     if (pattern.len > RULE_TEXT_MAX || (pattern.len != 0 && memchr(pattern.data, 0, pattern.len) != NULL))
-        buf_put_str(why, "it is too long, or holds a zero");
+        buf_put_str(&reason, "it is too long, or holds a zero");
     else
-        r = rule_regex_new(pattern, SLICE_LIT("user"), SLICE_LIT("vhost"), why);
-    if (r == NULL)
-        return false;
+        r = rule_regex_new(pattern, SLICE_LIT("user"), SLICE_LIT("vhost"), &reason);
+    good = r != NULL;
+    if (!good) {
+        buf_printf(why, "\"%.*s\" is no regular expression: ", (int)MIN_OF(pattern.len, 100u),
+                   pattern.len == 0 ? "" : (const char *)pattern.data);
+        buf_put_slice(why, buf_slice(&reason));
+    }
     rule_regex_free(r);
-    why->len = before;
-    return true;
+    buf_fini(&reason);
+    return good;
 }

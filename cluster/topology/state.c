@@ -84,6 +84,7 @@ void topo_insert_user(struct topo_state *s, const struct topo_user *from)
 {
     struct topo_user *o = topo_user_copy(from);
 
+    s->v.had_confined |= o->confined;
     topo_retire_object(s, pmap_put(&s->v.users, o->name, o, &s->retired.nodes));
 }
 

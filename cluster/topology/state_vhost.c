@@ -267,7 +267,7 @@ int topo_apply_vhost_trace(struct topo_state *s, struct reader *r, struct topo_r
  * ----------------------------------------------------------------------------------------------------------------
  */
 
-int topo_apply_user_put(struct topo_state *s, struct reader *r, struct topo_result *ret)
+static int put_user(struct topo_state *s, struct reader *r, bool confined)
 {
     struct topo_user o = {.name = reader_lslice(r)};
     const uint8_t *salt = reader_take(r, sizeof(o.salt)), *hash = reader_take(r, sizeof(o.hash));
@@ -275,7 +275,6 @@ int topo_apply_user_put(struct topo_state *s, struct reader *r, struct topo_resu
     struct buf rules = {0};
     bool same;
 
-    (void)ret;
     o.tags = reader_lslice(r);
     if (r->bad)
         return ERR_CORRUPT;
@@ -284,6 +283,7 @@ int topo_apply_user_put(struct topo_state *s, struct reader *r, struct topo_resu
     memcpy(o.salt, salt, sizeof(o.salt));
     memcpy(o.hash, hash, sizeof(o.hash));
     old = topo_user_find(&s->v, o.name);
+    o.confined = old == NULL ? confined : old->confined;
     same = old != NULL && memcmp(old->salt, o.salt, sizeof(o.salt)) == 0 &&
            memcmp(old->hash, o.hash, sizeof(o.hash)) == 0;
     if (same)
@@ -294,6 +294,18 @@ int topo_apply_user_put(struct topo_state *s, struct reader *r, struct topo_resu
     topo_put_user(s, &o, same ? old->verifiers : SLICE_NONE, true);
     buf_fini(&rules);
     return 0;
+}
+
+int topo_apply_user_put(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    (void)ret;
+    return put_user(s, r, false);
+}
+
+int topo_apply_user_put_confined(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    (void)ret;
+    return put_user(s, r, true);
 }
 
 int topo_apply_user_rules(struct topo_state *s, struct reader *r, struct topo_result *ret)
@@ -316,6 +328,7 @@ int topo_apply_user_rules(struct topo_state *s, struct reader *r, struct topo_re
         return ERR_MISMATCH;
     if (old != NULL)
         o.tags = old->tags;
+    o.confined = old != NULL && old->confined;
     if (old != NULL && keep_password) {
         memcpy(o.salt, old->salt, sizeof(o.salt));
         memcpy(o.hash, old->hash, sizeof(o.hash));

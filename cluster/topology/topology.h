@@ -34,6 +34,8 @@ struct topo_user {
      * off, nopass and the passwords. The rest is RESP's. */
     struct slice rules;
     struct slice verifiers; /* SCRAM's, the newest first: topo_verifier_next */
+    /* It came by RabbitMQ's API or definitions, and has only what it is given in Redis and Kafka. */
+    bool confined;
 };
 
 struct topo_verifier {
@@ -216,6 +218,7 @@ struct topology {
     int64_t next_producer_id;
     uint32_t next_node_id;
     bool had_streams; /* false: there is no stream queue; not stored */
+    bool had_confined; /* false: there is no confined user; not stored */
     /* persistent maps; use the finders below */
     /* total_partitions records by index, replaced in chunks of eight; NULL before the first placement. Lock-free: topo_partition_at is two loads. */
     struct topo_partition_table *partitions;

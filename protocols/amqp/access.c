@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/stream_queue.h"
+#include "protocols/amqp/plugins.h"
 #include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
 
@@ -88,7 +89,7 @@ bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const st
     struct access_question q = {.kind = RULE_TOPIC, .operations = operation, .host = s->host, .by_queue = true};
 
     q.name = topo_stream_topic_name(queue->vhost, queue->name, name);
-    if (v->rules.count == 0 || s->all_rights ||
+    if ((v->rules.count == 0 && !v->had_confined) || s->all_rights ||
         access_decide(access_cache_get(&s->aw->rights, v, s->user), v, &q).allowed)
         return true;
     audit_refusal(s->conn, s->user, &q);
@@ -158,6 +159,13 @@ static bool copies_allowed(struct amqp_session *s, struct access_question *q, st
     return true;
 }
 
+static bool routes_by_topic(const struct topo_exchange *x)
+{
+    enum topo_exchange_type type = x->type;
+
+    return (type != TOPO_DELAYED || amqp_delayed_type(x->args, &type)) && type == TOPO_TOPIC;
+}
+
 bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
                           struct slice routing_key, struct slice headers)
 {
@@ -168,7 +176,7 @@ bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struc
                                 .vhost = s->vhost, .exchange = exchange};
     char text[AMQP_RS_MAX];
 
-    if (x == NULL || x->type != TOPO_TOPIC ||
+    if (x == NULL || !routes_by_topic(x) ||
         (ask(s, &q) && copies_allowed(s, &q, headers, "CC") && copies_allowed(s, &q, headers, "BCC")))
         return true;
     amqp_fail(ch, AMQP_ACCESS_REFUSED, "%s access to topic '%.*s' in %s refused for user '%.*s'", words[p],

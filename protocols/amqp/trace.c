@@ -3,6 +3,7 @@
 
 #include "base/diag.h"
 #include "base/mem.h"
+#include "protocols/amqp/stream_private.h"
 
 #define WAITING_MAX (32u << 20) /* bytes a worker */
 #define QUEUE_NAMES_MAX 4096    /* bytes of routed_queues: the headers have to fit into a frame */
@@ -131,6 +132,21 @@ static struct amqp_tracer *tracer_of(struct amqp_worker *aw)
     return t;
 }
 
+/* Anybody may bind the firehose to an exchange that leads to a stream, so copies count as letters. */
+static bool keeps_a_target(struct amqp_session *s, struct amqp_route *r)
+{
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0; i < r->count; i++) {
+        const struct amqp_target *t = &r->targets[i];
+
+        if (!t->stream || stream_letters_allowed(s->aw, topo_queue_by_id(amqp_session_view(s), t->queue_id)))
+            r->targets[kept++] = *t;
+    }
+    r->count = kept;
+    return kept != 0;
+}
+
 static void trace(struct amqp_channel *ch, const char *verb, struct slice name, const struct traced *m)
 {
     struct amqp_session *s = ch->session;
@@ -154,7 +170,7 @@ static void trace(struct amqp_channel *ch, const char *verb, struct slice name, 
     put_headers(&headers, ch, m);
     to.routing_key = buf_slice(&bytes);
     p.headers = buf_slice(&headers);
-    if (amqp_route_message(amqp_session_view(s), &to, &route) == 0 && route->count != 0) {
+    if (amqp_route_message(amqp_session_view(s), &to, &route) == 0 && keeps_a_target(s, route)) {
         struct amqp_trace *t = mem_zalloc(sizeof(*t));
 
         t->route = route;

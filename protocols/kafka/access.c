@@ -40,10 +40,12 @@ static const struct access_rights *rights_of(struct kafka_session *s)
                             user.len == 0 ? ACCESS_NOBODY_OF_KAFKA : user);
 }
 
-/* Without rules only the audit topic, those of stream queues and changes of the cluster are not open to all. */
+/* Without rules only the audit topic, those of stream queues and changes of the cluster are not open to all;
+ * but nothing is to a confined user. */
 static bool is_open(const struct topology *v, enum rule_kind kind, struct slice name)
 {
-    return v->rules.count == 0 && !v->had_streams && kind != RULE_CLUSTER && !slice_eq(name, AUDIT_TOPIC);
+    return v->rules.count == 0 && !v->had_streams && !v->had_confined && kind != RULE_CLUSTER &&
+           !slice_eq(name, AUDIT_TOPIC);
 }
 
 static struct access_question question(const struct kafka_session *s, uint8_t host[16], enum rule_kind kind,

@@ -65,6 +65,8 @@ bool acl_rules_of(struct acl_rules *r, const struct topology *v, struct slice na
 
     if (u != NULL && u->rules.len != 0)
         acl_rules_read(r, u->rules);
+    else if (u != NULL && u->confined && !is_default)
+        acl_rules_read(r, SLICE_LIT(ACL_OF_CONFINED));
     else if (u != NULL || is_default)
         acl_rules_read(r, slice_str(is_default ? ACL_OF_DEFAULT : ACL_OF_OTHERS));
     else

@@ -36,6 +36,8 @@ enum { ACL_TEXT_MAX = 256 << 10 };
 /* Of users that have no rules: the user "default", and those of gomsgctl. */
 #define ACL_OF_DEFAULT "on nopass sanitize-payload ~* &* +@all"
 #define ACL_OF_OTHERS "on sanitize-payload ~* &* +@all"
+/* Of a confined one. GOMSG carries the verbs of gomsgctl, which go by the user's tags. */
+#define ACL_OF_CONFINED "on sanitize-payload resetchannels -@all +gomsg"
 
 void acl_rules_init(struct acl_rules *r); /* a new user: off, and may do nothing */
 void acl_rules_fini(struct acl_rules *r);

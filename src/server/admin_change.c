@@ -356,7 +356,7 @@ static json_t *switch_user(struct server *s, struct slice name, const char *rule
     struct acl_rules r;
 
     if (u != NULL) {
-        acl_rules_read(&r, u->rules.len != 0 ? u->rules : SLICE_LIT(ACL_OF_OTHERS));
+        acl_rules_read(&r, u->rules.len != 0 ? u->rules : slice_str(u->confined ? ACL_OF_CONFINED : ACL_OF_OTHERS));
         (void)acl_rules_change(&r, slice_str(rule));
         acl_rules_write(&r, &text);
         topo_cmd_user_rules(&p.command, name, u->rules, buf_slice(&text), true);

@@ -12,18 +12,21 @@ import sys
 from pathlib import Path
 from urllib.parse import quote
 
+from access_test import refusal, write
+from access_wire import Client
 from amqp_cluster import amqp, formed, roles
 from audit_test import events, with_file
 from ctl_test import ctl
 from node import Node, eventually, run_tests
 from secure import Authority, secure_node
-from wire import Amqp, AmqpClosed
+from wire import Amqp, AmqpClosed, Resp
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat-tests", "lib"))
 from management import Api
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 MESSAGE = {"routing_key": "q", "properties": {}, "payload": "m", "payload_encoding": "string"}
+STREAM = {"durable": True, "arguments": {"x-queue-type": "stream"}}
 
 
 def user(node, name, tags):
@@ -102,6 +105,82 @@ def nobody_gains_rights():
         maker.get("/whoami", 401)
         late.sendall(b'{"value":1}')
         assert late.recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 401"
+
+
+def an_imported_user_has_only_what_the_file_gave():
+    def redis(name, *command):
+        r = Resp(node.ports["resp"])
+        r.call("AUTH", name, "word")
+        return refusal(r.call, *command)
+
+    def kafka(name):
+        return write(Client(node, name, "word"), "orders")
+
+    with Node().start() as node:
+        root = user(node, "root", "administrator")
+        Client(node).create_topic("orders", 1)
+        ctl(node, "user", "add", "old", "word")
+        users = [{"name": name, "password": "word", "tags": "management"} for name in ("ada", "old")]
+        root("POST", "/definitions", {"users": users, "permissions": [{"user": "ada", "vhost": "/", **ALL}]})
+        assert redis("old", "SET", "k", "v") is None and kafka("old") == 0
+        assert "NOPERM" in redis("ada", "GET", "k") and kafka("ada") == 29
+        ada = Api(node.ports["http"], "ada", "word")
+        ada("PUT", "/queues/%2F/orders", STREAM, 401)
+        ada("PUT", "/queues/%2F/own", STREAM, 201)
+        assert ada.publish("%2F", "amq.default", "own", "m")
+        for verb in (("password", "ada", "word"), ("disable", "ada"), ("enable", "ada")):
+            ctl(node, "user", *verb)
+        node.kill()
+        node.start()
+        assert "NOPERM" in redis("ada", "FLUSHALL") and kafka("ada") == 29
+        ctl(node, "user", "tags", "ada", "kafka")
+        ctl(node, "acl", "add", "ada", "run", "command:@all")
+        ctl(node, "acl", "add", "ada", "all", "key:k*")
+        assert redis("ada", "GET", "k") is None and "NOPERM" in redis("ada", "GET", "x") and kafka("ada") == 0
+        root.connection.close()
+        root("PUT", "/users/boss", {"password": "word", "tags": "administrator"})
+        where = "-s", f"127.0.0.1:{node.ports['resp']}", "-u", "boss"
+        ctl(None, *where, "user", "add", "new", "word", env=dict(os.environ, GOMSG_PASSWORD="word"))
+        for name in ("default", "ANONYMOUS"):
+            root("PUT", "/users/" + name, {"password": "word", "tags": ""}, 400)
+
+
+def no_plugin_leads_around_a_rule():
+    with Node().start() as node:
+        root, ada = user(node, "root", "administrator"), user(node, "ada", "management")
+        root("PUT", "/exchanges/%2F/later", {"type": "x-delayed-message", "arguments": {"x-delayed-type": "topic"}})
+        root("PUT", "/topic-permissions/%2F/ada", {"exchange": "later", "write": "^mine$", "read": "^mine$"})
+        ada.publish("%2F", "later", "mine", "m")
+        ada("POST", "/exchanges/%2F/later/publish", MESSAGE, 401)
+        for name in ("closed", "open"):
+            root("PUT", "/queues/%2F/" + name, STREAM)
+            root("POST", "/bindings/%2F/e/amq.fanout/q/" + name, {})
+        ctl(node, "acl", "add", "root", "all", "topic:closed")
+        root("PUT", "/vhosts/%2F", {"tracing": True})
+        ada("POST", "/bindings/%2F/e/amq.rabbitmq.trace/e/amq.fanout", {"routing_key": "publish.amq.direct"})
+        ada.publish("%2F", "amq.direct", "k", "m")
+        eventually(lambda: root.get("/queues/%2F/open")["messages"] == 1)
+        root.publish("%2F", "amq.default", "closed", "m")
+        assert root.get("/queues/%2F/closed")["messages"] == 1
+
+
+def costly_and_unreadable_input_is_refused():
+    with Node().start() as node:
+        api = user(node, "root", "administrator")
+        assert "u0000" in api("PUT", "/policies/%2F/p", {"pattern": "a\0", "definition": {"expires": 1}}, 400)["reason"]
+        api("PUT", "/vhosts/v", {"description": "\0", "protected_from_deletion": True}, 400)
+        assert "too many" in api("POST", "/exchanges/%2F//publish", {**MESSAGE, "a": [{}] * 100_000}, 400)["reason"]
+        api.publish("%2F", "amq.default", "q", '"{},' * 100_000)
+        names = [{"name": "a" * 250 + str(i)} for i in range(500)]
+        api("POST", "/definitions/%2F", {"exchanges": names})
+        api.get("/exchanges?page=1&use_regex=true&name=" + quote("a{0,250}\\w\\s"), 400)  # all names together
+        api("PUT", "/queues/%2F/" + "a" * 250, {})
+        costly = ".{0,40}.{0,40}.{0,40}[^a]"  # within PCRE's own limit at each byte
+        api.get("/queues?page=1&use_regex=true&name=" + quote(costly), 400)
+        policies = [{"name": f"p{i}", "pattern": costly, "definition": {"max-length": 1}} for i in range(30)]
+        api("POST", "/definitions/%2F", {"policies": policies})
+        api("PUT", "/operator-policies/%2F/o", {"pattern": "a", "definition": {"max-length": 2}})
+        assert api.get("/queues")[0]["operator_policy"] == "o" and "policies are passed over" in node.log()
 
 
 def bad_requests_get_clear_answers():
@@ -332,6 +411,9 @@ if __name__ == "__main__":
         [
             rules_and_the_audit_stream_hold_as_on_amqp,
             nobody_gains_rights,
+            an_imported_user_has_only_what_the_file_gave,
+            no_plugin_leads_around_a_rule,
+            costly_and_unreadable_input_is_refused,
             bad_requests_get_clear_answers,
             a_slow_reader_holds_nobody_up,
             a_node_stops_while_requests_are_served_and_wait,

@@ -4,7 +4,9 @@
 #include "base/budget.h"
 #include "server/api/request.h"
 
-enum { WORDS_MAX = 8, BODY_MAX = 1 << 20, LONG_BODY_MAX = 32 << 20, PARSED_A_BYTE = 8 };
+enum { WORDS_MAX = 8, BODY_MAX = 1 << 20, LONG_BODY_MAX = 32 << 20, PARSED_A_BYTE = 4 };
+/* Of values in memory, without their texts: in any body, and in definitions. */
+enum { VALUES_MAX = 16 << 20, DEFINED_VALUES_MAX = 768 << 20 };
 
 /* OBSERVER is MANAGEMENT, but monitoring does in the place of being let into the vhost. */
 enum who { ANYBODY, MANAGEMENT, OBSERVER, POLICYMAKER, MONITORING, ADMINISTRATOR };
@@ -266,9 +268,32 @@ static struct slice uploaded(const struct http_call *call)
     return next == NULL ? body : slice_of(part, (size_t)(next - part));
 }
 
-static bool read_body(struct api_request *r, struct slice text)
+/* About what jansson allocates for them: the three bytes of "{}," become some two hundred. */
+static size_t size_of_values(struct slice text)
 {
-    if (text.len > BUDGET_LARGE && !budget_claim(text.len * PARSED_A_BYTE))
+    bool quoted = false;
+    size_t size = 0;
+
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+
+        if (c == '"')
+            quoted = !quoted;
+        else if (quoted)
+            i += c == '\\';
+        else
+            size += c == '{' ? 208 : c == '[' ? 112 : c == ',' || c == ':' ? 64 : 0;
+    }
+    return size;
+}
+
+static bool read_body(struct api_request *r, struct slice text, bool of_definitions)
+{
+    size_t values = size_of_values(text), size = values + text.len * PARSED_A_BYTE;
+
+    if (values > (of_definitions ? DEFINED_VALUES_MAX : VALUES_MAX))
+        return api_bad(r, "the body has too many values");
+    if (size > BUDGET_LARGE && !budget_claim(size))
         return api_fail(r, 503, "service_unavailable", "there is no memory for the request now");
     r->body =
         text.len == 0 ? json_object() : json_loadb((const char *)text.data, text.len, JSON_ALLOW_NUL, NULL);
@@ -291,7 +316,8 @@ static void serve(struct api_request *r, const struct admitted *a)
         r->rights = access_rights_new(api_pin(r), r->user);
         api_unpin(r);
     }
-    if (may_enter(r, a->route->who) && read_body(r, r->call->body.len == 0 ? SLICE_NONE : uploaded(r->call)))
+    if (may_enter(r, a->route->who) && read_body(r, r->call->body.len == 0 ? SLICE_NONE : uploaded(r->call),
+                                                 a->route->handler == api_definitions_post))
         a->route->handler(r);
 }
 
@@ -314,7 +340,7 @@ json_t *api_run_verb(struct server *s, void (*handler)(struct api_request *r), s
 
     if (!may_enter(&r, ADMINISTRATOR))
         buf_put_str(why, "no such virtual host");
-    else if (read_body(&r, body))
+    else if (read_body(&r, body, true))
         handler(&r);
     if (!api_has_failed(&r))
         text = api_text(buf_slice(&call.out));

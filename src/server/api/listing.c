@@ -5,7 +5,7 @@
 
 #include "cluster/topology/pattern.h"
 
-enum { PAGE_SIZE_DEFAULT = 100, PAGE_SIZE_MAX = 500, COLUMNS_MAX = 2048 };
+enum { PAGE_SIZE_DEFAULT = 100, PAGE_SIZE_MAX = 500, COLUMNS_MAX = 2048, STEPS_MAX = 30000000 };
 
 /* Takes what stands before the separator off the text. */
 static struct slice cut(struct slice *text, uint8_t separator)
@@ -141,8 +141,8 @@ static bool name_fits(struct listing *l, struct slice name)
         return holds(name, l->name);
     if (api_has_failed(l->request))
         return false;
-    result = pattern_match(l->pattern, name);
-    if (result == PATTERN_GAVE_UP)
+    result = pattern_match_counted(l->pattern, name, &l->steps);
+    if (result == PATTERN_GAVE_UP || l->steps > STEPS_MAX)
         api_bad(l->request, "the regular expression takes too long");
     return result == PATTERN_MATCHES;
 }

@@ -34,6 +34,7 @@ struct listing {
     void *arg;
     struct slice sort, name;
     struct pattern *pattern; /* owned */
+    uint64_t steps;          /* that the pattern took */
     json_t *scratch;         /* owned; the row from which a key is taken */
     int64_t page, page_size; /* 0: all at once */
     struct listing_entry *entries;

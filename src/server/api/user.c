@@ -205,17 +205,30 @@ static bool put_verifiers(struct api_request *r, const struct topo_user *u, stru
     return api_propose(r, &command);
 }
 
+/* These names have the rights of clients that do not log in, which cannot be confined. */
+static bool may_be_made(struct api_request *r, const struct topo_user *u)
+{
+    bool is_nobody = slice_eq(u->name, ACCESS_NOBODY_OF_REDIS) || slice_eq(u->name, ACCESS_NOBODY_OF_KAFKA);
+
+    return !is_nobody || !has_hash(u) || api_user_exists(r, u->name) ||
+           api_bad(r,
+                   "the user '%.*s' would have the rights of Redis or Kafka clients that do not log in: "
+                   "rename it, or make it first by gomsgctl user add",
+                   SHOWN(u->name));
+}
+
 bool api_put_user(struct api_request *r, struct slice name, const json_t *definition)
 {
     const json_t *limits = json_object_get(definition, "limits");
-    struct topo_user u = {.name = name};
+    struct topo_user u = {.name = name, .confined = true};
     struct slice password = SLICE_NONE;
     struct buf tags = {0}, command = {0};
     bool good;
 
     if (name.len == 0 || name.len > 255 || memchr(name.data, 0, name.len) != NULL)
         return api_bad(r, "a user's name has 1 to 255 bytes, none of them NUL");
-    good = read_tags(r, definition, &tags) && read_password(r, definition, &u, &password);
+    good =
+        read_tags(r, definition, &tags) && read_password(r, definition, &u, &password) && may_be_made(r, &u);
     if (good) {
         u.tags = buf_slice(&tags);
         topo_cmd_user_put(&command, &u);

@@ -46,6 +46,7 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_VHOST_TRACE: topo_cmd_vhost_trace(b, slash, true); break;
     case TOPO_CMD_VHOST_DELETE: topo_cmd_vhost_delete(b, slash); break;
     case TOPO_CMD_USER_PUT: topo_cmd_user_put(b, &user); break;
+    case TOPO_CMD_USER_PUT_CONFINED: topo_cmd_user_put(b, &(struct topo_user){.name = s, .confined = true}); break;
     case TOPO_CMD_USER_DELETE: topo_cmd_user_delete(b, SLICE_LIT("guest")); break;
     case TOPO_CMD_USER_RULES: topo_cmd_user_rules(b, SLICE_LIT("guest"), SLICE_NONE, SLICE_LIT("on ~* &* +@all"), true); break;
     case TOPO_CMD_USER_VERIFIERS: topo_cmd_user_verifiers(b, SLICE_LIT("guest"), SLICE_LIT("\1\1a\1b")); break;
@@ -174,6 +175,7 @@ static const struct {
     {TOPO_CMD_VHOST_DELETE, 0xdf177741},
     {TOPO_CMD_VHOST_TRACE, 0xc57d5d9f},
     {TOPO_CMD_USER_PUT, 0x60c78b09},
+    {TOPO_CMD_USER_PUT_CONFINED, 0xa7ed4d48},
     {TOPO_CMD_USER_DELETE, 0xf238604b},
     {TOPO_CMD_USER_RULES, 0xf86e73cc},
     {TOPO_CMD_USER_VERIFIERS, 0x902f8c21},
