@@ -193,8 +193,11 @@ Test(state, a_snapshot_brings_back_the_same_bytes, .init = setup, .fini = teardo
     cr_assert_eq(apply(), 0);
     topo_cmd_node_register(&b, 0, (const uint8_t *)"fedcba9876543210", slice_str("n"), true);
     cr_assert_eq(apply(), 0);
+    topo_cmd_user_put(&b, &(struct topo_user){.name = slice_str("ada"), .confined = true});
+    cr_assert_eq(apply(), 0);
     topo_state_encode(&s.v, &one);
     cr_assert_eq(topo_state_decode(&copy, buf_slice(&one)), 0);
+    cr_assert(copy.v.had_confined && topo_user_find(&copy.v, slice_str("ada"))->confined);
     topo_state_encode(&copy.v, &two);
     cr_assert(slice_eq(buf_slice(&one), buf_slice(&two)));
     topo_state_free(&copy);
