@@ -359,9 +359,13 @@ static struct access_verdict decide(const struct access_rights *r, const struct 
 static bool queue_allows(const struct access_rights *r, const struct topo_queue *queue, uint32_t operation,
                          const uint8_t *host)
 {
-    struct access_question entry = {.kind = RULE_VHOST, .operations = MAY_USE, .name = queue->vhost, .host = host};
-    struct access_question q = {
-        .kind = RULE_QUEUE, .operations = operation, .name = queue->name, .vhost = queue->vhost, .host = host};
+    struct access_question entry = {
+        .kind = RULE_VHOST, .operations = MAY_USE, .name = queue->vhost, .host = host};
+    struct access_question q = {.kind = RULE_QUEUE,
+                                .operations = operation,
+                                .name = queue->name,
+                                .vhost = queue->vhost,
+                                .host = host};
 
     return decide(r, NULL, &entry).allowed && decide(r, NULL, &q).allowed;
 }
@@ -382,7 +386,8 @@ static bool stream_queue_allows(const struct access_rights *r, const struct topo
                queue_allows(r, queue, MAY_CONFIGURE, q->host);
     return (!(q->operations & MAY_READ) || queue_allows(r, queue, MAY_READ, q->host)) &&
            (!(q->operations & MAY_WRITE) || queue_allows(r, queue, MAY_WRITE, q->host)) &&
-           (!(q->operations & ~(looking | MAY_READ | MAY_WRITE)) || queue_allows(r, queue, MAY_CONFIGURE, q->host));
+           (!(q->operations & ~(looking | MAY_READ | MAY_WRITE)) ||
+            queue_allows(r, queue, MAY_CONFIGURE, q->host));
 }
 
 struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,

@@ -84,7 +84,8 @@ static void remove_bindings_to(struct topo_state *s, enum topo_binding_kind kind
 
 static void remove_exchange(struct topo_state *s, const struct topo_exchange *x)
 {
-    const struct topo_queue *hidden = x->type == TOPO_DELAYED ? topo_delays_of(&s->v, x) : topo_history_of(&s->v, x);
+    const struct topo_queue *hidden =
+        x->type == TOPO_DELAYED ? topo_delays_of(&s->v, x) : topo_history_of(&s->v, x);
     struct gather g = {0};
     struct buf b = {0};
     uint8_t id[8];
@@ -406,7 +407,8 @@ static void add_hidden_queue(struct topo_state *s, const struct topo_exchange *x
     struct topo_queue q = {.id = s->v.next_id++,
                            .vhost_id = x->vhost_id,
                            .vhost = SLICE_LIT(""),
-                           .name = (x->type == TOPO_DELAYED ? topo_delays_name : topo_history_name)(text, x->id),
+                           .name =
+                               (x->type == TOPO_DELAYED ? topo_delays_name : topo_history_name)(text, x->id),
                            .durable = x->durable,
                            .args = x->args};
 

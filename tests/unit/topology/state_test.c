@@ -193,6 +193,7 @@ Test(state, a_snapshot_brings_back_the_same_bytes, .init = setup, .fini = teardo
     cr_assert_eq(apply(), 0);
     topo_cmd_node_register(&b, 0, (const uint8_t *)"fedcba9876543210", slice_str("n"), true);
     cr_assert_eq(apply(), 0);
+    s.v.level = 3;
     topo_cmd_user_put(&b, &(struct topo_user){.name = slice_str("ada"), .confined = true});
     cr_assert_eq(apply(), 0);
     topo_state_encode(&s.v, &one);
