@@ -136,12 +136,15 @@ static bool count(const struct queue_message_view *m, void *seen)
 static void check(struct run *r, struct letters_model *m)
 {
     static uint8_t seen[MESSAGES_MAX];
+    struct queue_info info;
     struct log_span cold;
 
     for (unsigned i = 0; queue_ready(source) != 0 || queue_has_letters(source); i++) {
         if (i == MESSAGES_MAX)
             violation(r, "letters: some never leave");
         do_tick(m, 40000);
+        queue_info(source, &info); /* expiry may have met damage */
+        must(r, info.failed);
         do_route(r, m);
         do_carry(r, m, 1 << 20, true);
     }
