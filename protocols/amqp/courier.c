@@ -236,6 +236,7 @@ static void send_parcel(struct log_commit *commit, int err)
     const struct topology *v = topology_view(f->o.topology);
     const struct topo_queue *q = topo_queue_by_id(v, e->target);
 
+    io_timer_stop(c->worker, &e->timer);
     if (err != 0) {
         parcel_ended(e, err, 0);
     } else if (q == NULL) { /* deleted; or the last leader's view was ahead of this one */
@@ -257,6 +258,24 @@ static void send_parcel(struct log_commit *commit, int err)
         io_timer_init(&e->timer, watch_leader);
         io_timer_start(c->worker, &e->timer, WATCH_MS, WATCH_MS);
     }
+}
+
+/* Followers let go of a deleted queue's log, so nothing is committed there any more. Nor need it be: the
+ * queue gets no next leader. */
+static bool source_is_deleted(const struct errand *e)
+{
+    return topo_queue_by_id(topology_view(e->courier->front->o.topology), e->source) == NULL;
+}
+
+static void watch_source(struct worker *w, struct io_timer *t)
+{
+    struct errand *e = CONTAINER_OF(t, struct errand, timer);
+
+    (void)w;
+    if (!source_is_deleted(e))
+        return;
+    log_commit_cancel(&e->commit);
+    send_parcel(&e->commit, 0);
 }
 
 /* ---- steps; each leaves the partition ---- */
@@ -282,7 +301,7 @@ static void step_lane(struct errand *e, struct queue *q, struct partition_guard 
     err = queue_parcel_read(q, e->target, &p);
     queue_info(q, &info);
     log_commit_init(&e->commit, c->worker, send_parcel);
-    if (err == 0 && info.durable)
+    if (err == 0 && info.durable && !source_is_deleted(e))
         log_commit_add(&e->commit, queue_log(q), p.end);
     left = partition_leave(g);
     if (err == ERR_NOT_FOUND) {
@@ -296,8 +315,12 @@ static void step_lane(struct errand *e, struct queue *q, struct partition_guard 
     } else {
         e->carried = e->request.len;
         c->carried += e->carried;
-        if (log_commit_arm(&e->commit))
+        if (log_commit_arm(&e->commit)) {
             send_parcel(&e->commit, 0);
+        } else if (c->front->o.bus != NULL) {
+            io_timer_init(&e->timer, watch_source);
+            io_timer_start(c->worker, &e->timer, WATCH_MS, WATCH_MS);
+        }
     }
 }
 

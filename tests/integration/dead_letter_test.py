@@ -237,7 +237,7 @@ def through_a_gateway_returns_are_counted_and_refusals_go_on():
         assert not publish(c, range(3), "", mine)
         has_once(owner, sink, range(3))
 
-        # The deletion does not overtake rejections, though the client waits for nothing.
+        # The rejected outlive their queue, though its followers let go of it at once.
         doomed, hasty = queue_led_by(cluster, leader, "doomed"), amqp(gateway)
         hasty.declare(doomed, arguments=into(sink))
         assert not publish(hasty, range(2000), "", doomed)
