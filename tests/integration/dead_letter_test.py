@@ -202,9 +202,14 @@ def each_step_waits_for_its_commit(cluster):
     c.publish(source, b"0")
     c.publish("from memory", b"0")
     eventually(lambda: count(looks, "in memory") == count(looks, target) == 1)
+    deleted, deleter = queue_led_by(cluster, leader, "deleted"), amqp(leader)
+    looks.declare("heir", exclusive=True)
+    deleter.declare(deleted, arguments=into("heir", x_max_length=0))
     time.sleep(0.1)
     follower.pause()
     paused = time.monotonic()
+    deleter.publish(deleted, b"0")  # its intent is never committed, and need not be
+    deleter.method(1, 50, 40, b"\0\0" + shortstr(deleted) + b"\4")
     for _ in range(3):
         c.publish(source, b"0")
         c.publish("from memory", b"0")
@@ -215,6 +220,7 @@ def each_step_waits_for_its_commit(cluster):
     assert late or arrived[0] == 1, "sent before its intent was committed"
     assert late or arrived[1] < 4, "the next were sent before the target had committed"
     eventually(lambda: count(looks, "in memory") == count(looks, target) == 4)
+    eventually(lambda: count(looks, "heir") == 1)
 
 
 def through_a_gateway_returns_are_counted_and_refusals_go_on():
