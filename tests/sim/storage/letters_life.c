@@ -142,6 +142,7 @@ static void check(struct run *r, struct letters_model *m)
         if (i == MESSAGES_MAX)
             violation(r, "letters: some never leave");
         do_tick(m, 40000);
+        must(r, queue_failed(source)); /* expiry may have met damage */
         do_route(r, m);
         do_carry(r, m, 1 << 20, true);
     }
