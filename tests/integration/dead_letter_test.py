@@ -192,7 +192,8 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
 
 def each_step_waits_for_its_commit(cluster):
     """A paused follower holds up commits for a second at least, until it is fenced."""
-    leader, follower, _ = cluster.living()
+    leader = cluster.controller()  # so the pause holds up no change of the topology
+    follower = next(n for n in cluster.living() if n is not leader)
     source, target = queue_led_by(cluster, leader, "source"), queue_led_by(cluster, leader, "target")
     c, looks = amqp(leader), amqp(leader)
     looks.declare("in memory", exclusive=True)
