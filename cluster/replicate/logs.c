@@ -454,6 +454,20 @@ static void look_at_min_insync(struct rlog *l)
     watermark_update(l);
 }
 
+#define ENGINE_END_US 10000000
+
+/* The leader's engine deletes a queue's log itself, once its dead letters have left. */
+static bool engine_ends_it(struct rlog *l)
+{
+    uint64_t now = replication_now_us();
+
+    if (l->key.kind != LOG_QUEUE || l->part->role != PARTITION_LEADER || log_failed(l->log) != 0)
+        return false;
+    if (l->gone_us == 0)
+        l->gone_us = now;
+    return now - l->gone_us < ENGINE_END_US;
+}
+
 /* Looks at up to `max` slots of the table: logs whose object is gone from the topology are let go, and those the topology has come to name are opened. */
 void rlogs_sweep(struct replication *r, unsigned max)
 {
@@ -468,7 +482,7 @@ void rlogs_sweep(struct replication *r, unsigned max)
                 continue;
             dir = dir_of(r, &l->key);
             if (dir == NULL) {
-                if (l->log != NULL)
+                if (l->log != NULL && !engine_ends_it(l))
                     rlog_drop(l, true);
             } else if (l->log == NULL && rlog_open(l) == 0) {
                 rlog_flag(l);

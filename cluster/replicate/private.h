@@ -194,6 +194,7 @@ struct rlog {
     bool follow_durable;  /* its checkpoint is to be synced, so that its start can follow the leader's */
     bool looked;          /* what it held when this node began to follow it was seen to */
     uint64_t retry_us;    /* an append failed, or a checkpoint waits for a sync: not before */
+    uint64_t gone_us; /* since when the topology is known to have its queue no more; 0 */
 };
 
 /* ---- peers -------------------------------------------------------------------------------------------------------------------- */
