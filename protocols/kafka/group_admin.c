@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "stream/group_consumer.h"
+#include "stream/txn_offsets.h"
 
 /* ---- DescribeGroups ----------------------------------------------------------------------------------- */
 
@@ -195,6 +196,7 @@ static int16_t delete_group(struct kafka_session *s, struct partition_guard *g, 
         return KAFKA_ERR_NON_EMPTY_GROUP;
     group_remove(&s->front->parts[partition].groups, group);
     group_erase(&g->kv, id);
+    txn_offsets_outdate_all(&g->kv, id);
     return 0;
 }
 

@@ -43,14 +43,18 @@ bool kafka_offset_read(struct kafka_session *s, const struct kafka_walk *w, int6
 static void store_offsets(struct kafka_session *s, const struct kafka_request *rq, struct partition_guard *g,
                           struct slice group)
 {
+    bool contested = txn_offsets_any(&g->kv, group);
     struct kafka_walk w;
 
     kafka_walk_request(&w, rq, kafka_view(s), NULL);
     while (kafka_walk_next(&w)) {
         struct group_offset o;
 
-        if (kafka_offset_read(s, &w, g->kv.now_ms, &o))
-            group_offset_put(&g->kv, group, w.topic->name, (uint32_t)w.index, &o);
+        if (!kafka_offset_read(s, &w, g->kv.now_ms, &o))
+            continue;
+        group_offset_put(&g->kv, group, w.topic->name, (uint32_t)w.index, &o);
+        if (contested)
+            txn_offsets_outdate(&g->kv, group, w.topic->name, (uint32_t)w.index);
     }
 }
 
@@ -377,8 +381,10 @@ static void delete_offsets(struct kafka_session *s, struct partition_guard *g, c
             code = kafka_refusal(s, RULE_TOPIC, MAY_READ, w.ref.name);
         if (w.first && code == 0 && kafka_group_subscribes(group, w.ref.name))
             code = KAFKA_ERR_GROUP_SUBSCRIBED_TO_TOPIC;
-        if (code == 0)
+        if (code == 0) {
             (void)group_offset_delete(&g->kv, id, w.ref.name, (uint32_t)w.index);
+            txn_offsets_outdate(&g->kv, id, w.ref.name, (uint32_t)w.index);
+        }
         kout_i32(o, "PartitionIndex", w.index);
         kout_i16(o, "ErrorCode", code);
     }

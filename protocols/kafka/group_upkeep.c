@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "stream/txn_offsets.h"
 
 struct sweep {
     struct kafka_front *f;
@@ -56,7 +57,7 @@ static void sweep_group(struct group *g, void *arg)
     group_offset_each(x->kv, id, judge_offset, x);
     topology_unpin(x->f->options.topology);
     /* One that never had offsets stays as long as those would; one that was never joined is not stored. */
-    if (g->state == GROUP_EMPTY && list_empty(&g->pending) && x->kept == 0 &&
+    if (g->state == GROUP_EMPTY && list_empty(&g->pending) && x->kept == 0 && !txn_offsets_any(x->kv, id) &&
         (x->doomed.len != 0 || g->empty_since_ms <= x->expired_ms)) {
         group_erase(x->kv, id);
         group_remove(&x->part->groups, g);

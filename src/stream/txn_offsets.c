@@ -31,25 +31,40 @@ static int64_t number_at(struct kv_ctx *c, struct slice key, struct slice field)
     return kv_hash_get(c, key, field, &value) == 0 && value.len == 8 ? (int64_t)be64_get(value.data) : 0;
 }
 
-static void set_number(struct kv_ctx *c, struct slice key, struct slice field, int64_t n)
-{
-    uint8_t value[8];
-    uint64_t changed;
+enum claim_change {
+    CLAIM_MADE,    /* it is the last now */
+    CLAIM_DROPPED, /* by an abort */
+    CLAIM_MET,     /* by a commit, which outdates those in front of it */
+};
 
-    be64_put(value, (uint64_t)n);
-    if (n > 0)
-        (void)kv_hash_set(c, key, (struct slice[]){field, slice_of(value, sizeof(value))}, 1, &changed);
+/* Returns whether the producer had a claim to this offset. */
+static bool change_claim(struct kv_ctx *c, struct slice group, struct slice field, int64_t producer_id,
+                         enum claim_change change)
+{
+    struct buf b = {0}, claims = {0};
+    struct slice key = key_of(&b, UNSTABLE, -1, group), was = SLICE_NONE;
+    uint64_t changed;
+    bool had = false;
+
+    (void)kv_hash_get(c, key, field, &was);
+    for (size_t at = 0; at + 8 <= was.len; at += 8) {
+        if ((int64_t)be64_get(was.data + at) != producer_id) {
+            buf_put(&claims, was.data + at, 8);
+            continue;
+        }
+        had = true;
+        if (change == CLAIM_MET)
+            buf_clear(&claims);
+    }
+    if (change == CLAIM_MADE)
+        buf_put_be64(&claims, (uint64_t)producer_id);
+    if (claims.len != 0)
+        (void)kv_hash_set(c, key, (struct slice[]){field, buf_slice(&claims)}, 1, &changed);
     else
         (void)kv_hash_del(c, key, &field, 1, &changed);
-}
-
-static void count_unstable(struct kv_ctx *c, struct slice group, struct slice field, int by)
-{
-    struct buf b = {0};
-    struct slice key = key_of(&b, UNSTABLE, -1, group);
-
-    set_number(c, key, field, number_at(c, key, field) + by);
     buf_fini(&b);
+    buf_fini(&claims);
+    return had;
 }
 
 static int64_t last_decision(struct kv_ctx *c, struct slice group, int64_t producer_id)
@@ -70,13 +85,12 @@ void txn_offsets_put(struct kv_ctx *c, struct slice group, int64_t producer_id, 
                      uint32_t index, const struct group_offset *o)
 {
     struct buf key = {0}, field = {0}, value = {0};
-    uint64_t added = 0;
+    uint64_t added;
 
     group_offset_encode(o, &value);
     (void)kv_hash_set(c, key_of(&key, OFFSETS, producer_id, group),
                       (struct slice[]){field_of(&field, topic, index), buf_slice(&value)}, 1, &added);
-    if (added != 0)
-        count_unstable(c, group, buf_slice(&field), 1);
+    (void)change_claim(c, group, buf_slice(&field), producer_id, CLAIM_MADE);
     buf_fini(&key);
     buf_fini(&field);
     buf_fini(&value);
@@ -85,11 +99,40 @@ void txn_offsets_put(struct kv_ctx *c, struct slice group, int64_t producer_id, 
 bool txn_offsets_unstable(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t index)
 {
     struct buf key = {0}, field = {0};
-    bool unstable = number_at(c, key_of(&key, UNSTABLE, -1, group), field_of(&field, topic, index)) > 0;
+    struct slice claims;
+    int err = kv_hash_get(c, key_of(&key, UNSTABLE, -1, group), field_of(&field, topic, index), &claims);
 
     buf_fini(&key);
     buf_fini(&field);
-    return unstable;
+    return err == 0;
+}
+
+bool txn_offsets_any(struct kv_ctx *c, struct slice group)
+{
+    struct buf key = {0};
+    bool any = kv_key_type(c, key_of(&key, UNSTABLE, -1, group)) == KV_HASH;
+
+    buf_fini(&key);
+    return any;
+}
+
+void txn_offsets_outdate(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t index)
+{
+    struct buf key = {0}, b = {0};
+    struct slice field = field_of(&b, topic, index);
+    uint64_t removed;
+
+    (void)kv_hash_del(c, key_of(&key, UNSTABLE, -1, group), &field, 1, &removed);
+    buf_fini(&key);
+    buf_fini(&b);
+}
+
+void txn_offsets_outdate_all(struct kv_ctx *c, struct slice group)
+{
+    struct buf key = {0};
+
+    (void)kv_key_del(c, key_of(&key, UNSTABLE, -1, group));
+    buf_fini(&key);
 }
 
 static void gather_offset(struct slice field, struct slice value, void *all)
@@ -102,10 +145,9 @@ static void commit_offset(struct kv_ctx *c, struct slice group, struct slice fie
 {
     struct slice topic = slice_of(field.data + 4, field.len - 4);
     uint32_t index = be32_get(field.data);
-    struct group_offset o, has;
+    struct group_offset o;
 
-    if (group_offset_decode(value, &o) &&
-        !(group_offset_get(c, group, topic, index, &has) && has.commit_ms > o.commit_ms))
+    if (group_offset_decode(value, &o))
         group_offset_put(c, group, topic, index, &o);
 }
 
@@ -113,17 +155,20 @@ void txn_offsets_end(struct kv_ctx *c, struct slice group, int64_t producer_id, 
                      bool commit)
 {
     struct buf key = {0}, all = {0};
+    uint8_t decided[8];
+    uint64_t added;
 
     if (decided_ms <= last_decision(c, group, producer_id))
         return;
-    set_number(c, key_of(&key, ENDED, producer_id, group), SLICE_LIT("d"), decided_ms);
+    be64_put(decided, (uint64_t)decided_ms);
+    (void)kv_hash_set(c, key_of(&key, ENDED, producer_id, group),
+                      (struct slice[]){SLICE_LIT("d"), slice_of(decided, sizeof(decided))}, 1, &added);
     (void)kv_hash_each(c, key_of(&key, OFFSETS, producer_id, group), gather_offset, &all);
     (void)kv_key_del(c, buf_slice(&key));
     for (struct reader r = reader_of(buf_slice(&all)); reader_left(&r) != 0;) {
         struct slice field = reader_lslice(&r), value = reader_lslice(&r);
 
-        count_unstable(c, group, field, -1);
-        if (commit)
+        if (change_claim(c, group, field, producer_id, commit ? CLAIM_MET : CLAIM_DROPPED) && commit)
             commit_offset(c, group, field, value);
     }
     buf_fini(&key);

@@ -2,8 +2,11 @@
  * the internal database of its partition, until the transaction's marker comes:
  *
  *   "txn-offsets:" be64 producer id, group   a hash: be32 index, topic -> an offset as in group_store.h
- *   "txn-unstable:" group                    a hash: be32 index, topic -> be64 how many producers have one
+ *   "txn-unstable:" group                    a hash: be32 index, topic -> n x be64 producer id: the claims
  *   "txn-ended:" be64 producer id, group     a hash: "d" -> be64 time of the last marker's decision
+ *
+ * Of two offsets the one that was written later counts, whichever is committed first. The claims keep
+ * that order; times could not, since the next coordinator has another clock.
  *
  * Markers and vouchers are those of stream.h. Under the partition's lock. */
 #ifndef GM_STREAM_TXN_OFFSETS_H
@@ -16,7 +19,11 @@ bool txn_offsets_vouched(struct kv_ctx *c, struct slice group, int64_t producer_
 void txn_offsets_put(struct kv_ctx *c, struct slice group, int64_t producer_id, struct slice topic,
                      uint32_t index, const struct group_offset *o);
 bool txn_offsets_unstable(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t index);
-/* They become the group's, unless it has newer ones, or are dropped. A repeat does nothing. */
+bool txn_offsets_any(struct kv_ctx *c, struct slice group); /* is unstable */
+/* The group's own offset was committed or deleted, or the group was: what waits will not count. */
+void txn_offsets_outdate(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t index);
+void txn_offsets_outdate_all(struct kv_ctx *c, struct slice group);
+/* They become the group's, unless they are outdated, or are dropped. A repeat does nothing. */
 void txn_offsets_end(struct kv_ctx *c, struct slice group, int64_t producer_id, int64_t decided_ms,
                      bool commit);
 /* Erases a part of the traces of markers that are older than that, as kv_scan. */

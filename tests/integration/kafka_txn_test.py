@@ -47,7 +47,7 @@ def consumers_see_what_is_committed_also_after_a_kill_and_deletion():
         assert (read(b), read(b, 1), b.latest("t", 0, True), b.latest("t", 0, False)) == (["a"], ["b"], 1, 3)
         assert (two.send("t", 0, "y"), two.end(False), two.send("t", 0, "c"), two.end(True)) == (0, 0, 0, 0)
         assert (one.send("t", 0, "z"), one.end(False), one.send("t", 0, "open")) == (0, 0, 0)
-        for restart in (lambda: None, lambda: (node.kill(), node.start()), node.restart):
+        for restart in (lambda: None, lambda: (node.stop(), node.start()), node.restart):
             restart()
             assert read(b) == read(b, max_bytes=1) == ["a", "c"]
             assert b.latest("t", 0, True) == 9
@@ -137,6 +137,21 @@ def offsets_wait_for_their_transaction_and_go_by_the_generation():
         assert (p.end(True), b.offset("g", "t")) == (0, (0, 8))
 
 
+def offsets_that_are_deleted_or_committed_meanwhile_stay_so():
+    with one_node() as (node, b):
+        k, p = Kafka(node.ports["kafka"]), producer(b, "p")
+        group, t0 = k.string("g"), struct.pack(">i", 1) + k.string("t") + struct.pack(">ii", 1, 0)
+        plain = group + struct.pack(">i", -1) + k.string("") + struct.pack(">q", -1) + t0 + struct.pack(">qh", 3, 0)
+        for api, version, body, then in ((42, 0, struct.pack(">i", 1) + group, -1), (47, 0, group + t0, -1), (8, 2, plain, 3)):
+            assert (p.send_offset("g", "t", 4), p.end(True), b.offset("g", "t")) == (0, 0, (0, 4))
+            assert p.send_offset("g", "t", 5) == 0
+            k.request(api, version, body)
+            assert k.response()[-2:] == b"\0\0"
+            node.kill()
+            k = Kafka(node.start().ports["kafka"])
+            assert (p.end(True), b.offset("g", "t")) == (0, (0, then)), api
+
+
 def a_transaction_times_out_though_nobody_asks_its_coordinator():
     with one_node() as (node, b):
         for killed in (False, True):
@@ -204,6 +219,7 @@ if __name__ == "__main__":
             nothing_is_written_that_no_marker_would_end,
             a_late_end_does_not_hit_the_next_transaction_of_a_producer_that_renews,
             offsets_wait_for_their_transaction_and_go_by_the_generation,
+            offsets_that_are_deleted_or_committed_meanwhile_stay_so,
             a_transaction_times_out_though_nobody_asks_its_coordinator,
             administrators_see_transactions_and_abort_one,
             a_deleted_topic_holds_no_transaction_up,

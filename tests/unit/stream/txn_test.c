@@ -124,9 +124,46 @@ Test(txn, a_late_marker_leaves_the_offsets_of_the_next_transaction_waiting)
     cr_assert_not(group_offset_get(&f.c, S("g"), S("t"), 0, &got));
 
     group_offset_put(&f.c, S("g"), S("t"), 0, &(struct group_offset){.offset = 9, .commit_ms = 2});
+    txn_offsets_outdate(&f.c, S("g"), S("t"), 0);
     txn_offsets_end(&f.c, S("g"), 3, 101, true);
     cr_assert_not(txn_offsets_unstable(&f.c, S("g"), S("t"), 0));
     cr_assert(group_offset_get(&f.c, S("g"), S("t"), 0, &got) && got.offset == 9, "the newer one stays");
     cr_assert_eq(txn_offsets_forget(&f.c, 0, 101), 0);
     cr_assert(!txn_offsets_vouched(&f.c, S("g"), 3, 0) && txn_offsets_vouched(&f.c, S("g"), 4, 0));
+}
+
+/* By a clock that goes back, as that of the next coordinator may. */
+static void put_offset(int64_t producer_id, int64_t offset)
+{
+    txn_offsets_put(&f.c, S("g"), producer_id, S("t"), 0,
+                    &(struct group_offset){.offset = offset, .commit_ms = 1000 - offset});
+}
+
+static int64_t offset_after(int64_t producer_id, int64_t decided_ms, bool commit)
+{
+    struct group_offset got;
+
+    txn_offsets_end(&f.c, S("g"), producer_id, decided_ms, commit);
+    return group_offset_get(&f.c, S("g"), S("t"), 0, &got) ? got.offset : -1;
+}
+
+Test(txn, the_offset_that_was_written_later_counts_whatever_the_clocks_say)
+{
+    put_offset(3, 1);
+    cr_assert_eq(offset_after(3, 1, true), 1);
+    put_offset(3, 2);
+    cr_assert_eq(offset_after(3, 2, true), 2);
+    put_offset(4, 3);
+    put_offset(3, 4);
+    put_offset(4, 5);
+    put_offset(5, 6);
+    cr_assert_eq(offset_after(4, 3, true), 5);
+    cr_assert_eq(offset_after(3, 3, true), 5);
+    cr_assert(txn_offsets_any(&f.c, S("g")));
+    cr_assert_eq(offset_after(5, 3, true), 6);
+    put_offset(3, 7);
+    put_offset(4, 8);
+    cr_assert_eq(offset_after(4, 4, false), 6);
+    cr_assert_eq(offset_after(3, 4, true), 7);
+    cr_assert_not(txn_offsets_any(&f.c, S("g")));
 }
