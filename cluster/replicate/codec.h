@@ -24,7 +24,7 @@
  * LOG_ENDS request         u partition | v epoch (the asker's record's)
  *          answer          v epoch | until the end: u8 kind | u id | u index | u start | u end | v last epoch
  *
- * LOG_READ request         a position, as in FETCH | u8 flags (PIECES; older nodes send none and read none)           answer: a log, as in FETCH */
+ * LOG_READ request         a position, as in FETCH | u8 flags (PIECES; older nodes send none and read none)           answer: a log, as in FETCH | be32 log_purges, unless 0 */
 #ifndef GM_CLUSTER_REPLICATE_CODEC_H
 #define GM_CLUSTER_REPLICATE_CODEC_H
 

@@ -5,7 +5,8 @@
  *     pulling   LOG_READ of one log after the other, until the ends are equal; a log that parts is cut first, as work
  *     done      the step that opens the partition runs
  *
- * Who does not answer for PATIENCE is left out: what only it had is lost, and that is said. */
+ * Who does not answer for PATIENCE is left out: what only it had is lost, and that is said. But a compacted log that missed a purge is
+ * copied from its beginning (log/clean.h), and what was given up for that is waited for until it is back. */
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -23,6 +24,7 @@ struct pull_item {
     struct log_key key;
     int64_t end;
     int32_t epoch;
+    int64_t gave_up; /* the end of the own log when it was cut whole for this one; 0 */
 };
 
 struct pull {
@@ -38,6 +40,8 @@ struct pull {
     uint64_t since_us, not_before_us; /* of the node that is asked now */
     int64_t long_at;    /* where a long batch was told of last, and how often */
     unsigned long_told;
+    const struct pull_item *fresh; /* all that its log holds came from this one ... */
+    uint32_t fresh_purges;         /* ... while log_purges said this there; NULL: of none */
 };
 
 static void go_on(struct pull *p);
@@ -105,7 +109,7 @@ static void add_item(struct pull *p, uint32_t node, const struct log_end_entry *
         p->cap = p->cap == 0 ? 16 : p->cap * 2;
         p->items = mem_realloc(p->items, p->cap * sizeof(p->items[0]));
     }
-    p->items[p->n++] = (struct pull_item){node, e->key, e->end, e->epoch};
+    p->items[p->n++] = (struct pull_item){node, e->key, e->end, e->epoch, 0};
 }
 
 /* True: failed for good, the node is left out. */
@@ -151,12 +155,30 @@ static void got_ends(struct bus_call *c, int err, struct slice payload)
 
 /* ---- reading ---------------------------------------------------------------------------------------------------------------------- */
 
-static void take(struct pull *p, struct pull_item *it, struct rlog *l, const struct fetch_log *a)
+/* Where tombstones or markers were purged from these batches, the own log may hold what they deleted, and would hold it for ever. */
+static bool missed_purge(struct pull *p, const struct pull_item *it, const struct rlog *l, struct slice batches, uint32_t purges)
+{
+    if (log_end(l->log) == log_start(l->log)) {
+        p->fresh = it;
+        p->fresh_purges = purges;
+    }
+    return l->key.kind == LOG_TOPIC && !(p->fresh == it && p->fresh_purges == purges) && batches_were_purged(batches);
+}
+
+static void take(struct pull *p, struct pull_item *it, struct rlog *l, const struct fetch_log *a, uint32_t purges)
 {
     struct batch_header h;
     int64_t end_now;
     int err;
 
+    if ((a->status == FETCH_DATA || a->status == FETCH_LONG) && missed_purge(p, it, l, a->data, purges)) {
+        diag_info("missed tombstones that are gone by now; it copies the log again", "log=\"%s\" node=%u end=%lld", log_dir(l->log), it->node,
+                  (long long)log_end(l->log));
+        it->gave_up = MAX_OF(it->gave_up, log_end(l->log));
+        pieces_cancel(l);
+        work_cut(l, log_start(l->log));
+        return;
+    }
     switch (a->status) {
     case FETCH_DATA:
         if (a->data.len == 0) {
@@ -225,11 +247,12 @@ static void got_read(struct bus_call *c, int err, struct slice payload)
     if (err == 0)
         err = fetch_log_get(&rd, &a);
     if (err != 0 || l == NULL || l->log == NULL) {
+        p->fresh = NULL; /* after a restart it counts its purges from 0 */
         if (l == NULL || l->log == NULL || try_later(p, it->node, err))
             p->at++;
     } else {
         p->since_us = replication_now_us();
-        take(p, it, l, &a);
+        take(p, it, l, &a, reader_left(&rd) >= 4 ? reader_be32(&rd) : 0);
     }
     go_on(p);
 }
@@ -248,6 +271,24 @@ static void ask_read(struct pull *p, struct pull_item *it, struct rlog *l)
 }
 
 /* ---- steps ------------------------------------------------------------------------------------------------------------------------ */
+
+/* To lead now would take from the others, too, what this replica had and gave up. Any of them may have it. */
+static bool must_go_round_again(struct pull *p)
+{
+    for (const struct pull_item *it = p->items; it < p->items + p->n; it++) {
+        struct rlog *l = it->gave_up == 0 ? NULL : rlog_find(p->r, &it->key);
+
+        if (l == NULL || l->log == NULL || log_failed(l->log) != 0 || log_end(l->log) >= it->gave_up || !is_ahead(l->log, it->epoch, it->end))
+            continue;
+        DIAG_EVERY(DIAG_WARN, "a log that is copied again is not whole yet; the partition waits for it", "log=\"%s\" node=%u", log_dir(l->log), it->node);
+        p->at = 0;
+        p->fresh = NULL;
+        p->since_us = replication_now_us();
+        p->not_before_us = p->since_us + AGAIN_US;
+        return true;
+    }
+    return false;
+}
 
 static void go_on(struct pull *p)
 {
@@ -279,6 +320,8 @@ static void go_on(struct pull *p)
         ask_read(p, it, l);
         return;
     }
+    if (must_go_round_again(p))
+        return;
     diag_info("has what the other replicas had", "partition=%u epoch=%d logs=%zu", part->index, part->rec.epoch, p->n);
     part->pulled_epoch = part->rec.epoch;
     part->pull = NULL;
@@ -327,6 +370,7 @@ void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request
     struct log_span span;
     struct buf b = {0}, bytes = {0};
     struct rlog *l = NULL;
+    uint32_t purges = 0;
     int err = fetch_position_get(&rd, &pos);
     bool pieces = err == 0 && reader_left(&rd) > 0 && (reader_u8(&rd) & FETCH_PIECES) != 0;
 
@@ -335,6 +379,8 @@ void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request
     if (err == 0 && (l == NULL || l->log == NULL || l->part->working == WORK_STEP || record_member(&l->part->rec, from->node_id) < 0))
         err = ERR_NOT_FOUND;
     if (err == 0) {
+        log_defer_purges(l->log);
+        purges = log_purges(l->log);
         a.key = pos.key;
         a.start = log_start(l->log);
         a.hw = log_hw(l->log);
@@ -356,10 +402,14 @@ void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request
             }
         }
     }
+    if (err == 0 && log_purges(l->log) != purges)
+        err = ERR_AGAIN;
     if (err == 0) {
         fetch_log_put(&b, &a);
         if (a.status == FETCH_DATA)
             buf_put_lslice(&b, buf_slice(&bytes));
+        if (purges != 0)
+            buf_put_be32(&b, purges);
     }
     bus_reply(r->o.bus, req, err, buf_slice(&b));
     buf_fini(&bytes);

@@ -18,6 +18,10 @@
 
 #define LOG_CLEAN_LEVEL 3 /* the feature level from which logs are compacted */
 
+/* The stream engine's snapshot, in the log's directory. It holds only with log_cleaned, which the ledger
+ * keeps: where that is lost, the file goes from every log in which something was purged. */
+#define LOG_PRODUCERS_FILE "producers"
+
 struct log_clean_rules {
     int64_t now_ms;
     int64_t delete_retention_ms; /* tombstones and markers stay so long after they have done their work */

@@ -18,6 +18,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "log/clean.h"
 #include "log/private.h"
 
 #define SCAN_BLOCK (1u << 20)
@@ -32,6 +33,7 @@ struct scan {
     bool first;         /* no batch was seen yet */
     bool cut;           /* ends at the mark */
     bool killed;        /* at worst: nothing but the last write may be torn */
+    bool purged;        /* a batch says so (clean.h) */
     int64_t hole;       /* begins in front of the next file; -1: none does */
     int64_t follows;    /* without a ledger: the base of the next file, which says that this one was sealed; -1 */
     const char *why;
@@ -110,6 +112,7 @@ static int scan_file(struct scan *s, struct segment *seg, int fd)
                 last_index = s->pos;
             }
             take_epoch(s, &h);
+            s->purged |= (h.attributes & BATCH_ATTR_PURGED) != 0;
             s->expected = h.base_offset + h.last_offset_delta + 1;
             s->max_ts = MAX_OF(s->max_ts, h.max_timestamp);
             s->pos += h.length;
@@ -409,6 +412,15 @@ static int end_scan(struct log *l, const struct scan *sc)
     return 0;
 }
 
+static int remove_producers(const struct log *l)
+{
+    char *path = mem_printf("%s/" LOG_PRODUCERS_FILE, l->dir);
+    int err = unlinkat(l->store->dirfd, path, 0) == 0 || errno == ENOENT ? 0 : err_from_errno(errno);
+
+    mem_free(path);
+    return err;
+}
+
 int log_scan_unlisted(struct log *l)
 {
     struct scan sc = {.log = l, .why = "end of file", .first = true, .known = -1, .hole = -1, .follows = -1};
@@ -433,6 +445,8 @@ int log_scan_unlisted(struct log *l)
         sc.follows = i + 1 < n ? bases[i + 1] : -1;
         err = take_file(l, &sc, bases[i], true, &done);
     }
+    if (err == 0 && sc.purged)
+        err = remove_producers(l);
     if (err == 0)
         err = end_scan(l, &sc);
     if (err == 0) {

@@ -13,7 +13,7 @@ from node import Node, eventually, run_tests
 from txn_wire import Brokers, Consumer, Producer, ask, fetch, transactional
 from wire import Kafka, Resp, batch, crc32c, unvarint, varint
 
-QUICK = "--log.cleaner_interval=20ms"
+QUICK, IDLE = "--log.cleaner_interval=20ms", "--log.cleaner_interval=1h"
 EAGER = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
 INVALID_TIMESTAMP, POLICY_VIOLATION, INVALID_RECORD = 32, 44, 87
 
@@ -159,6 +159,18 @@ def records_that_are_too_old_are_refused():
         assert k.produce("t", 0, batch([b"new"])) == (0, 0)
 
 
+def send(k, p, sequence, *pair):
+    assert p.add("t", 0) == [0]
+    data = transactional(keyed([pair], producer=(p.id, p.epoch, sequence)))
+    values = (p.name, -1, 5000, [("t", [(0, data)])])
+    assert ask(k, 0, 8, "shi[s[iB]]", values, "[s[ihqqq[is]s]]i")[0][0][1][0][1] == 0
+
+
+def abort_is_purged(k):
+    data = b"".join(fetch(k, "t", 0, offset)[3] for offset in range(5))
+    return b"aborted" not in data and b"\x08\0\0\0\0\x0c" not in data  # the key of its marker
+
+
 def aborted_records_go_and_no_purged_marker_is_waited_for():
     with Node(QUICK) as node:
         k = Kafka(node.start().ports["kafka"])
@@ -166,29 +178,39 @@ def aborted_records_go_and_no_purged_marker_is_waited_for():
         brokers = Brokers([node.ports["kafka"]])
         p = Producer(brokers, "p")
         assert p.init() == 0
-
-        def send(sequence, *pair):
-            assert p.add("t", 0) == [0]
-            data = transactional(keyed([pair], producer=(p.id, p.epoch, sequence)))
-            values = (p.name, -1, 5000, [("t", [(0, data)])])
-            assert ask(k, 0, 8, "shi[s[iB]]", values, "[s[ihqqq[is]s]]i")[0][0][1][0][1] == 0
-
         put(k, "t", (b"a", b"plain"))
-        send(0, b"a", b"aborted")
+        send(k, p, 0, b"a", b"aborted")
         assert p.end(False) == 0
-        send(1, b"b", b"committed")
+        send(k, p, 1, b"b", b"committed")
         assert p.end(True) == 0
-        abort = b"\x08\0\0\0\0"  # the key of its marker
-
-        def is_purged():
-            data = b"".join(fetch(k, "t", 0, offset)[3] for offset in range(5))
-            return b"aborted" not in data and abort + b"\x0c" not in data
-
-        eventually(is_purged)
+        eventually(lambda: abort_is_purged(k))
         for _ in range(2):
             assert Consumer("t", 0).read(brokers) == ["plain", "committed"]
             node.kill()
             node.start()
+
+
+def without_the_ledger_no_snapshot_from_before_a_purge_is_believed():
+    with Node(IDLE) as node:
+        k = Kafka(node.start().ports["kafka"])
+        create(k, "t", {**EAGER, "delete.retention.ms": "0"})
+        brokers = Brokers([node.ports["kafka"]])
+        p = Producer(brokers, "p")
+        assert p.init() == 0
+        put(k, "t", (b"a", b"plain"))
+        send(k, p, 0, b"a", b"aborted")
+        assert p.end(False) == 0
+        node.stop()  # the snapshot names the aborted transaction
+        node.args = [QUICK]
+        k = Kafka(node.start().ports["kafka"])
+        send(k, p, 1, b"b", b"committed")
+        assert p.end(True) == 0
+        eventually(lambda: abort_is_purged(k))
+        node.kill()
+        os.remove(os.path.join(node.data, "ledger"))
+        node.args = [IDLE]
+        node.start()
+        assert Consumer("t", 0).read(brokers) == ["plain", "committed"]
 
 
 def kills_in_the_midst_of_passes_lose_no_key():
@@ -278,6 +300,7 @@ if __name__ == "__main__":
             what_a_compacted_topic_refuses,
             records_that_are_too_old_are_refused,
             aborted_records_go_and_no_purged_marker_is_waited_for,
+            without_the_ledger_no_snapshot_from_before_a_purge_is_believed,
             kills_in_the_midst_of_passes_lose_no_key,
             replicas_that_were_away_bring_no_deleted_key_back,
             a_new_replica_copies_a_purged_log_once,

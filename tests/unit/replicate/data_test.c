@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "cluster/replicate/codec.h"
 #include "fakes.h"
+#include "log/clean.h"
 #include "log/effect.h"
 #include "queue/queue.h"
 #include "stream/stream.h"
@@ -647,12 +648,31 @@ Test(data, a_queues_followers_get_its_checkpoint_with_what_was_dropped)
     sim_end(&s);
 }
 
+static void elect_uncleanly(uint32_t chosen, uint32_t leader, uint32_t third)
+{
+    struct topo_partition_change c;
+    struct buf b = {0};
+
+    sim_fence(&s, leader, false);
+    sim_fence(&s, third, false);
+    cr_assert_eq(sim_leader(&s, 0), 0);
+    sim_isolate(&s, chosen, false);
+    pthread_mutex_lock(&s.mutex);
+    topo_change_of(&c, topo_partition_at(&s.state.v, 0));
+    pthread_mutex_unlock(&s.mutex);
+    c.unclean = true;
+    c.leader = chosen;
+    c.insync = c.eligible = (struct topo_replica_set){0};
+    topo_set_add(&c.insync, chosen);
+    c.last_known = c.replicas;
+    topo_cmd_partition_change(&b, 0, &c, 1);
+    cr_assert_eq(sim_apply(&s, &b), 0);
+}
+
 /* Rule 19: nobody may lead by what the sets say, and a word of the controller makes it one that lacks records of a data log. */
 Test(data, who_is_elected_after_a_power_cut_pulls_what_others_have_more_of)
 {
-    struct topo_partition_change c;
     uint32_t leader, third, chosen;
-    struct buf b = {0};
     struct log *l, *cut;
 
     sim_init(&s, 3, 1);
@@ -677,20 +697,7 @@ Test(data, who_is_elected_after_a_power_cut_pulls_what_others_have_more_of)
     cr_assert(SIM_WAIT(log_hw(l) == 10));
     log_close(l);
     cr_assert(SIM_WAIT(!sim_is_insync(&s, 0, chosen)));
-    sim_fence(&s, leader, false);
-    sim_fence(&s, third, false);
-    cr_assert_eq(sim_leader(&s, 0), 0);
-    sim_isolate(&s, chosen, false);
-    pthread_mutex_lock(&s.mutex);
-    topo_change_of(&c, topo_partition_at(&s.state.v, 0));
-    pthread_mutex_unlock(&s.mutex);
-    c.unclean = true;
-    c.leader = chosen;
-    c.insync = c.eligible = (struct topo_replica_set){0};
-    topo_set_add(&c.insync, chosen);
-    c.last_known = c.replicas;
-    topo_cmd_partition_change(&b, 0, &c, 1);
-    cr_assert_eq(sim_apply(&s, &b), 0);
+    elect_uncleanly(chosen, leader, third);
     cr_assert(SIM_WAIT(partition_role(sim_partition(&s, chosen, 0)) == PARTITION_LEADER));
     l = open_topic(chosen, "t", 0);
     cr_assert_eq(log_end(l), 10);
@@ -701,6 +708,94 @@ Test(data, who_is_elected_after_a_power_cut_pulls_what_others_have_more_of)
     sim_activate(&s, leader);
     sim_activate(&s, third);
     cr_assert(SIM_WAIT(sim_insync(&s, 0) == 3));
+    sim_end(&s);
+}
+
+static void append_keyed(struct log *l, const char *key, struct slice value)
+{
+    struct batch_builder b = {0};
+    int64_t base;
+
+    batch_begin(&b, 1000);
+    batch_add(&b, 1000, slice_str(key), value);
+    cr_assert_eq(log_append(l, &b, &base), 0);
+    batch_builder_fini(&b);
+}
+
+static bool has_purged(uint32_t node, struct log_clean_rules *rules)
+{
+    struct log *l = open_topic(node, "t", 0);
+    struct log_clean_result done;
+    bool purged;
+
+    rules->now_ms++;
+    cr_assert_eq(log_clean(l, rules, &done), 0);
+    purged = log_purges(l) != 0;
+    log_close(l);
+    return purged;
+}
+
+static int records_in(struct log *l)
+{
+    struct batch_header h;
+    struct log_cursor c;
+    struct slice batch;
+    int n = 0;
+
+    log_cursor_init(&c, l, 0, 4096);
+    while (log_cursor_next(&c, &h, &batch) == 1)
+        n += h.record_count;
+    log_cursor_fini(&c);
+    return n;
+}
+
+/* Within the first record's value, which is all zeros. */
+static void set_byte(uint32_t node, int byte)
+{
+    char *path = mem_printf("%s/p-0000/topic/t-0/%020d.log", s.node[node].dir, 0);
+    FILE *f = fopen(path, "r+");
+
+    cr_assert(f != NULL && fseek(f, 1000, SEEK_SET) == 0 && fputc(byte, f) == byte && fclose(f) == 0);
+    mem_free(path);
+}
+
+Test(data, who_pulls_a_log_with_a_purged_tombstone_keeps_no_deleted_key)
+{
+    struct log_clean_rules rules = {.now_ms = 1000, .max_lag_ms = INT64_MAX, .segment_ms = 1, .segment_bytes = 1u << 20, .memory_bytes = 1u << 20};
+    uint32_t leader, third, chosen;
+    struct log *l;
+
+    sim_init(&s, 3, 1);
+    sim_begin(&s, 3);
+    create_topic("t", 1, NULL);
+    leader = sim_leader(&s, 0);
+    chosen = leader % 3 + 1;
+    third = chosen % 3 + 1;
+    l = open_topic(leader, "t", 0);
+    append(l, 1, 2u << 20); /* a read by itself: the purge comes when the new copy is not empty any more */
+    append_keyed(l, "gone", SLICE_LIT("1"));
+    cr_assert(SIM_WAIT(same_ends("t", 0, leader, 2)));
+    sim_isolate(&s, chosen, true);
+    append_keyed(l, "gone", SLICE_NONE);
+    append_keyed(l, "last", SLICE_LIT("1"));
+    cr_assert(SIM_WAIT(log_hw(l) == 4));
+    log_close(l);
+    cr_assert(SIM_WAIT(!sim_is_insync(&s, 0, chosen)));
+    cr_assert(SIM_WAIT(has_purged(leader, &rules)));
+    cr_assert(SIM_WAIT(has_purged(third, &rules)));
+    set_byte(leader, 1); /* for a while, nobody can give it back what it has cut */
+    set_byte(third, 1);
+    elect_uncleanly(chosen, leader, third);
+    l = open_topic(chosen, "t", 0);
+    cr_assert(SIM_WAIT(log_end(l) == 0));
+    for (int i = 0; i < 300; i++)
+        sim_nap();
+    set_byte(leader, 0);
+    set_byte(third, 0);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, chosen, 0)) == PARTITION_LEADER));
+    cr_assert_eq(log_end(l), 4);
+    cr_assert_eq(records_in(l), 2);
+    log_close(l);
     sim_end(&s);
 }
 
