@@ -214,7 +214,7 @@ static int open_leader(struct rpart *part)
 {
     struct partition *p = part->p;
     bool led = rpart_leads(part);
-    int err;
+    int err, me = record_member(&part->target, part->r->node_id);
 
     if (led)
         part->carried_epoch = part->epoch; /* nobody leads in between: closing keeps its queues in memory for itself */
@@ -233,6 +233,8 @@ static int open_leader(struct rpart *part)
     stream_table_close_partition(part->r->o.streams, part->index); /* what was read of them as a follower's is read anew */
     each_log(part, set_epoch);
     ASTORE(&part->replicated, part->target.count > 1);
+    if (me >= 0 && (part->target.last_known >> me & 1))
+        partition_set_lossy_epoch(p, part->target.epoch);
     stream_table_admit(part->r->o.streams, part->index, true);
     partition_set_role(p, PARTITION_LEADER, part->target.epoch);
     return 0;

@@ -14,8 +14,19 @@ static int64_t max_idle_ms(const struct kafka_front *f)
     return CONFIG_GET(f->options.config, kafka_transactional_id_expiration_ms);
 }
 
+/* Only this leader knows how it was elected; its successors read it in the log. */
+static void note_losses(const struct kafka_front *f, struct partition_guard *g)
+{
+    int32_t epoch = partition_lossy_epoch(g->p);
+
+    if (epoch != 0 && epoch == partition_epoch(g->p) && log_store_level(f->options.logs) >= TXN_LEVEL &&
+        !log_store_sync_always(f->options.logs))
+        txn_begin_era(&g->kv, epoch);
+}
+
 bool kafka_txn_load(const struct kafka_front *f, struct partition_guard *g, struct slice id, struct txn *ret)
 {
+    note_losses(f, g);
     return txn_load(&g->kv, id, max_idle_ms(f), ret);
 }
 
@@ -132,18 +143,18 @@ void kafka_ending_free(struct txn_ending *e)
 
 struct look {
     int64_t now_ms, next_ms;
-    bool resumes;
+    bool first, resumes;
     struct buf due; /* lslice ids */
 };
 
 static void look_at(struct slice id, int64_t due_ms, void *arg)
 {
     struct look *l = arg;
-    bool decided = due_ms == 0;
+    bool decided = due_ms == 0, due = decided ? l->resumes : due_ms <= l->now_ms;
 
-    if (decided ? l->resumes : due_ms <= l->now_ms)
+    if (due || l->first) /* an open one may be doubted */
         buf_put_lslice(&l->due, id);
-    else
+    if (!due)
         l->next_ms = MIN_OF(l->next_ms, decided ? l->now_ms + ERRAND_PATIENCE_MS : due_ms);
 }
 
@@ -154,16 +165,20 @@ static void gather_endings(struct kafka_front *f, struct partition_guard *g, uin
     struct look l = {.now_ms = g->kv.now_ms, .next_ms = INT64_MAX};
     struct txn t;
 
-    l.resumes = part->epoch != partition_epoch(g->p) || now_us >= part->resume_us;
+    note_losses(f, g);
+    l.first = part->epoch != partition_epoch(g->p);
+    l.resumes = l.first || now_us >= part->resume_us;
     if (l.resumes)
         part->resume_us = now_us + ERRAND_PATIENCE_MS * 1000 / 2;
     txn_each_incomplete(&g->kv, look_at, &l);
     part->epoch = partition_epoch(g->p);
     part->due_ms = l.next_ms;
     for (struct reader r = reader_of(buf_slice(&l.due)); reader_left(&r) != 0;) {
-        if (kafka_txn_load(f, g, reader_lslice(&r), &t) && t.state == TXN_ONGOING) {
-            DIAG_EVERY(DIAG_INFO, "a transaction has timed out and is aborted", "producer=%lld timeout_ms=%d",
-                       (long long)t.producer.id, t.timeout_ms);
+        if (kafka_txn_load(f, g, reader_lslice(&r), &t) && t.state == TXN_ONGOING &&
+            (t.doubted || t.started_ms + t.timeout_ms <= l.now_ms)) {
+            DIAG_EVERY(DIAG_INFO, "a transaction is aborted", "producer=%lld timeout_ms=%d why=\"%s\"",
+                       (long long)t.producer.id, t.timeout_ms,
+                       t.doubted ? "some of its records may be lost" : "it has timed out");
             txn_time_out(&g->kv, &t);
         }
         if (txn_is_decided(&t))

@@ -172,6 +172,9 @@ enum partition_role { PARTITION_NONE, PARTITION_FOLLOWER, PARTITION_OPENING, PAR
 enum partition_role partition_role(const struct partition *p); /* any thread */
 const char *partition_role_name(enum partition_role role);
 int32_t partition_epoch(const struct partition *p);            /* leader epoch of that role; any thread */
+/* The last epoch at which this node led although no set allowed it (rule 19), so that committed writes may be lost; 0: none. Any thread. */
+int32_t partition_lossy_epoch(const struct partition *p);
+void partition_set_lossy_epoch(struct partition *p, int32_t epoch);
 /* Steps the role, under the partition's lock (background). Leaving LEADER fails commits that wait in its logs with ERR_NOT_LEADER, frees blocked clients through kv's callbacks, closes its queues and streams (their logs stay open
  * for the follower), and wakes everything that is parked. */
 void partition_set_role(struct partition *p, enum partition_role role, int32_t epoch);

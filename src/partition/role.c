@@ -32,6 +32,16 @@ int32_t partition_epoch(const struct partition *p)
     return ALOAD(&p->epoch);
 }
 
+int32_t partition_lossy_epoch(const struct partition *p)
+{
+    return ALOAD(&p->lossy_epoch);
+}
+
+void partition_set_lossy_epoch(struct partition *p, int32_t epoch)
+{
+    ASTORE(&p->lossy_epoch, epoch);
+}
+
 /* What was promised to wait in this partition's logs is not known to be done; the queues forget their memory, which belongs to the leader. */
 static void stop_leading(struct partition *p)
 {

@@ -6,6 +6,7 @@
 #define FORMAT 1
 #define PREFIX "txn:"
 #define INCOMPLETE SLICE_LIT("txns")
+#define ERA SLICE_LIT("txn-era")
 #define EPOCH_SPENT INT16_MAX /* only markers have it: the producer goes on under another id */
 #define NOBODY ((struct txn_producer){-1, -1})
 
@@ -58,6 +59,23 @@ static struct txn_producer read_producer(struct reader *r)
     return p;
 }
 
+static int32_t current_era(struct kv_ctx *c)
+{
+    struct slice value;
+
+    return kv_hash_get(c, ERA, SLICE_LIT("e"), &value) == 0 && value.len == 4 ? (int32_t)be32_get(value.data)
+                                                                              : 0;
+}
+
+void txn_begin_era(struct kv_ctx *c, int32_t epoch)
+{
+    uint8_t value[4];
+
+    be32_put(value, (uint32_t)epoch);
+    if (epoch > current_era(c))
+        put(c, ERA, SLICE_LIT("e"), slice_of(value, sizeof(value)));
+}
+
 static bool is_incomplete(const struct txn *t)
 {
     return t->state == TXN_ONGOING || txn_is_decided(t);
@@ -80,6 +98,7 @@ static void save(struct kv_ctx *c, struct txn *t)
     put_producer(&b, t->producer);
     put_producer(&b, t->last);
     put_producer(&b, t->marked);
+    buf_put_be32(&b, (uint32_t)t->era);
     key_of(&key, t->id);
     if (is_incomplete(t)) {
         be64_put(due, (uint64_t)(t->state == TXN_ONGOING ? t->started_ms + t->timeout_ms : 0));
@@ -108,6 +127,7 @@ static bool decode(struct slice bytes, struct txn *t)
     t->producer = read_producer(&r);
     t->last = read_producer(&r);
     t->marked = read_producer(&r);
+    t->era = (int32_t)reader_be32(&r);
     return !r.bad && t->state <= TXN_COMPLETE_ABORT;
 }
 
@@ -122,6 +142,7 @@ bool txn_load(struct kv_ctx *c, struct slice id, int64_t max_idle_ms, struct txn
             (is_incomplete(ret) || c->now_ms - ret->used_ms <= max_idle_ms);
     if (!known)
         *ret = (struct txn){.id = id, .producer = NOBODY, .last = NOBODY, .marked = NOBODY, .started_ms = -1};
+    ret->doubted = known && ret->era != current_era(c);
     buf_fini(&key);
     return known;
 }
@@ -207,6 +228,8 @@ static bool same(struct txn_producer a, struct txn_producer b)
 
 static enum txn_error check_producer(const struct txn *t, struct txn_producer by)
 {
+    if (t->doubted)
+        return TXN_ERR_FENCED;
     if (by.id < 0 || (by.id != t->producer.id && by.id != t->last.id))
         return TXN_ERR_UNKNOWN_PRODUCER;
     return same(by, t->producer) && by.epoch != EPOCH_SPENT ? TXN_OK : TXN_ERR_FENCED;
@@ -245,10 +268,14 @@ enum txn_error txn_init(struct kv_ctx *c, struct txn *t, struct txn_producer hel
         save(c, t);
         return TXN_ERR_BUSY;
     }
-    if (known && !repeat && t->producer.epoch != EPOCH_SPENT)
+    if (t->doubted)
+        t->producer = NOBODY;
+    else if (known && !repeat && t->producer.epoch != EPOCH_SPENT)
         t->producer.epoch++;
     if (!make_usable(t, ids))
         return TXN_ERR_NO_ID;
+    t->era = current_era(c);
+    t->doubted = false;
     t->state = TXN_EMPTY;
     t->started_ms = -1;
     t->timeout_ms = timeout_ms;

@@ -8,12 +8,14 @@
  * A hash "txn:<id>" has the fields
  *
  *   m                                   u8 version 1 | u8 state | u8 renews | be32 timeout | be64 started,
- *                                       decided, used | 3 x (be64 producer id, be16 epoch): now, last, marked
+ *                                       decided, used | 3 x (be64 producer id, be16 epoch): now, last, marked |
+ *                                       be32 era
  *   t be64 topic id, be32 index, topic  a topic partition of the transaction; no value
  *   g group                             a group whose offsets it commits
  *
  * and the hash "txns" names those that are not complete: id -> be64 time of the timeout, 0 once
- * decided. Under the partition's lock; ctx->db is KV_DB_INTERNAL, and its time is the only one. */
+ * decided. The hash "txn-era" has "e" -> be32 leader epoch at which writes may last have been lost.
+ * Under the partition's lock; ctx->db is KV_DB_INTERNAL, and its time is the only one. */
 #ifndef GM_STREAM_TXN_H
 #define GM_STREAM_TXN_H
 
@@ -57,6 +59,8 @@ struct txn {
     int64_t started_ms; /* -1: no transaction so far */
     int64_t decided_ms; /* of the last decision, each later than the one before; 0: none */
     int64_t used_ms;
+    int32_t era;  /* in which it got its producer id */
+    bool doubted; /* that era is over */
 };
 
 struct txn_target {
@@ -69,6 +73,11 @@ struct txn_ids {
     int64_t (*take)(void *arg); /* a producer id that was never used; -1: none now */
     void *arg;
 };
+
+/* Acknowledged writes from before this leader epoch may be lost. A producer would not notice, and would
+ * commit what is left of its transaction. So all of them are fenced from now on. The next instance gets
+ * another producer id, since nobody knows any more which epochs were given out. */
+void txn_begin_era(struct kv_ctx *c, int32_t epoch);
 
 /* False: not known, or idle for longer than that; *ret is valid then too. */
 bool txn_load(struct kv_ctx *c, struct slice id, int64_t max_idle_ms, struct txn *ret);

@@ -1,4 +1,5 @@
-"""Kafka's transactions in a cluster of three whose nodes are killed and paused; --long for more."""
+"""Kafka's transactions in a cluster of three whose nodes are killed and paused, and through power cuts;
+--long for more."""
 
 import collections
 import concurrent.futures
@@ -8,9 +9,11 @@ import signal
 import sys
 import threading
 
+from cluster_damage_test import cut_power
 from cluster_kafka_test import KafkaCluster
-from node import eventually, run_tests
-from txn_wire import UNSTABLE, Brokers, Consumer, Producer, ask
+from node import Node, eventually, run_tests
+from txn_wire import FENCED, OLD_EPOCH, UNSTABLE, Brokers, Consumer, Producer, ask
+from wire import Kafka
 
 ACCOUNTS = 6
 FAULTS = ["kill", "pause", "stop"] * 5 if "--long" in sys.argv else ["kill", "pause"]
@@ -98,10 +101,10 @@ def whole(c):
     return all(len(p["isrs"]) == 3 for p in c.metadata("bank")["topics"][0]["partitions"])
 
 
-def transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators():
-    with KafkaCluster() as c, concurrent.futures.ThreadPoolExecutor(5) as pool:
-        c.create("bank", ACCOUNTS)
-        ports, stop = c.ports(), threading.Event()
+def bank(ports, faults):
+    """faults(tellers, go_on) does the harm; go_on() returns when each teller has made some more transfers."""
+    with concurrent.futures.ThreadPoolExecutor(5) as pool:
+        stop = threading.Event()
         tellers = [Teller(ports, f"teller{i}", renews=i % 2 == 1) for i in range(4)]
         works, auditor = [pool.submit(t.work, stop) for t in tellers], pool.submit(audit, ports, stop)
 
@@ -115,9 +118,7 @@ def transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators():
 
         try:
             go_on()
-            for fault in FAULTS:
-                hurt(c.member(c.coordinator(random.choice(tellers).name)), fault, go_on)
-                eventually(lambda: whole(c), timeout=30, every=0.2)
+            faults(tellers, go_on)
         finally:
             stop.set()
         counts, b, records = [w.result() for w in works], Brokers(ports), []
@@ -129,10 +130,73 @@ def transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators():
                 replica = Consumer("bank", live.index)
                 eventually(lambda: replica.poll(b.at(port))[0] == 0 and replica.offset == end)  # noqa: B023
                 seen.append(replica.values)
-            assert seen[0] == seen[1] == seen[2] and live.values == seen[0][: len(live.values)]
+            assert seen.count(seen[0]) == len(seen) and live.values == seen[0][: len(live.values)]
             records += seen[0]
         check(tellers, counts, records)
-        print(f"{sum(counts)} transfers, {len(FAULTS)} faults")
+        print(f"{sum(counts)} transfers")
+
+
+def transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators():
+    with KafkaCluster() as c:
+
+        def faults(tellers, go_on):
+            for fault in FAULTS:
+                hurt(c.member(c.coordinator(random.choice(tellers).name)), fault, go_on)
+                eventually(lambda: whole(c), timeout=30, every=0.2)
+
+        c.create("bank", ACCOUNTS)
+        bank(c.ports(), faults)
+
+
+def power_cuts(nodes, count):
+    def faults(_, go_on):
+        for _ in range(count):
+            for node in nodes:
+                node.signal(signal.SIGSTOP)
+            for node in nodes:
+                node.kill()
+                cut_power(node)
+            for node in nodes:
+                node.start(wait="resp")
+            go_on()
+
+    return faults
+
+
+def transfers_are_whole_and_once_through_power_cuts_of_a_node_alone():
+    with Node("--cluster.total_partitions=4", "--log.fsync_interval=1h").start() as node:
+        assert Kafka(node.ports["kafka"]).create_topic("bank", ACCOUNTS) == 0
+        bank([node.ports["kafka"]], power_cuts([node], len(FAULTS) * 2))
+
+
+def transfers_are_whole_and_once_through_power_cuts_of_all_nodes_that_sync_always():
+    with KafkaCluster(3, "--log.fsync=always", "--log.fsync_interval=1h") as c:
+        c.create("bank", ACCOUNTS)
+        bank(c.ports(), power_cuts(c.members, len(FAULTS) // 2))
+
+
+def nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction():
+    with KafkaCluster(3, "--log.fsync_interval=1h") as c:
+        c.create("bank", ACCOUNTS)
+        eventually(lambda: whole(c), timeout=30, every=0.2)
+        b = Brokers(c.ports(), timeout=2)
+        begun, idle = Producer(b, "begun"), Producer(b, "idle", renews=True)
+        assert (begun.init(), idle.init(), begun.send("bank", 0, "synced")) == (0, 0, 0)
+        for m in c.members:
+            m.stop()
+        for m in c.members:
+            m.begin()
+        eventually(lambda: whole(c), timeout=30, every=0.2)
+        assert (begun.send("bank", 1, "lost"), idle.send("bank", 1, "lost")) == (0, 0), "a restart fences nobody"
+        power_cuts(c.members, 1)(None, lambda: None)
+        eventually(lambda: b.latest("bank", 0, True) == 2, timeout=30)  # long before its timeout
+        assert (begun.end(True), idle.send("bank", 2, "half")) == (FENCED, OLD_EPOCH)
+        eventually(lambda: whole(c), timeout=30, every=0.2)
+        c.member(c.coordinator("idle")).kill()
+        assert idle.send("bank", 2, "half") == OLD_EPOCH, "the next coordinator knows it, too"
+        new = Producer(b, "idle", renews=True)
+        assert (new.init(), new.send("bank", 0, "kept"), new.end(True)) == (0, 0, 0) and new.id != idle.id
+        assert [Consumer("bank", i).read(b) for i in range(3)] == [["kept"], [], []]
 
 
 def the_next_coordinator_ends_what_was_decided_and_what_times_out_unasked():
@@ -167,6 +231,9 @@ if __name__ == "__main__":
     run_tests(
         [
             transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators,
+            transfers_are_whole_and_once_through_power_cuts_of_a_node_alone,
+            transfers_are_whole_and_once_through_power_cuts_of_all_nodes_that_sync_always,
+            nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction,
             the_next_coordinator_ends_what_was_decided_and_what_times_out_unasked,
         ]
     )
