@@ -6,7 +6,7 @@
  *   "txn-ended:" be64 producer id, group     a hash: "d" -> be64 time of the last marker's decision
  *
  * Of two offsets the one that was written later counts, whichever is committed first. The claims keep
- * that order; times could not, since the next coordinator has another clock.
+ * that order; times could not: they stand still while the clock is behind the log's last effect.
  *
  * Markers and vouchers are those of stream.h. Under the partition's lock. */
 #ifndef GM_STREAM_TXN_OFFSETS_H
