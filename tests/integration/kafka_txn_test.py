@@ -142,7 +142,8 @@ def offsets_that_are_deleted_or_committed_meanwhile_stay_so():
         k, p = Kafka(node.ports["kafka"]), producer(b, "p")
         group, t0 = k.string("g"), struct.pack(">i", 1) + k.string("t") + struct.pack(">ii", 1, 0)
         plain = group + struct.pack(">i", -1) + k.string("") + struct.pack(">q", -1) + t0 + struct.pack(">qh", 3, 0)
-        for api, version, body, then in ((42, 0, struct.pack(">i", 1) + group, -1), (47, 0, group + t0, -1), (8, 2, plain, 3)):
+        requests = ((42, 0, struct.pack(">i", 1) + group, -1), (47, 0, group + t0, -1), (8, 2, plain, 3))
+        for api, version, body, then in requests:
             assert (p.send_offset("g", "t", 4), p.end(True), b.offset("g", "t")) == (0, 0, (0, 4))
             assert p.send_offset("g", "t", 5) == 0
             k.request(api, version, body)
