@@ -182,7 +182,7 @@ static void send_to_stream(struct errand *e, const struct topo_queue *q)
     struct courier *c = e->courier;
     struct slice letters = slice_of(e->request.data + AMQP_PARCEL_HEAD, e->request.len - AMQP_PARCEL_HEAD);
 
-    if (!stream_letters_allowed(&c->front->workers[worker_index(c->worker)], q)) {
+    if (!amqp_letters_permitted(&c->front->workers[worker_index(c->worker)], q)) {
         parcel_ended(e, ERR_ACCESS, 0);
         return;
     }

@@ -472,6 +472,7 @@ bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const st
 bool amqp_streams_permitted(struct amqp_channel *ch, const struct amqp_route *route); /* to write to all of its */
 /* Closes the channels of consumers that a rule denies their queue by now; once a second. */
 void amqp_end_denied_consumers(struct amqp_session *s);
+bool amqp_letters_permitted(struct amqp_worker *aw, const struct topo_queue *target); /* into a stream */
 bool amqp_may_enter(struct amqp_session *s, struct slice vhost);
 
 #endif

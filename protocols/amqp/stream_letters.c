@@ -4,23 +4,6 @@
 #include "queue/letters.h"
 #include "stream/producers.h"
 
-/* Anybody may have a queue whose dead go to the stream. Nobody is there to be asked about, so the topic's
- * rules are asked about a user that stands for all letters. */
-bool stream_letters_allowed(struct amqp_worker *aw, const struct topo_queue *target)
-{
-    static const uint8_t no_host[16];
-    const struct topology *v = topology_view(aw->front->o.topology);
-    char name[TOPO_STREAM_NAME_MAX];
-    struct access_question q = {.kind = RULE_TOPIC,
-                                .operations = MAY_WRITE,
-                                .name = topo_stream_topic_name(target->vhost, target->name, name),
-                                .host = no_host,
-                                .by_queue = true};
-
-    return v->rules.count == 0 ||
-           access_decide(access_cache_get(&aw->rights, v, SLICE_LIT("amq.letters")), v, &q).allowed;
-}
-
 static void end_batch(struct batch_builder *b, struct buf *out)
 {
     if (b->count != 0)

@@ -88,7 +88,6 @@ void stream_call_fini(struct stream_call *c); /* under way or not */
 void stream_calls_stop(struct amqp_streams *all);
 
 /* ---- stream_letters.c ---- */
-bool stream_letters_allowed(struct amqp_worker *aw, const struct topo_queue *target);
 /* Makes the call's request of the first letters of a parcel; returns their end, for queue_parcel_done. */
 int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_queue *target,
                                uint64_t source, struct slice letters);

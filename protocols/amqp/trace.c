@@ -140,7 +140,7 @@ static bool keeps_a_target(struct amqp_session *s, struct amqp_route *r)
     for (uint32_t i = 0; i < r->count; i++) {
         const struct amqp_target *t = &r->targets[i];
 
-        if (!t->stream || stream_letters_allowed(s->aw, topo_queue_by_id(amqp_session_view(s), t->queue_id)))
+        if (!t->stream || amqp_letters_permitted(s->aw, topo_queue_by_id(amqp_session_view(s), t->queue_id)))
             r->targets[kept++] = *t;
     }
     r->count = kept;
