@@ -70,6 +70,8 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
         return fault(STREAM_FAULT_INVALID, "the batch's record count and last offset differ", why);
     if (h->attributes & BATCH_ATTR_CONTROL)
         return fault(STREAM_FAULT_INVALID, "clients write no control batches", why);
+    if (h->attributes & (BATCH_ATTR_DELETE_HORIZON | BATCH_ATTR_PURGED))
+        return fault(STREAM_FAULT_INVALID, "the batch has an attribute that only compaction sets", why);
     if ((h->attributes & BATCH_ATTR_TRANSACTIONAL) && h->producer_id < 0)
         return fault(STREAM_FAULT_INVALID, "a batch of a transaction has a producer id", why);
     if ((h->attributes & BATCH_ATTR_CODEC) > BATCH_ZSTD)

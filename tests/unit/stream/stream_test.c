@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/bytes.h"
+#include "base/crc32c.h"
 #include "base/err.h"
 #include "base/hash.h"
 #include "fake_workers.h"
@@ -127,6 +129,12 @@ Test(stream, checks_name_what_is_wrong)
     FRESH();
     bytes[7] = 1;
     cr_assert_eq(CHECKED(bytes, b.len, &rules), STREAM_FAULT_INVALID, "the base offset is ours to give");
+    for (int i = 0; i < 2; i++) {
+        FRESH();
+        be16_put(bytes + 21, i == 0 ? BATCH_ATTR_DELETE_HORIZON : BATCH_ATTR_PURGED);
+        be32_put(bytes + 17, crc32c(0, bytes + 21, b.len - 21));
+        cr_assert_eq(CHECKED(bytes, b.len, &rules), STREAM_FAULT_INVALID, "compaction's marks are ours to set");
+    }
     b = batch(3, 1011, 5, 0, 10);
     FRESH();
     cr_assert_eq(CHECKED(bytes, b.len, &soon), STREAM_FAULT_TIMESTAMP);
