@@ -175,7 +175,8 @@ static int await_queue(struct amqp_session *s, struct partition_guard *g)
     return ERR_PARKED;
 }
 
-int amqp_queue_open_in(const struct topology *v, struct queue_table *t, uint64_t id, int64_t now_ms, struct queue **ret)
+int amqp_queue_open_in(const struct topology *v, struct queue_table *t, uint64_t id, int64_t now_ms,
+                       struct queue **ret)
 {
     const struct topo_queue *declared = topo_queue_by_id(v, id);
     struct topo_queue effective;

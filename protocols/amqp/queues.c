@@ -123,7 +123,8 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     if (w != NULL && w->answered) {
         int err = w->proposal.err;
 
-        if (err == 0 && add && w->proposal.id != 0 && amqp_history_replay(ch, source, kind, destination) == AMQP_AGAIN)
+        if (err == 0 && add && w->proposal.id != 0 &&
+            amqp_history_replay(ch, source, kind, destination) == AMQP_AGAIN)
             return AMQP_AGAIN;
         w->answered = w->proposed = false;
         *ret_done = err == 0 && ch->state == AMQP_CHANNEL_OPEN;
