@@ -539,6 +539,7 @@ int topo_apply_queue_declare(struct topo_state *s, struct reader *r, struct topo
         return ERR_LIMIT;
     ret->id = o.id = s->v.next_id++;
     o.vhost_id = vhost->id;
+    o.of_level_3 = s->v.level >= 3;
     o.partition = partition_of_queue(&s->v, &o);
     topo_insert_queue(s, &o);
     return 0;

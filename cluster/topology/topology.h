@@ -96,6 +96,7 @@ struct topo_queue {
     struct slice args;
     uint32_t partition;        /* placement, fixed when declared */
     bool stream, owns_topic;   /* its messages are a topic's; which was made for it: stream_queue.h */
+    bool of_level_3;           /* declared from that level on: defaults that came with it hold for no older queue */
 };
 
 /* A queue that holds messages for an exchange is in no virtual host, so that no client can name it. */

@@ -30,14 +30,15 @@ static uint8_t quorum_priority(struct slice properties)
 }
 
 /* As in RabbitMQ, delayed retries without a least delay are none. */
-static void add_returns(struct slice args, struct queue_spec *s)
+static void add_returns(const struct topo_queue *q, struct queue_spec *s)
 {
+    struct slice args = q->args;
     bool all = arg_is(args, "x-delayed-retry-type", "all");
     struct amqp_value limit;
 
     if (amqp_table_find(args, "x-delivery-limit", &limit) && amqp_value_is_integer(&limit))
         s->delivery_limit = MAX_OF(limit.i, -1);
-    else if (arg_is(args, "x-queue-type", "quorum"))
+    else if (q->of_level_3 && arg_is(args, "x-queue-type", "quorum")) /* an upgrade drops nothing */
         s->delivery_limit = QUORUM_DELIVERY_LIMIT;
     s->retry_min_ms = integer_arg(args, "x-delayed-retry-min");
     s->retry_max_ms = integer_arg(args, "x-delayed-retry-max");
@@ -65,10 +66,9 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
     ret->exclusive = q->exclusive;
     ret->auto_delete = q->auto_delete;
     ret->single_active = amqp_table_find(q->args, "x-single-active-consumer", &v) && v.type == 't' && v.i;
-    ret->yields = amqp_table_find(q->args, "x-queue-type", &v) && v.type == 'S' &&
-                  slice_eq(v.bytes, SLICE_LIT("quorum"));
+    ret->yields = arg_is(q->args, "x-queue-type", "quorum");
     ret->max_priority = priority > 0 && priority <= 255 ? (uint8_t)priority : 0;
-    if (ret->yields && ret->durable) { /* a quorum queue has RabbitMQ's 32 levels */
+    if (ret->yields && ret->durable && q->of_level_3) { /* a quorum queue has RabbitMQ's 32 levels */
         ret->max_priority = 31;
         ret->ranks_on_demand = true;
         ret->priority_of = quorum_priority;
@@ -85,6 +85,6 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
     ret->dead_letters_refused = arg_is(q->args, "x-overflow", "reject-publish-dlx");
     if (ret->dead_letters_refused)
         ret->overflow = QUEUE_REJECT_PUBLISH;
-    add_returns(q->args, ret);
+    add_returns(q, ret);
     amqp_plugins_queue_spec(q, ret);
 }

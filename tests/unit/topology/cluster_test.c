@@ -742,6 +742,26 @@ Test(cluster, ports_of_tls_wait_for_level_3_and_outlast_restarts_and_snapshots, 
     buf_fini(&snapshot);
 }
 
+Test(cluster, a_queue_remembers_whether_it_is_older_than_level_3, .init = three, .fini = teardown)
+{
+    struct topo_queue q = {.vhost = SLICE_LIT("/"), .durable = true};
+    struct topo_state copy = {0};
+    struct buf snapshot = {0};
+
+    for (s.v.level = 2; s.v.level <= 3; s.v.level++) {
+        q.name = slice_str(s.v.level == 2 ? "old" : "new");
+        topo_cmd_queue_declare(&b, &q);
+        cr_assert_eq(apply(), 0);
+    }
+    s.v.level = 3;
+    topo_state_encode(&s.v, &snapshot);
+    cr_assert_eq(topo_state_decode(&copy, buf_slice(&snapshot)), 0);
+    cr_assert_not(topo_queue_find(&copy.v, q.vhost, SLICE_LIT("old"))->of_level_3);
+    cr_assert(topo_queue_find(&copy.v, q.vhost, SLICE_LIT("new"))->of_level_3);
+    topo_state_free(&copy);
+    buf_fini(&snapshot);
+}
+
 Test(cluster, what_level_3_knows_of_nodes_and_partitions_waits_for_it, .init = three, .fini = teardown)
 {
     struct topo_partition_change c;
