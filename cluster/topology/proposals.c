@@ -23,6 +23,7 @@
 #include "base/rand.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/private.h"
+#include "log/effect.h"
 
 enum {
     BATCH_MAX = 256,
@@ -130,6 +131,8 @@ const char *topology_answer_text(int err)
 {
     if (err == ERR_TIMEOUT)
         return "timed out: whether it was done is not known, so look before repeating it";
+    if (err == ERR_UNSUPPORTED)
+        return "this needs a newer version on all nodes of the cluster";
     return err == ERR_NO_LEADER ? "no majority of the cluster answers: nothing can be changed now" : err_text(err);
 }
 
@@ -153,6 +156,19 @@ static uint64_t next_seq(const struct topology_store *t)
     return MAX_OF(t->last_seq + 1, (uint64_t)clock_wall_ms() << SEQ_TIME_SHIFT);
 }
 
+/* A command above the level may not even be in the log: a build that does not know it stops there for good.
+ * A node that is joining has seen no level yet, and every build that forms clusters knows level 2. */
+static int check_proposal(const struct topology_store *t, struct slice command)
+{
+    uint32_t level = MAX_OF(t->state.v.level, 2u);
+
+    if (command.len > RAFT_PROPOSAL_MAX - ENVELOPE_SIZE)
+        return ERR_TOO_LARGE;
+    if (level < EFFECT_LEVEL_MAX && topo_command_is_above(command, level))
+        return ERR_UNSUPPORTED;
+    return topo_command_check(command);
+}
+
 static void take_inbox(struct topology_store *t)
 {
     struct topology_proposal *p, *next;
@@ -163,7 +179,7 @@ static void take_inbox(struct topology_store *t)
     mutex_unlock(&t->lock);
     for (; p != NULL; p = next) {
         next = p->next;
-        p->err = p->command.len > RAFT_PROPOSAL_MAX - ENVELOPE_SIZE ? ERR_TOO_LARGE : topo_command_check(buf_slice(&p->command));
+        p->err = check_proposal(t, buf_slice(&p->command));
         if (p->err < 0) {
             answer(p);
             continue;

@@ -243,6 +243,16 @@ int topo_command_check(struct slice command)
     return err == ERR_CORRUPT ? ERR_MALFORMED : err;
 }
 
+bool topo_command_is_above(struct slice command, uint32_t level)
+{
+    struct topo_state empty = {.v.level = level};
+    struct topo_result answer;
+
+    (void)topo_state_apply(&empty, command, &answer);
+    topo_state_free(&empty);
+    return answer.err == ERR_UNSUPPORTED;
+}
+
 static bool free_object(struct slice key, void *value, void *arg)
 {
     (void)key;

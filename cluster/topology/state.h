@@ -30,6 +30,7 @@ struct topo_result {
 int topo_state_apply(struct topo_state *s, struct slice command, struct topo_result *ret);
 /* Whether topo_state_apply can read the command; before it is proposed, for what is committed is in every node's log for good. 0, ERR_MALFORMED, ERR_LEVEL. Any thread. */
 int topo_command_check(struct slice command);
+bool topo_command_is_above(struct slice command, uint32_t level); /* a state of that level refuses it */
 void topo_state_clear_changes(struct topo_state *s);
 /* Frees everything reachable; nobody reads any more. */
 void topo_state_free(struct topo_state *s);

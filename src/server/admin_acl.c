@@ -20,8 +20,6 @@ static json_t *carry_out(struct server *s, struct topology_proposal *p, const ch
     buf_fini(&p->command);
     if (err == ERR_MISMATCH)
         wrong = "somebody else changed the user at the same time: try again";
-    else if (err == ERR_UNSUPPORTED)
-        wrong = "this needs a newer version on all nodes of the cluster";
     else if (err < 0)
         wrong = topology_answer_text(err);
     if (wrong == NULL)

@@ -25,7 +25,6 @@ static bool judge(struct api_request *r, struct topology_proposal *p)
     case ERR_NOT_FOUND:
         return api_is(r, "DELETE") ? api_not_found(r) : api_bad(r, "vhost_or_user_not_found");
     case ERR_UNSUPPORTED:
-        return api_bad(r, "this needs a newer version on all nodes of the cluster");
     case ERR_INVALID:
     case ERR_LIMIT:
     case ERR_TOO_LARGE:

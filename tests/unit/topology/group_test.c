@@ -593,6 +593,27 @@ static void form_and_settle(void)
         eventually(knows(i, id));
 }
 
+/* An older build stops at a command that it does not know, though it would have no effect. */
+Test(group, what_is_above_the_level_does_not_get_into_the_log, .init = setup, .fini = teardown)
+{
+    struct topo_exchange delayed = {.vhost = SLICE_LIT("/"), .name = SLICE_LIT("x"), .type = TOPO_DELAYED};
+    struct topology_proposal p = {0};
+
+    form_and_settle();
+    lagging = NODES;
+    on_the_others(as_with_an_older_node);
+    for (unsigned i = 0; i < 2 * NODES; i++) {
+        buf_clear(&p.command);
+        if (i < NODES)
+            topo_cmd_vhost_trace(&p.command, SLICE_LIT("/"), true);
+        else
+            topo_cmd_exchange_declare(&p.command, &delayed);
+        cr_assert_eq(topology_propose_wait(nodes[i % NODES].topology, &p), ERR_UNSUPPORTED);
+        cr_assert_eq(p.seq, 0, "it was sent");
+    }
+    buf_fini(&p.command);
+}
+
 /* The answer to a proposal that was applied, while its proposer is sent a snapshot of a later term instead. */
 static int answer_behind_a_snapshot(void)
 {
