@@ -4,6 +4,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "metrics/metrics.h"
 #include "stream/txn_offsets.h"
 
 uint32_t errand_partition(const struct kafka_front *f, const struct errand_order *order)
@@ -129,8 +130,11 @@ static int16_t step(struct kafka_front *f, struct partition_guard *g, struct err
     }
     if (partition_epoch(g->p) != m->coordinator_epoch) /* the decision may have been cut off */
         return KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
-    if (r->order.kind == ERRAND_COMPLETE && kafka_txn_load(f, g, r->order.id, &t))
-        txn_complete(&g->kv, &t, m->decided_ms);
+    if (r->order.kind != ERRAND_COMPLETE || !kafka_txn_load(f, g, r->order.id, &t) || !txn_is_decided(&t))
+        return 0;
+    txn_complete(&g->kv, &t, m->decided_ms);
+    if (!txn_is_decided(&t))
+        metrics_add(m->commit ? METRIC_TXN_COMMITTED : METRIC_TXN_ABORTED, 1);
     return 0;
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/diag.h"
 #include "base/mem.h"
+#include "metrics/metrics.h"
 #include "stream/txn_offsets.h"
 
 #define MARKERS_KEPT_MS 86400000 /* in groups: no errand and no voucher is that old */
@@ -180,6 +181,7 @@ static void gather_endings(struct kafka_front *f, struct partition_guard *g, uin
                        (long long)t.producer.id, t.timeout_ms,
                        t.doubted ? "some of its records may be lost" : "it has timed out");
             txn_time_out(&g->kv, &t);
+            metrics_add(METRIC_TXN_TIMED_OUT, 1);
         }
         if (txn_is_decided(&t))
             list_push_back(endings, &kafka_ending_new(f, g, &t)->node);
