@@ -238,7 +238,9 @@ Test(command, what_is_written_stays_as_it_is)
     apply(&s, TOPO_CMD_USER_PUT);
     apply(&s, TOPO_CMD_PERMISSION_PUT);
     apply(&s, TOPO_CMD_EXCHANGE_DECLARE);
+    s.v.level = 2; /* a queue that is declared later is in no snapshot of the lower levels */
     apply(&s, TOPO_CMD_QUEUE_DECLARE);
+    s.v.level = EFFECT_LEVEL_MAX;
     apply(&s, TOPO_CMD_NODE_ENTER); /* the same one again: an epoch later */
     buf_clear(&b);
     topo_cmd_bind(&b, &(struct topo_binding){.source_id = 2,
