@@ -450,7 +450,8 @@ int log_clean(struct log *l, const struct log_clean_rules *rules, struct log_cle
     struct pass p = {.log = l, .rules = rules, .result = ret, .dirfd = -1, .due_ms = INT64_MAX};
     int err = log_touch(l);
 
-    CHECK(l->kind == LOG_TOPIC && !l->memory);
+    CHECK(l->kind == LOG_TOPIC);
+    CHECK(!l->memory); /* apart: gcc reads both with one load, which covers the atomics between them */
     *ret = (struct log_clean_result){0};
     if (err != 0 || log_suspect(l) || log_store_level(l->store) < LOG_CLEAN_LEVEL)
         return err;
