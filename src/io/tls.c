@@ -84,6 +84,14 @@ static BIO *open_file(const char *option, const char *file, struct buf *why)
     return bio;
 }
 
+/* OpenSSL decodes a certificate's extensions at its first use, and writes them into it. Workers share it. */
+static X509 *decoded(X509 *certificate)
+{
+    if (certificate != NULL)
+        (void)X509_get_extension_flags(certificate);
+    return certificate;
+}
+
 static bool read_chain(struct own *o, const char *option, struct buf *why)
 {
     BIO *bio = open_file(option, o->file, why);
@@ -93,7 +101,7 @@ static bool read_chain(struct own *o, const char *option, struct buf *why)
         return false;
     o->chain = sk_X509_new_null();
     while ((next = PEM_read_bio_X509(bio, NULL, no_password, NULL)) != NULL)
-        sk_X509_push(o->chain, next);
+        sk_X509_push(o->chain, decoded(next));
     BIO_free(bio);
     if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE)
         return refuse(why, option, o->file, "a certificate in it is damaged or cut short");
@@ -167,6 +175,8 @@ static bool read_trust(const char *file, bool lists, STACK_OF(X509_INFO) * *ret,
     BIO_free(bio);
     if (*ret == NULL)
         return refuse(why, option, file, "it is damaged or cut short");
+    for (int i = 0; i < sk_X509_INFO_num(*ret); i++)
+        (void)decoded(sk_X509_INFO_value(*ret, i)->x509);
     for (int i = 0; i < sk_X509_INFO_num(*ret); i++) {
         const X509_INFO *info = sk_X509_INFO_value(*ret, i);
 
