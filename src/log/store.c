@@ -843,7 +843,7 @@ int log_open(struct log_store *s, const struct log_options *o, struct log **ret)
     if (opened != NULL)
         opened(opened_arg, l, l->log_id);
     *ret = l;
-    return l->ready ? ALOAD(&l->failed) : 0;
+    return ALOAD(&l->ready) ? ALOAD(&l->failed) : 0;
 }
 
 static void close_files(struct log *l)
