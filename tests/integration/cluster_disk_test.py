@@ -22,7 +22,7 @@ class Clients:
         self.at = next(iter(self.all))
 
     def call(self, *command):
-        for tries in range(5):
+        for _ in range(5):
             try:
                 return self.all[self.at].call(*command)
             except RespError as e:
@@ -30,7 +30,6 @@ class Clients:
                 if moved is None:
                     raise
                 self.at = moved[1], int(moved[2])
-                time.sleep(0.05 * tries)  # amid a handover, two nodes name each other until both have heard of it
         raise AssertionError("sent around in circles")
 
 
