@@ -119,6 +119,7 @@ struct queue {
     int64_t reserve_committed, reserve_logged; /* M that may be delivered below; M last written */
     int64_t reserve_end; /* log end that commits reserve_logged; 0: nothing outstanding */
     uint32_t reserve_ahead;
+    int64_t got_end;         /* log end that commits what basic.get took without acknowledgement */
     int64_t redeliver_below; /* may have been delivered before the last start */
 
     struct list consumers, turn;

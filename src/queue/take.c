@@ -227,12 +227,20 @@ int queue_take(struct queue_consumer *c, struct queue_take *take, int64_t now_ms
 
 int queue_get(struct queue *q, bool no_ack, struct queue_take *take, int64_t now_ms)
 {
+    int err = 0;
+
     clear_results(take);
     queue_see_time(q->table, now_ms);
     queue_touch(q, now_ms);
     if (q->spec.single_active)
         return ERR_LOCKED;
-    if (q->granted != 0 && q->granted >= q->ready) /* a consumer with room was there first */
-        return 0;
-    return take_some(q, NULL, no_ack, 1, take, now_ms);
+    if (q->granted == 0 || q->granted < q->ready) /* else a consumer with room was there first */
+        err = take_some(q, NULL, no_ack, 1, take, now_ms);
+    if (no_ack && take->count != 0 && q->on_disk)
+        q->got_end = log_end(q->log) + 1; /* at the earliest: its settlement is not appended yet */
+    /* Who took all without acknowledgements and was told "empty" finds none of it at the next leader. */
+    if (err == 0 && take->count == 0 && !take->stalled &&
+        queue_visible_end(q) < MIN_OF(q->got_end, log_end(q->log)))
+        want_visible(q, take);
+    return err;
 }

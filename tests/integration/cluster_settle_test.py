@@ -6,7 +6,7 @@ import os
 import struct
 import time
 
-from amqp_cluster import Cluster, amqp, confirmed_to, formed, healthy, node_id, partition_of_queue, queue_led_by
+from amqp_cluster import Cluster, amqp, confirmed_to, formed, healthy, idle, node_id, partition_of_queue, queue_led_by
 from node import Node, eventually, run_tests
 from wire import Amqp, AmqpClosed, crc32c, longstr, shortstr
 
@@ -228,7 +228,24 @@ def what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile() -> No
         assert [c.get(queue)[3] for _ in range(2)] == [b"3", b"4"]
 
 
+def what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty() -> None:
+    with formed() as cluster:
+        leader, a, b = (cluster.nodes[i] for i in (1, 2, 3))
+        for at, behind in ((leader, a), (a, b)):
+            queue = queue_led_by(cluster, leader, at.name)
+            c = amqp(at)
+            filled(c, queue, 2)
+            assert c.get(queue, no_ack=True)[3] == b"0"
+            behind.pause()
+            assert c.get(queue, no_ack=True)[3] == b"1"
+            c.method(1, 60, 70, b"\0\0" + shortstr(queue) + b"\1")
+            assert idle(c, 0.2), "empty, though a replica that may lead next still has the message"
+            behind.resume()
+            c.expect(60, 72)
+
+
 run_tests([what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile,
+           what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty,
            what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint,
            a_transaction_in_one_queue_survives_a_crash_whole_or_not_at_all,
            a_reply_vouches_for_no_acknowledgement_that_went_with_a_leadership,

@@ -346,3 +346,32 @@ Test(queue_replica, what_a_follower_has_is_what_its_leader_had)
     buf_fini(&b);
     fixture_fini(&f);
 }
+
+static bool take_any(void *arg, const struct queue_delivery *d)
+{
+    (void)arg;
+    (void)d;
+    return true;
+}
+
+Test(queue_replica, a_get_says_empty_once_what_was_got_without_acknowledgement_is_committed)
+{
+    struct queue_take take = {.max = 1, .deliver = take_any};
+
+    begin();
+    publish_n(&f, q, 0, 2);
+    cr_assert_eq(queue_get(q, true, &take, f.now_ms), 0);
+    cr_assert_eq(take.count, 1);
+    queue_table_flush(f.table, NULL);
+    hide(log_end(queue_log(q)));
+    cr_assert_eq(queue_get(q, true, &take, f.now_ms), 0);
+    cr_assert_eq(take.count, 1);
+    queue_table_flush(f.table, NULL);
+    cr_assert_eq(queue_get(q, true, &take, f.now_ms), 0);
+    cr_assert(take.count == 0 && take.stalled);
+    log_set_hw(queue_log(q), log_end(queue_log(q)));
+    cr_assert_eq(queue_get(q, true, &take, f.now_ms), 0);
+    cr_assert(take.count == 0 && !take.stalled);
+    queue_table_flush(f.table, NULL);
+    fixture_fini(&f);
+}
