@@ -324,7 +324,8 @@ static int cut_files(struct log *l, uint32_t i, int64_t end, uint64_t pos, int64
         if (err != 0)
             return err;
         listed = set_going(l, i, true);
-        if (l->number != 0 && (l->mark_off > end || listed || dropped))
+        /* A start above the cut would hide what is appended next. */
+        if (l->number != 0 && (l->mark_off > end || l->start > end || listed || dropped))
             err = ledger_cut(l, end, seg->base, pos);
         if (err != 0)
             (void)set_going(l, i, false);

@@ -35,6 +35,7 @@ struct table {
     int64_t now;
     int64_t n, done, synced; /* begun, acknowledged, sure */
     int64_t hw, start;       /* the highest that the log was told */
+    bool cut;                /* since the last sync: the ledger alone knows that the files are past */
     struct entry e[OFFSETS_MAX];
 };
 
@@ -425,8 +426,10 @@ static void do_sync(struct run *r, struct table *t)
 
     must(r, err == ERR_NOSPACE && r->small ? 0 : err);
     r->totals.syncs++;
-    if (err == 0)
+    if (err == 0) {
         t->synced = t->done;
+        t->cut = false;
+    }
 }
 
 static void do_seal(struct run *r, struct table *t)
@@ -451,6 +454,7 @@ static void do_start(struct run *r, struct table *t)
 
 static void cut(struct run *r, struct table *t, int64_t end)
 {
+    t->cut = true;
     must(r, log_truncate(the_log, end));
     t->n = t->done = log_end(the_log);
     t->hw = MIN_OF(t->hw, t->n);
@@ -498,17 +502,31 @@ static void act(struct run *r, struct table *t)
     actions[k].fn(r, t);
 }
 
+/* Without a ledger the files are read as they lie there, and what was cut may be back. But what was sure
+ * is there, and the loss of the ledger was named. The model cannot go on from that. */
+static void check_salvaged(struct run *r, const struct table *t)
+{
+    struct found f;
+
+    if (t->start < t->synced && !read_log(r, t->start, t->synced, &f))
+        violation(r, "the beginning of the log went with the ledger");
+    failed(r, ERR_CORRUPT, "the ledger of the logs is damaged");
+}
+
 static void open_log(struct run *r, struct table *t)
 {
     int64_t end;
 
     must(r, log_open(store, &log_options, &the_log));
     must(r, log_recover(the_log));
+    if (t->cut && r->damaged && strcmp(r->damaged_path, "ledger") == 0 && log_store_salvaged(store))
+        check_salvaged(r, t);
     end = log_end(the_log);
     if (end > t->n || end < (r->before == END_POWER ? t->synced : t->done) || log_start(the_log) > t->start)
         violation(r, "the log is [%lld, %lld); written was to %lld, acknowledged to %lld, synced to %lld",
                   (long long)log_start(the_log), (long long)end, (long long)t->n, (long long)t->done,
                   (long long)t->synced);
+    t->cut = t->cut || end < t->n;
     t->n = t->done = end;
     t->hw = MIN_OF(MAX_OF(t->hw, t->start), end);
     t->start = MIN_OF(t->start, end);
