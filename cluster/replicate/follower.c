@@ -491,6 +491,7 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
     part = &r->parts[a->key.partition];
     if (part->following != f || part->role != PARTITION_FOLLOWER || part->epoch != a->epoch || part->working == WORK_STEP || part->step_wanted)
         return; /* R14 */
+    partition_leader_heard(part->p);
     l = rlog_get(part, &a->key);
     if (l->busy) {
         l->missed_hw = a->hw; /* it is told once: taken when the work is done */

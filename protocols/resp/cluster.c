@@ -147,6 +147,9 @@ void cluster_refuse(struct exec *x, uint32_t slot, int err, bool may_wait)
         reply_err(&x->r, ERR_NO_LEADER);
         return;
     }
+    /* A successor that has not heard of it yet would send the client back. */
+    if (may_wait && partition_in_transit(partitions_get(f->o.partitions, partition)) && cluster_retry_later(x))
+        return;
     write_moved(x, v, slot, tp->leader);
 }
 

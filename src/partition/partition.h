@@ -178,6 +178,9 @@ void partition_set_lossy_epoch(struct partition *p, int32_t epoch);
 /* Steps the role, under the partition's lock (background). Leaving LEADER fails commits that wait in its logs with ERR_NOT_LEADER, frees blocked clients through kv's callbacks, closes its queues and streams (their logs stay open
  * for the follower), and wakes everything that is parked. */
 void partition_set_role(struct partition *p, enum partition_role role, int32_t epoch);
+/* It was handed over within the last second, and the successor is not known to lead yet: that may still send clients here. Any thread. */
+bool partition_in_transit(const struct partition *p);
+void partition_leader_heard(struct partition *p);
 /* The role changed, or the lease has ended: all that are parked try again. Any thread. */
 void partition_unpark_all(struct partition *p);
 /* A follower's memory follows its log: applies the main log up to `to` (or its end), under short holds of the lock. ERR_AGAIN: there is more, and others have waited; not with INT64_MAX, which is a leader's opening.

@@ -5,6 +5,8 @@
 #include "kv/snapshot.h"
 #include "partition/private.h"
 
+#define TRANSIT_US 1000000 /* of a partition whose logs are all empty no word comes from its leader */
+
 /* From the row's role to the column's. The same role again is a new epoch. */
 static const bool allowed[5][5] = {
     /*                      NONE   FOLLOWER OPENING LEADER PARKED */
@@ -42,6 +44,19 @@ void partition_set_lossy_epoch(struct partition *p, int32_t epoch)
     ASTORE(&p->lossy_epoch, epoch);
 }
 
+bool partition_in_transit(const struct partition *p)
+{
+    uint64_t until = ALOAD(&p->transit_until_us);
+
+    return until != 0 && clock_boot_us() < until;
+}
+
+void partition_leader_heard(struct partition *p)
+{
+    if (ALOADX(&p->transit_until_us) != 0)
+        ASTORE(&p->transit_until_us, 0);
+}
+
 /* What was promised to wait in this partition's logs is not known to be done; the queues forget their memory, which belongs to the leader. */
 static void stop_leading(struct partition *p)
 {
@@ -62,6 +77,7 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
     ASTORE(&p->epoch, epoch);
     if (from < PARTITION_LEADER && role >= PARTITION_OPENING)
         partition_note_time(p); /* others wrote the log so far */
+    ASTORE(&p->transit_until_us, from == PARTITION_PARKED && role == PARTITION_FOLLOWER ? clock_boot_us() + TRANSIT_US : 0);
     ASTORE(&p->role, (uint32_t)role);
     if (from >= PARTITION_LEADER && role < PARTITION_LEADER)
         stop_leading(p);

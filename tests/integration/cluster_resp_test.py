@@ -9,7 +9,7 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "fault"))
-from node import BUILD, PATIENCE, eventually, run_tests  # noqa: E402
+from node import BUILD, PATIENCE, eventually, run_tests, thread_held  # noqa: E402
 from rig import Cluster  # noqa: E402
 from wire import RespError  # noqa: E402
 
@@ -394,6 +394,27 @@ def blocked_clients_are_sent_on():
         assert target.resp().call("LRANGE", "jobs", 0, -1) == [b"one"]
 
 
+def who_is_sent_to_a_successor_is_not_sent_back():
+    """Clients follow MOVED at once and give up after five. So nobody is sent to a successor that has not heard of it yet, for a second."""
+    with formed(node_threads=1, cluster_failure_timeout="20s") as cluster:
+        at = cluster.controller()
+        key, to = key_led_by(cluster, at), other_than(cluster, at)
+        to_id = next(n["node"] for n in at.ctl("cluster", "nodes") if n["name"] == to.name)
+        c, admin = at.resp(timeout=20 * PATIENCE), at.resp()
+        with thread_held(to.pid, "worker-1"):  # the control worker
+            asked = [time.monotonic()]
+
+            def sent_on():
+                asked.append(time.monotonic())
+                return refused(c, "GET", key).startswith("MOVED ")
+
+            admin.send(admin.encode("GOMSG", "cluster", "transfer-leader", str(slot_of(key) * 32 // SLOTS), str(to_id)))
+            eventually(sent_on, every=0.001)
+            assert time.monotonic() - asked[-2] > 0.9  # since the last one that was served
+        c = to.resp()
+        eventually(lambda: c.send(c.encode("SET", key, "v")) or c.reply() == b"OK")
+
+
 def a_killed_leader_is_replaced_and_clients_find_the_next():
     with formed(kv_ack="quorum") as cluster:
         keys = ["key:%d" % i for i in range(200)]
@@ -569,5 +590,5 @@ run_tests([every_slot_has_one_leader_and_nodes_have_addresses, links_are_listed_
            keys_with_values_are_of_one_slot, transactions_stay_in_a_slot, functions_are_on_every_node, replicas_answer_reads_that_allow_it,
            writes_need_as_many_followers_in_sync_as_asked_for, a_busy_script_ends_when_its_partition_goes_to_another_node,
            messages_reach_subscribers_on_every_node, a_message_reaches_all_nodes_or_is_refused, shard_channels_belong_to_a_slot, shard_channels_end_where_the_last_replica_goes,
-           blocked_clients_are_sent_on, a_killed_leader_is_replaced_and_clients_find_the_next, a_reader_waits_for_what_a_lost_consumer_had, the_minority_refuses, redis_cli_follows_redirects,
+           blocked_clients_are_sent_on, who_is_sent_to_a_successor_is_not_sent_back, a_killed_leader_is_replaced_and_clients_find_the_next, a_reader_waits_for_what_a_lost_consumer_had, the_minority_refuses, redis_cli_follows_redirects,
            many_writers_at_level_leader_see_their_own_writes])

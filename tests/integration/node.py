@@ -3,8 +3,11 @@
 Python's standard library only. A Node owns a data directory (removed at the end unless asked to be kept) and at most one process. Everything listens on
 loopback on free ports; a restart keeps the ports, so that clients can come back.
 """
+import contextlib
+import ctypes
 import fcntl
 import os
+import pathlib
 import random
 import re
 import shutil
@@ -210,6 +213,22 @@ class Node:
 
 
 # ---- a test program -----------------------------------------------------------------------------------------------------
+@contextlib.contextmanager
+def thread_held(pid, name):
+    """One thread of a child process stands still, as if the scheduler had forgotten it."""
+    seize, interrupt, detach, any_child = 0x4206, 0x4207, 17, 0x40000000
+    tasks = "/proc/%d/task" % pid
+    thread = next(int(t) for t in os.listdir(tasks) if pathlib.Path(tasks, t, "comm").read_text() == name + "\n")
+    libc = ctypes.CDLL(None, use_errno=True)
+    for request in (seize, interrupt):
+        assert libc.ptrace(request, thread, None, None) == 0, os.strerror(ctypes.get_errno())
+    os.waitpid(thread, any_child)
+    try:
+        yield
+    finally:
+        libc.ptrace(detach, thread, None, None)
+
+
 def stop_process(pid, patience=10):
     """SIGSTOP, and waits until every thread stands: each stops by itself, at its next way out of the kernel, so kill() returns before."""
     os.kill(pid, signal.SIGSTOP)
