@@ -1,4 +1,5 @@
 """Forming a cluster and keeping it (rule 22): seeds in any order, one missing, restarts, the controller killed, a fourth node, and everybody who does not belong."""
+import contextlib
 import json
 import os
 import random
@@ -82,8 +83,9 @@ class Cluster:
         return self
 
     def __exit__(self, kind, value, trace):
-        for m in self.members:
-            m.__exit__(kind, value, trace)
+        with contextlib.ExitStack() as each:  # also behind one that fails
+            for m in reversed(self.members):
+                each.callback(m.__exit__, kind, value, trace)
 
     def add(self, name, *args, seeds=None):
         m = Member(self, name, self.spare.pop(0), *args, seeds=seeds)

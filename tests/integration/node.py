@@ -176,7 +176,7 @@ class Node:
         """SIGTERM, an orderly end."""
         self.signal(signal.SIGTERM)
         code = self.wait(timeout)
-        assert code == 0, "exit code %d\n%s" % (code, self.log()[-3000:])
+        assert code == 0, "exit code %d\n%s" % (code, sanitizer_report(self.log()) or self.log()[-3000:])
 
     def restart(self, **kwargs):
         self.kill()
