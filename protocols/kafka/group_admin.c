@@ -85,8 +85,13 @@ int kafka_handle_describe_groups(struct kafka_session *s, struct kafka_request *
         struct slice id = kin_elem_string(&in);
         uint32_t partition = kafka_group_partition(s, id);
         struct partition_guard g;
-        int entered = kafka_enter_group(s, MAY_DESCRIBE, id, &g);
+        int entered;
 
+        if (kafka_reply_is_too_long(&r)) {
+            kafka_reply_drop(&r);
+            return kafka_refuse_answer(s);
+        }
+        entered = kafka_enter_group(s, MAY_DESCRIBE, id, &g);
         if (entered == KAFKA_RETRY) {
             kafka_reply_drop(&r);
             return KAFKA_RETRY;

@@ -18,7 +18,6 @@ enum {
     TEXT_MAX = INT16_MAX, /* ids are also told in versions whose strings have 16 bits of length */
     SEARCHING_INTERVAL_MS = 10,
     WAITING_INTERVAL_MS = 500,
-    DESCRIPTION_MAX = 256 << 20, /* a request may name a large group again and again */
 };
 
 /* ---- topics, for the engine ---- */
@@ -399,7 +398,6 @@ static void describe(struct kafka_session *s, struct kout *o, struct slice id, c
 struct description {
     struct kafka_turns turns;
     int64_t left;
-    size_t told; /* bytes */
     bool operations;
 };
 
@@ -430,7 +428,6 @@ int kafka_handle_consumer_group_describe(struct kafka_session *s, struct kafka_r
         struct kin next = d->turns.in;
         struct slice id = kin_elem_string(&next);
         uint32_t partition = kafka_group_partition(s, id);
-        size_t before = d->turns.reply.out.b->len;
         struct partition_guard g;
         int entered = kafka_enter_group(s, MAY_DESCRIBE, id, &g);
 
@@ -444,9 +441,6 @@ int kafka_handle_consumer_group_describe(struct kafka_session *s, struct kafka_r
         }
         d->turns.in = next;
         d->left--;
-        d->told += d->turns.reply.out.b->len - before;
-        if (d->told > DESCRIPTION_MAX)
-            return ERR_TOO_LARGE;
         if (kafka_turn_is_over(&d->turns))
             return kafka_turns_yield(&d->turns);
     }

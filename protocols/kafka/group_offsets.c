@@ -132,6 +132,7 @@ struct fetched {
     struct slice member; /* from version 9 on, of the consumer protocol; else data NULL ... */
     int32_t epoch;       /* ... and -1 */
     int16_t refusal;     /* of that member at that epoch */
+    const struct kafka_reply *reply;
     struct kv_ctx *kv;
     bool require_stable;   /* KIP-447: no offset is told that an open transaction may replace */
     struct log_hold *hold; /* what is shown is committed when it is told (rule 14) */
@@ -256,8 +257,12 @@ static int put_group_topics(struct fetched *x, struct kin *in)
     }
     if (kafka_walk_begin(&w, in, kafka_view(x->s), x->o) < 0)
         put_all_topics(x);
-    while (kafka_walk_next(&w))
-        put_asked(x, &w);
+    while (kafka_walk_next(&w)) {
+        if (kafka_reply_is_too_long(x->reply))
+            put_offset(x->o, w.index, NULL, 0); /* it will be dropped */
+        else
+            put_asked(x, &w);
+    }
     err = kafka_group_leave(x->s->front, &g, partition, NULL);
     /* An offset that only this node has may be taken back by a failover, and who read it would have gone on from there. */
     if (err == 0 && log_replicated(g.main))
@@ -281,6 +286,14 @@ static void put_no_offsets(struct fetched *x, struct kin *in, int16_t code)
         put_offset(x->o, w.index, NULL, code);
 }
 
+/* Nothing was changed: a retry begins anew. */
+static int drop_fetched(struct fetched *x, struct kafka_reply *r, int err)
+{
+    kafka_reply_drop(r);
+    log_hold_end(x->hold, 0);
+    return err == KAFKA_RETRY ? KAFKA_RETRY : kafka_refuse_answer(x->s);
+}
+
 int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
 {
     struct fetched x = {.s = s, .rq = rq, .epoch = -1, .hold = kafka_hold_new(s)};
@@ -292,6 +305,7 @@ int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
     x.require_stable = kin_bool(&in, "RequireStable", false);
     log_hold_begin(x.hold);
     x.o = kafka_reply_begin(s, rq, &r);
+    x.reply = &r;
     kout_i32(x.o, "ThrottleTimeMs", 0);
     kin_init(&in, rq->api->request, rq->version, rq->body);
     x.group = kin_string(&in, "GroupId");
@@ -302,11 +316,8 @@ int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
     } else {
         put_no_offsets(&x, &in, 0); /* muted: the version has groups instead */
     }
-    if (err == KAFKA_RETRY) {
-        kafka_reply_drop(&r);
-        log_hold_end(x.hold, 0);
-        return KAFKA_RETRY;
-    }
+    if (err == KAFKA_RETRY || kafka_reply_is_too_long(&r))
+        return drop_fetched(&x, &r, err);
     kout_i16(x.o, "ErrorCode", kafka_coordinator_code(err));
     (void)kin_array(&in, "Groups");
     kout_array(x.o, "Groups");
@@ -318,11 +329,8 @@ int kafka_handle_offset_fetch(struct kafka_session *s, struct kafka_request *rq)
         x.refusal = 0;
         kout_string(x.o, "GroupId", x.group);
         err = put_group_topics(&x, &in);
-        if (err == KAFKA_RETRY) { /* nothing was changed: once more from the beginning */
-            kafka_reply_drop(&r);
-            log_hold_end(x.hold, 0);
-            return KAFKA_RETRY;
-        }
+        if (err == KAFKA_RETRY || kafka_reply_is_too_long(&r))
+            return drop_fetched(&x, &r, err);
         if (err != 0)
             put_no_offsets(&x, &in, 0);
         kout_i16(x.o, "ErrorCode", x.refusal != 0 ? x.refusal : kafka_coordinator_code(err));

@@ -280,6 +280,16 @@ static ssize_t refuse_size(struct kafka_session *s, uint32_t size)
     return ERR_TOO_LARGE;
 }
 
+int kafka_refuse_answer(struct kafka_session *s)
+{
+    char peer[96];
+
+    conn_peer_text(s->conn, peer, sizeof(peer));
+    DIAG_EVERY(DIAG_WARN, "client closed: the answer to its request is too long", "protocol=kafka limit=%u client=%s",
+               KAFKA_ANSWER_MAX, peer);
+    return ERR_TOO_LARGE;
+}
+
 static int refuse_request(struct kafka_session *s, const char *why, int key, int version)
 {
     char peer[96];

@@ -187,6 +187,14 @@ void kafka_frame_end(struct kafka_reply *r);
 /* The same into the connection's output; between the two no other output function is called. */
 struct kout *kafka_reply_begin(struct kafka_session *s, const struct kafka_request *rq,
                                struct kafka_reply *r);
+/* A short request may name something large again and again. Above this it is not answered: its handler drops
+ * the reply and returns kafka_refuse_answer(), which closes the connection. */
+#define KAFKA_ANSWER_MAX (128u << 20)
+static inline bool kafka_reply_is_too_long(const struct kafka_reply *r)
+{
+    return r->out.b->len - r->at > KAFKA_ANSWER_MAX;
+}
+int kafka_refuse_answer(struct kafka_session *s);
 /* Also counts the errors it told. */
 void kafka_reply_end(struct kafka_session *s, struct kafka_reply *r);
 void kafka_count_error(const struct kafka_front *f, int16_t code, uint32_t n);

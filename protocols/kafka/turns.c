@@ -80,13 +80,17 @@ struct kafka_turns *kafka_turns_go_on(struct kafka_session *s, const struct kafk
 
 bool kafka_turn_is_over(struct kafka_turns *t)
 {
-    if (t->reply.out.b->len >= PIECE_BYTES)
+    if (t->reply.out.b->len >= PIECE_BYTES) {
+        t->told += t->reply.out.b->len;
         kout_go_on_in(&t->reply.out, add_piece(t));
-    return ++t->looks % LOOK_EVERY == 0 && clock_mono_us() >= t->until_us;
+    }
+    return t->told > KAFKA_ANSWER_MAX || (++t->looks % LOOK_EVERY == 0 && clock_mono_us() >= t->until_us);
 }
 
 int kafka_turns_yield(struct kafka_turns *t)
 {
+    if (t->told > KAFKA_ANSWER_MAX)
+        return kafka_refuse_answer(t->session);
     t->session->turning = true;
     kafka_retry_later(t->session, &t->async);
     t->posted = true;

@@ -29,6 +29,7 @@ struct kafka_turns {
     struct kin in;       /* at the request; moved with it */
     struct list
         pieces; /* of the answer so far: buffers of a few 100 KiB, since one that grows is copied in one go */
+    size_t told; /* bytes of those that are full */
     struct kafka_reply reply;
     void (*release)(struct kafka_turns *t); /* frees the structure it is in */
 };
@@ -37,7 +38,7 @@ void kafka_turns_begin(struct kafka_session *s, const struct kafka_request *rq, 
                        void (*release)(struct kafka_turns *t));
 struct kafka_turns *kafka_turns_go_on(struct kafka_session *s, const struct kafka_request *rq);
 bool kafka_turn_is_over(struct kafka_turns *t);
-int kafka_turns_yield(struct kafka_turns *t);   /* KAFKA_RETRY */
+int kafka_turns_yield(struct kafka_turns *t);   /* KAFKA_RETRY; ERR_TOO_LARGE above KAFKA_ANSWER_MAX */
 int kafka_turns_end(struct kafka_turns *t);     /* KAFKA_DONE */
 void kafka_turns_drop(struct kafka_session *s); /* without an answer; none is fine */
 

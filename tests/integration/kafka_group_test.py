@@ -4,7 +4,8 @@
 from access_wire import Client, i8, i64, pack, unpack
 from cluster_kafka_test import KafkaCluster
 from kafka_flexible import ask, describe_group, heartbeat, list_groups
-from node import Node, eventually, run_tests
+from kafka_flexible import pack as flexible
+from node import SHORT, Node, eventually, run_tests
 from txn_wire import Brokers, Producer
 from wire import longstr
 
@@ -231,12 +232,41 @@ def the_next_coordinator_goes_on_with_the_members():
         assert (settle(a, b), describe_group(a.k, "g")) == ([3, 3], before)
 
 
+def what_is_named_again_and_again_is_not_answered_without_end():
+    with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0").start() as node:
+        k = Client(node)
+        k.create_topic("t", 1000)
+        Classic(k, [0], bytes(100_000))
+        Consumer(k, "member", "new")
+        assert ask(k, 8, 9, ["i", ["s", ["ih"]]], "o", -1, "", None, [("t", [(0, i64(7), -1, "m" * 4000)])])[1] == [
+            ["t", [[0, 0]]]
+        ]
+        for api, version, fields in (
+            (3, 9, lambda n: ([("t",)] * n, b"\0\0\0")),
+            (32, 4, lambda n: ([(i8(2), "t", None)] * 4 * n, b"\1\1")),
+            (15, 5, lambda n: (["g"] * n, b"\0")),
+            (69, 1, lambda n: (["new"] * n, b"\0")),
+            (9, 7, lambda n: ("o", [("t", [0] * 2 * n)], b"\0")),
+            (9, 8, lambda n: ([("o", None)] * 2 * n, b"\0")),
+        ):
+            if SHORT and api in (3, 69):  # millions of fields
+                continue
+            k = Client(node)
+            k.sock.settimeout(120)
+            k.request(api, version, b"\0" + flexible(fields(2)))
+            assert 2000 < len(k.response()) < 300_000, api
+            k.request(api, version, b"\0" + flexible(fields(20000)))
+            assert k.sock.recv(1) == b"", api
+        assert "the answer to its request is too long" in node.log()
+
+
 if __name__ == "__main__":
     run_tests([
         members_share_partitions_and_survive_a_kill,
         bad_heartbeats_are_refused_and_make_no_group,
         a_transaction_commits_offsets_only_at_the_members_epoch,
         a_group_has_times_of_its_own,
+        what_is_named_again_and_again_is_not_answered_without_end,
         a_group_migrates_there_and_back_while_it_runs,
         silent_members_offsets_and_groups_end_by_themselves,
         the_first_rebalance_waits_for_further_members,
