@@ -878,14 +878,15 @@ void log_close(struct log *l)
     struct log_store *s = l->store;
     bool last;
 
-    CHECK(l->opens > 0);
     if (l->memory) {
+        CHECK(l->opens > 0);
         __atomic_add_fetch(&s->memory_appended, l->appended, __ATOMIC_RELAXED);
         l->opens--;
         log_unref(l);
         return;
     }
     mutex_lock(&s->table_mutex);
+    CHECK(l->opens > 0);
     last = --l->opens == 0;
     mutex_unlock(&s->table_mutex);
     if (last)
@@ -897,12 +898,12 @@ void log_delete(struct log *l)
 {
     struct log_store *s = l->store;
 
-    CHECK(l->opens > 0);
     if (l->memory) {
         log_close(l);
         return;
     }
     mutex_lock(&s->table_mutex);
+    CHECK(l->opens > 0);
     l->opens--;
     if (!ALOAD(&l->deleted))
         bury(s, l);
