@@ -490,6 +490,12 @@ static int begin_empty(struct log *l)
     return 0;
 }
 
+/* Of the file at `base`: where the next one begins, or a hole in between. Those in between may have gone while this one could not be removed. */
+static int64_t end_at_most(const struct log *l, int64_t base, int64_t next)
+{
+    return l->tail_from > base && l->tail_next == next ? l->tail_from : next;
+}
+
 /* Readers and appenders wait in log_touch; nobody else looks at the list yet, which is why the stripe is not taken. */
 int log_recover_files(struct log *l)
 {
@@ -541,7 +547,7 @@ int log_recover_files(struct log *l)
             err = remove_file(l, bases[i]);
             continue;
         }
-        if (l->seg_count == 0 && l->mark_off >= 0 && i + 1 < n && bases[i + 1] <= l->start && bases[i + 1] <= l->mark_seg) {
+        if (l->seg_count == 0 && l->mark_off >= 0 && i + 1 < n && end_at_most(l, bases[i], bases[i + 1]) <= l->start && bases[i + 1] <= l->mark_seg) {
             err = remove_file(l, bases[i]); /* wholly below the start */
             continue;
         }
