@@ -375,10 +375,8 @@ static int cut_files(struct log *l, uint32_t i, int64_t end, uint64_t pos, int64
     l->index_pos = seg->index == NULL || seg->index->n == 0 ? 0 : seg->index->e[seg->index->n - 1].pos;
     l->reserved = 0;
     l->written_back = 0;
-    if (l->start > end) {
+    if (l->start > end)
         ASTORE(&l->start, end);
-        put_start(l, end);
-    }
     if (ALOAD(&l->durable) > end)
         ASTORE(&l->durable, end);
     epochs = epochs_cut(l, end);
