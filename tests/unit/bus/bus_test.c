@@ -473,7 +473,9 @@ Test(bus, more_than_may_wait_of_one_type_is_refused_and_others_are_taken)
     start_patient_nodes(&s, 1, 32 << 20);
     n = send_notes(BUS_QUEUE_DELIVER, 100, 100000);
     cr_assert(!bus_is_crowded(nodes[0].bus, BUS_QUEUE_DELIVER));
-    n += send_more_notes(BUS_QUEUE_DELIVER, n, 1000, 100000);
+    /* Until the connection takes no more, and so makes no room. */
+    for (uint32_t more; (more = send_more_notes(BUS_QUEUE_DELIVER, n, 1000, 100000)) != 0; n += more)
+        usleep(100000);
     cr_assert(n > 300 && n < 600, "%u were taken", n);
     cr_assert(bus_is_crowded(nodes[0].bus, BUS_QUEUE_DELIVER));
     cr_assert(!bus_is_crowded(nodes[0].bus, BUS_QUEUE_CONTROL));
