@@ -120,7 +120,7 @@ static void write_moved(struct exec *x, const struct topology *v, uint32_t slot,
     reply_errorf(&x->r, "MOVED %u %s:%u", slot, host, port);
 }
 
-void cluster_refuse(struct exec *x, uint32_t slot, int err, bool may_wait)
+static void refuse(struct exec *x, uint32_t slot, int err, bool may_wait)
 {
     const struct resp_front *f = x->w->front;
     const struct topology *v = topology_view(f->o.topology);
@@ -153,6 +153,14 @@ void cluster_refuse(struct exec *x, uint32_t slot, int err, bool may_wait)
     write_moved(x, v, slot, tp->leader);
 }
 
+void cluster_refuse(struct exec *x, uint32_t slot, int err, bool may_wait)
+{
+    refuse(x, slot, err, may_wait);
+    /* Else the next command's patience would count from this one's first try. */
+    if (may_wait && x->outcome != EXEC_PARKED)
+        cluster_retry_end(x->s);
+}
+
 bool cluster_common_slot(struct exec *x, const struct command_keys *keys, uint32_t *ret_slot)
 {
     uint32_t slot = placement_slot(x->argv[keys->first]);
@@ -177,6 +185,6 @@ bool cluster_check_here(struct exec *x, uint32_t slot, bool replica_too)
         return true;
     if (role == PARTITION_FOLLOWER && replica_too)
         return true;
-    cluster_refuse(x, slot, ERR_NOT_LEADER, false);
+    cluster_refuse(x, slot, ERR_NOT_LEADER, !x->in_exec && x->guards_count == 0);
     return false;
 }

@@ -33,7 +33,7 @@ bool cluster_common_slot(struct exec *x, const struct command_keys *keys, uint32
  * x->outcome to EXEC_PARKED, when it is worth trying again in a moment. `may_wait`: nothing was done yet. */
 void cluster_refuse(struct exec *x, uint32_t slot, int err, bool may_wait);
 /* Whether the command, queued in a transaction or about a shard channel, is for this node at all: else MOVED,
- * CLUSTERDOWN or CROSSSLOT was written. `replica_too`: a replica will do. */
+ * CLUSTERDOWN or CROSSSLOT was written, or it is parked. `replica_too`: a replica will do. */
 bool cluster_check_here(struct exec *x, uint32_t slot, bool replica_too);
 
 /* The command is run again in a moment; false: it has waited long enough. Nothing of it was done yet. */

@@ -448,7 +448,7 @@ static bool refuse_unfollowed(struct exec *x)
     return true;
 }
 
-/* Everything that is refused before a handler runs; true: an error was written. */
+/* Everything that is refused before a handler runs; true: an error was written, or the command is parked. */
 static bool exec_refuse(struct exec *x)
 {
     struct resp_front *f = x->w->front;
@@ -802,11 +802,16 @@ enum exec_outcome run_one(struct session *s, const struct request *q, const stru
     x.cmd = s->last_command = cmd;
     mark = x.r.out->len;
     if (GM_LIKELY(!transaction_in_pieces(s)) && exec_refuse(&x)) {
+        if (x.outcome == EXEC_PARKED)
+            return EXEC_PARKED;
         after_refusal(&x, mark);
         goto suppress;
     }
     if (GM_UNLIKELY(s->in_multi) && transaction_queues(cmd)) {
         transaction_queue(&x);
+        if (x.outcome == EXEC_PARKED)
+            return EXEC_PARKED;
+        cluster_retry_end(s);
         goto suppress;
     }
     if (!(cmd->flags & CMD_ENTERS) && command_keys(cmd, x.argv, x.argc, &keys)) {
@@ -1124,6 +1129,10 @@ uint32_t run_batch(struct session *s, const struct request *q, uint32_t n, enum 
             size_t mark = x.r.out->len;
 
             if (GM_UNLIKELY(exec_refuse(&x))) {
+                if (x.outcome == EXEC_PARKED) {
+                    *ret_outcome = EXEC_PARKED;
+                    return i;
+                }
                 admitted = NULL;
                 after_refusal(&x, mark);
                 i++;

@@ -342,7 +342,8 @@ void transaction_queue(struct exec *x)
         return;
     }
     if (!queue_here(x)) {
-        transaction_fail(x->s);
+        if (x->outcome != EXEC_PARKED)
+            transaction_fail(x->s);
         return;
     }
     for (uint32_t i = 0; i < x->argc; i++)

@@ -6,6 +6,7 @@ import sys
 import tempfile
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "fault"))
@@ -415,6 +416,50 @@ def who_is_sent_to_a_successor_is_not_sent_back():
         eventually(lambda: c.send(c.encode("SET", key, "v")) or c.reply() == b"OK")
 
 
+def transactions_shard_channels_and_idle_clients_wait_for_a_successor_too():
+    with formed(node_threads=1, cluster_failure_timeout="20s") as cluster:
+        at = cluster.controller()
+        key, to = key_led_by(cluster, at), other_than(cluster, at)
+        ids = {n["name"]: str(n["node"]) for n in at.ctl("cluster", "nodes")}
+        names = {n: n.resp().call("CLUSTER", "MYID") for n in (at, to)}
+        idle, multi, shard, watcher = (at.resp(timeout=20 * PATIENCE) for _ in range(4))
+
+        def hand_over(node):
+            """Returns a time at which it had not happened yet."""
+            admin, looks = at.resp(), [time.monotonic()]
+
+            def done():
+                looks.append(time.monotonic())
+                return any(first <= slot_of(key) <= last and leader[2] == names[node]
+                           for first, last, leader, *_ in watcher.call("CLUSTER", "SLOTS"))
+
+            admin.send(admin.encode("GOMSG", "cluster", "transfer-leader", str(slot_of(key) * 32 // SLOTS), ids[node.name]))
+            eventually(done)
+            return looks[-2]
+
+        def sent_on(c, *command):
+            eventually(lambda: c.send(c.encode(*command)) or str(c.reply()).startswith("MOVED "))
+            return time.monotonic()
+
+        # This client's wait ends early, and it asks nothing more until the next handover.
+        with thread_held(to.pid, "worker-1"):  # the control worker
+            hand_over(to)
+            idle.send(idle.encode("GET", key))
+            time.sleep(0.05)
+        assert str(idle.reply()).startswith("MOVED ")
+        time.sleep(1)
+        hand_over(at)
+        c = at.resp()
+        eventually(lambda: c.send(c.encode("SET", key, "v")) or c.reply() == b"OK")
+        eventually(lambda: c.call("WAIT", 2, 100) == 2)
+        multi.call("MULTI")
+        with thread_held(to.pid, "worker-1"), ThreadPoolExecutor(3) as pool:
+            began = hand_over(to)
+            asked = (idle, "GET", key), (multi, "GET", key), (shard, "SPUBLISH", key, "m")
+            waited = [t - began for t in pool.map(lambda a: sent_on(*a), asked)]
+        assert min(waited) > 0.9, waited
+
+
 def a_killed_leader_is_replaced_and_clients_find_the_next():
     with formed(kv_ack="quorum") as cluster:
         keys = ["key:%d" % i for i in range(200)]
@@ -590,5 +635,6 @@ run_tests([every_slot_has_one_leader_and_nodes_have_addresses, links_are_listed_
            keys_with_values_are_of_one_slot, transactions_stay_in_a_slot, functions_are_on_every_node, replicas_answer_reads_that_allow_it,
            writes_need_as_many_followers_in_sync_as_asked_for, a_busy_script_ends_when_its_partition_goes_to_another_node,
            messages_reach_subscribers_on_every_node, a_message_reaches_all_nodes_or_is_refused, shard_channels_belong_to_a_slot, shard_channels_end_where_the_last_replica_goes,
-           blocked_clients_are_sent_on, who_is_sent_to_a_successor_is_not_sent_back, a_killed_leader_is_replaced_and_clients_find_the_next, a_reader_waits_for_what_a_lost_consumer_had, the_minority_refuses, redis_cli_follows_redirects,
+           blocked_clients_are_sent_on, who_is_sent_to_a_successor_is_not_sent_back,
+           transactions_shard_channels_and_idle_clients_wait_for_a_successor_too, a_killed_leader_is_replaced_and_clients_find_the_next, a_reader_waits_for_what_a_lost_consumer_had, the_minority_refuses, redis_cli_follows_redirects,
            many_writers_at_level_leader_see_their_own_writes])
