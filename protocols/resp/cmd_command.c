@@ -212,7 +212,7 @@ void cmd_command_info(struct exec *x)
         return;
     }
     reply_array(&x->r, x->argc - 2);
-    for (uint32_t i = 2; i < x->argc; i++) {
+    for (uint32_t i = 2; i < x->argc && !reply_starves(&x->r, 0); i++) {
         const struct command *c = find_full(x->argv[i]);
 
         if (c != NULL)
@@ -265,7 +265,7 @@ void cmd_command_docs(struct exec *x)
         reply_docs(&x->r, &command_table[i]);
         n++;
     }
-    for (uint32_t i = 2; i < x->argc; i++) {
+    for (uint32_t i = 2; i < x->argc && !reply_starves(&x->r, 0); i++) {
         const struct command *c = find_full(x->argv[i]);
 
         if (c == NULL)

@@ -4,6 +4,7 @@
  * arrival (blocked.h), with what there is in all its streams of that partition. One that reads for a group
  * hears, too, that its stream or group has gone: the command is answered then as if it had come only now. One
  * that claims what others have had for long is asked again when the oldest of that is old enough. */
+#include "base/budget.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/blocked.h"
@@ -141,12 +142,18 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
     for (uint32_t i = 0; i < g->n; i++)
         if (g->from[i].index == index && refuse(g, &g->from[i], kv, r))
             return true;
-    for (uint32_t i = 0; i < g->n; i++)
+    r->refusable = g->group.data == NULL;
+    for (uint32_t i = 0; i < g->n && !r->starved; i++)
         n += g->from[i].index == index && read_one(g, &g->from[i], kv, r);
-    if (r->proto == 2)
+    if (r->starved) {
+        r->starved = false;
+        r->out->len = at;
+        reply_err(r, ERR_NOMEM);
+    } else if (r->proto == 2) {
         reply_deferred_array(r, at, n);
-    else
+    } else {
         reply_deferred_map(r, at, n);
+    }
     return true;
 }
 
@@ -315,6 +322,9 @@ static bool parse_sources(struct exec *x, const struct options *o, struct readin
 
 /* ---- memory: what a group has been given cannot be taken back ---- */
 
+enum { COPIES = 2 };         /* the reply moves while it grows */
+enum { ENTRY_FRAMING = 32 }; /* bytes of an entry's id and headers in a reply */
+
 static void add_bytes(struct kv_stream_entry *e, void *arg)
 {
     uint64_t *bytes = arg;
@@ -342,7 +352,7 @@ static bool count_one(const struct kv_pending_info *p, void *arg)
 /* False: an error was written. Looks at the entries only where there may be many. */
 static bool has_memory(struct exec *x, const struct reading *g, const struct source *s)
 {
-    enum { COPIES = 2, LOOK_FROM = 1 << 20 }; /* the reply moves while it grows */
+    enum { LOOK_FROM = 1 << 20 };
     struct kv_ctx *kv = exec_kv(x, s->key);
     struct tally pending = {.max = g->count};
     struct kv_stream_info info;
@@ -369,6 +379,30 @@ static bool has_memory(struct exec *x, const struct reading *g, const struct sou
     return exec_claim(x, COPIES * bytes);
 }
 
+/* What is pending is told again each time its stream is named, so small shares add up. */
+static bool has_memory_for_pending(struct exec *x, const struct reading *g)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i < g->n && bytes < budget_limit(); i++) {
+        const struct source *s = &g->from[i];
+        struct kv_ctx *kv = exec_kv(x, s->key);
+        struct tally pending = {.max = g->count};
+        struct kv_stream_info info;
+        int64_t next_ms;
+        uint64_t all;
+
+        if (s->again)
+            kv_pending_each(kv, s->key, g->group, g->consumer, s->after, KV_STREAM_ID_MAX, count_one,
+                            &pending);
+        else if (s->claims)
+            kv_stream_idle(kv, s->key, g->group, g->idle_ms, g->count, &pending.n, &next_ms);
+        if (pending.n != 0 && kv_stream_info(kv, s->key, &info) == 0 && kv_key_bytes(kv, s->key, &all) == 0)
+            bytes += pending.n * (all / MAX_OF(info.length, pending.n) + ENTRY_FRAMING);
+    }
+    return exec_claim(x, COPIES * bytes);
+}
+
 static void read_or_wait(struct exec *x, const struct options *o, struct reading *g)
 {
     struct command_keys keys;
@@ -377,8 +411,10 @@ static void read_or_wait(struct exec *x, const struct options *o, struct reading
     for (uint32_t i = 0; i < g->n && g->group.data != NULL; i++)
         if (!has_memory(x, g, &g->from[i]))
             return;
+    if (g->group.data != NULL && g->n > 1 && !has_memory_for_pending(x, g))
+        return;
     at = reply_deferred_begin(&x->r);
-    for (uint32_t i = 0; i < g->n; i++)
+    for (uint32_t i = 0; i < g->n && !x->r.starved; i++)
         n += read_one(g, &g->from[i], exec_kv(x, g->from[i].key), &x->r);
     if (n != 0 && x->r.proto == 2) {
         reply_deferred_array(&x->r, at, n);

@@ -22,31 +22,38 @@ static inline __attribute__((always_inline)) size_t header_put(uint8_t *p, char 
 
 void reply_header(struct reply *r, char mark, int64_t n)
 {
-    buf_advance(r->out, header_put(buf_reserve(r->out, 24), mark, n));
+    if (GM_LIKELY(!r->starved))
+        buf_advance(r->out, header_put(buf_reserve(r->out, 24), mark, n));
 }
 
+/* A refusable reply grows this early, since what stands between its strings does not ask for memory. */
+#define HEADROOM 16384
+
 /* What a string takes that is long, or for which a long reply has to grow: that is copied then. */
-static size_t room_for(const struct buf *b, size_t len)
+static size_t room_for(const struct buf *b, size_t len, size_t beside)
 {
-    if (b->cap - b->len < len + 26 && b->cap >= REPLY_LONG)
+    if (b->cap - b->len < len + beside && b->cap >= REPLY_LONG)
         return b->len + len;
     return len >= BUDGET_LARGE ? len : 0;
 }
 
 bool reply_has_room(const struct reply *r, size_t len)
 {
-    size_t need = room_for(r->out, len);
+    size_t need = room_for(r->out, len, 26);
 
     return need == 0 || budget_claim(need);
 }
 
 bool reply_starves(struct reply *r, size_t len)
 {
-    size_t need = room_for(r->out, len);
+    size_t need = room_for(r->out, len, HEADROOM);
 
-    if (need != 0 && r->refusable && (r->starved || !budget_claim(need)))
-        r->starved = true;
-    return need != 0 && r->starved;
+    if (need == 0 || !r->refusable || r->starved)
+        return r->starved;
+    r->starved = !budget_claim(need);
+    if (!r->starved && reply_is_long(r))
+        (void)buf_reserve(r->out, len + HEADROOM);
+    return r->starved;
 }
 
 void reply_bulk_long(struct reply *r, struct slice s)

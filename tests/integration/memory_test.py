@@ -4,7 +4,7 @@ import socket
 import struct
 import time
 
-from node import SHORT, Node, run_tests
+from node import SHORT, Node, eventually, run_tests
 from wire import Amqp, Resp, RespError, longstr, shortstr
 
 LIMIT, VALUE, TIMES = 128 << 20, 20_000_000, 12
@@ -91,6 +91,32 @@ def long_replies_are_refused_before_they_are_built():
             assert peak < LIMIT + VALUE, (name, peak)
 
 
+def a_name_that_is_repeated_takes_no_reply_beyond_the_limit():
+    def streams(last):
+        return ["STREAMS"] + ["s"] * 10000 + [last] * 10000
+
+    entry = ("XADD", "s", "*", "f", b"v" * 30000)
+    for request in (
+        ["XREAD", *streams("0")],
+        ["XREAD", "BLOCK", 0, *streams("$")],
+        ["XREADGROUP", "GROUP", "g", "c", *streams("0")],
+        ["COMMAND", "INFO"] + ["client"] * 60000,
+        ["COMMAND", "DOCS"] + ["client"] * 30000,
+    ):
+        with Node("--node.memory_limit=%d" % LIMIT, "--cluster.total_partitions=2").start() as node:
+            c, other = Resp(node.ports["resp"]), Resp(node.ports["resp"])
+            c.call(*entry)
+            c.call("XGROUP", "CREATE", "s", "g", 0)
+            c.call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
+            c.send(c.encode(*request))
+            if "BLOCK" in request:
+                eventually(lambda: b"blocked_clients:1" in other.call("INFO", "clients"))
+                other.call(*entry)
+            said = c.line()
+            peak = memory(node, "VmHWM") - memory(node, "RssFile") - memory(node, "RssShmem")
+            assert said.startswith(b"-OOM ") and peak < LIMIT + VALUE, (request[:2], said, peak)
+
+
 def a_script_that_wrote_says_so_when_its_reply_is_refused():
     with Node("--node.memory_limit=%d" % LIMIT) as node:
         node.start()
@@ -111,5 +137,6 @@ if __name__ == "__main__":
     run_tests([] if SHORT else [
         publishers_are_told_when_memory_is_short_and_when_it_is_over,
         long_replies_are_refused_before_they_are_built,
+        a_name_that_is_repeated_takes_no_reply_beyond_the_limit,
         a_script_that_wrote_says_so_when_its_reply_is_refused,
     ])
