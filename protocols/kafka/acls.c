@@ -7,6 +7,7 @@
 
 enum { ANY = 1, PATTERN_MATCH = 2, PERMISSION_DENY = 2, PERMISSION_ALLOW = 3, OPERATION_LAST = 15 };
 enum { FILTERS_MAX = 1000 }; /* of a request: each is held against the whole table */
+enum { MATCHED_MAX = 16 << 20 }; /* bytes: a filter may be repeated, and matches the same rules each time */
 
 #define PRINCIPAL SLICE_LIT("User:")
 
@@ -162,6 +163,7 @@ static int change(struct kafka_session *s, const struct kafka_request *rq, bool 
 {
     int16_t code = kafka_cluster_refusal(s, MAY_ALTER);
     struct kafka_admin *all;
+    size_t matched = 0;
     struct kin in;
     int64_t n;
 
@@ -177,8 +179,11 @@ static int change(struct kafka_session *s, const struct kafka_request *rq, bool 
 
         if (why == NULL && filters && i >= FILTERS_MAX)
             why = "a request has 1000 filters at most";
+        if (why == NULL && filters && matched > MATCHED_MAX)
+            why = "the filters in front of this one match as much as one request may";
         if (why == NULL)
             why = prepare(kafka_view(s), &a, &item->proposal.command);
+        matched += item->proposal.command.len;
         if (why != NULL)
             kafka_admin_fail(item, code != 0 ? code : KAFKA_ERR_INVALID_REQUEST, "%s", why);
         else if (item->proposal.command.len != 0)

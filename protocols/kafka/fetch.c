@@ -100,6 +100,7 @@ void fetch_part_free(struct fetch_part *p)
     list_remove(&p->order);
     list_remove(&p->answer);
     f->part_count--;
+    f->weight -= p->weight;
     mem_free(p->topic);
     mem_free(p);
 }
@@ -593,6 +594,7 @@ struct fetch_request {
     int32_t session_id, session_epoch;
     struct reader topics, forgotten; /* positioned at their counts */
     struct slice rack;
+    uint64_t weight;
 };
 
 struct wanted {
@@ -620,7 +622,7 @@ static struct slice read_name(struct reader *r, bool flexible)
     return s;
 }
 
-/* Walks the topics at `r` and calls fn for each partition; NULL only checks. */
+/* Walks the topics at `r` and calls fn for each partition. */
 static void each_wanted(const struct kafka_request *rq, struct reader *r,
                         void (*fn)(const struct wanted *w, void *arg), void *arg)
 {
@@ -644,7 +646,7 @@ static void each_wanted(const struct kafka_request *rq, struct reader *r,
             w.max_bytes = (int32_t)reader_be32(r);
             if (rq->flexible)
                 kafka_skip_tags(r);
-            if (fn != NULL && !r->bad)
+            if (!r->bad)
                 fn(&w, arg);
         }
         if (rq->flexible)
@@ -676,6 +678,17 @@ static void each_forgotten(const struct kafka_request *rq, struct reader *r,
     }
 }
 
+/* Each part has a copy of its topic's name. */
+static uint32_t weight_of(const struct wanted *w)
+{
+    return (uint32_t)(sizeof(struct fetch_part) + w->topic.name.len);
+}
+
+static void weigh(const struct wanted *w, void *arg)
+{
+    *(uint64_t *)arg += weight_of(w);
+}
+
 static int parse(const struct kafka_request *rq, struct fetch_request *q)
 {
     struct reader r = reader_of(rq->body);
@@ -692,7 +705,7 @@ static int parse(const struct kafka_request *rq, struct fetch_request *q)
         q->session_epoch = (int32_t)reader_be32(&r);
     }
     q->topics = r;
-    each_wanted(rq, &r, NULL, NULL);
+    each_wanted(rq, &r, weigh, &q->weight);
     if (rq->version >= 7) {
         q->forgotten = r;
         each_forgotten(rq, &r, NULL, NULL);
@@ -765,6 +778,8 @@ static void take_wanted(const struct wanted *w, void *arg)
     if (p == NULL) {
         p = fetch_part_new(u->f);
         p->index = w->index;
+        p->weight = weight_of(w);
+        u->f->weight += p->weight;
         if (w->topic.uuid != NULL)
             memcpy(p->uuid, w->topic.uuid, 16);
         else
@@ -846,14 +861,19 @@ static struct fetch *begin_fetch(struct kafka_session *s, const struct kafka_req
 
 int kafka_handle_fetch(struct kafka_session *s, struct kafka_request *rq)
 {
+    const struct fetch_session *fs = s->fetch_session;
     struct fetch_request q = {0};
     struct lookup look = {.s = s};
     struct update u = {.s = s};
     struct reader r;
     int16_t code;
+    int err;
 
     if (parse(rq, &q) != 0)
         return ERR_MALFORMED;
+    err = kafka_admit_weight(q.weight, q.session_epoch > 0 && fs != NULL ? fs->fetch.weight : 0);
+    if (err != 0)
+        return err;
     if (!s->retried) {
         r = q.topics;
         each_wanted(rq, &r, look_up, &look);

@@ -25,6 +25,7 @@ struct fetch_part {
     struct fetch *fetch;
     struct stream *stream; /* counted; NULL: see code */
     char *topic;           /* owned; NULL: by id */
+    uint32_t weight;       /* its share of the fetch's */
     uint8_t uuid[16];
     uint64_t topic_id; /* 0: unknown topic */
     uint32_t partition; /* that owns it, when the topic is known */
@@ -62,6 +63,7 @@ struct fetch {
     struct list parts;                                  /* in the order they are served */
     struct list answer;                                 /* parts evaluated for the request being served */
     uint64_t rights_index; /* of the view in which its parts were looked at last */
+    uint64_t weight;       /* bytes of its parts and their names */
     unsigned part_count;
     bool incremental;    /* the answer leaves out what did not change */
     bool waits, warming; /* what the request being served is at, as its worker knows it */

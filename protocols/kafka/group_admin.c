@@ -111,26 +111,43 @@ int kafka_handle_describe_groups(struct kafka_session *s, struct kafka_request *
 
 /* ---- ListGroups --------------------------------------------------------------------------------------- */
 
+/* A filter may be long, so it is read once for each of the few words that groups have. */
+struct filter {
+    const char *field;
+    unsigned count;
+    struct {
+        const char *word; /* static */
+        bool passes;
+    } known[16];
+};
+
 struct listing {
+    struct filter states, types;
     struct kout *o;
     const struct kafka_request *rq;
     struct kafka_session *s;
     bool sees_all;
 };
 
-/* Whether a filter, read anew for each group, lets the word through; an empty one lets all. Case does not
- * count. */
-static bool passes(const struct kafka_request *rq, const char *filter, const char *word)
+/* Whether a filter lets the word through; an empty one lets all. Case does not count. */
+static bool passes(const struct kafka_request *rq, struct filter *filter, const char *word)
 {
     struct kin in;
     int64_t n;
     bool any;
 
+    for (unsigned i = 0; i < filter->count; i++)
+        if (filter->known[i].word == word)
+            return filter->known[i].passes;
     kin_init(&in, rq->api->request, rq->version, rq->body);
-    n = kin_list(&in, filter);
+    n = kin_list(&in, filter->field);
     any = n <= 0;
     for (; n > 0; n--)
         any = slice_ieq(kin_elem_string(&in), word) || any;
+    if (filter->count < ARRAY_LEN(filter->known)) {
+        filter->known[filter->count].word = word;
+        filter->known[filter->count++].passes = any;
+    }
     return any;
 }
 
@@ -140,7 +157,7 @@ static void put_listed(struct group *g, void *arg)
     const char *state = g->consumers != NULL ? consumers_state_name(g) : group_state_name(g->state);
     const char *type = g->consumers != NULL ? "consumer" : "classic";
 
-    if (!passes(l->rq, "StatesFilter", state) || !passes(l->rq, "TypesFilter", type))
+    if (!passes(l->rq, &l->states, state) || !passes(l->rq, &l->types, type))
         return;
     if (!l->sees_all && !kafka_allows(l->s, RULE_GROUP, MAY_DESCRIBE, slice_str(g->id)))
         return;
@@ -155,7 +172,11 @@ static void put_listed(struct group *g, void *arg)
 
 int kafka_handle_list_groups(struct kafka_session *s, struct kafka_request *rq)
 {
-    struct listing l = {.rq = rq, .s = s, .sees_all = kafka_cluster_grants(s, MAY_DESCRIBE)};
+    struct listing l = {.states.field = "StatesFilter",
+                        .types.field = "TypesFilter",
+                        .rq = rq,
+                        .s = s,
+                        .sees_all = kafka_cluster_grants(s, MAY_DESCRIBE)};
     struct kafka_reply r;
     int16_t code = 0;
 

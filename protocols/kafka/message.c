@@ -165,6 +165,44 @@ int kafka_check_request(const struct kafka_message *m, int version, struct slice
     return r.bad ? ERR_MALFORMED : 0;
 }
 
+#define ENTRY_WEIGHT 64
+
+/* `names`: bytes of the strings of the structures around these fields. */
+static uint64_t weigh_fields(const struct kafka_field *fields, int version, bool flexible, uint64_t names,
+                             struct reader *r)
+{
+    uint64_t weight = 0;
+
+    for (const struct kafka_field *f = fields; f->name != NULL; f++) {
+        size_t left = reader_left(r);
+
+        if (!has_field(f, version) || f->tag != KAFKA_UNTAGGED)
+            continue;
+        if (f->arity != KAFKA_ARRAY_) {
+            check_field(f, version, flexible, r);
+            names += f->type == KAFKA_STRING ? left - reader_left(r) : 0;
+            continue;
+        }
+        for (int64_t n = kafka_read_len(r, flexible); n > 0; n--) {
+            weight += ENTRY_WEIGHT + names;
+            if (f->type == KAFKA_STRUCT_)
+                weight += weigh_fields(f->fields, version, flexible, names, r);
+            else
+                check_value(f, version, flexible, false, r);
+        }
+    }
+    if (flexible)
+        kafka_skip_tags(r);
+    return weight;
+}
+
+uint64_t kafka_weigh_request(const struct kafka_message *m, int version, struct slice body)
+{
+    struct reader r = reader_of(body);
+
+    return weigh_fields(m->fields, version, kafka_is_flexible(m, version), 0, &r);
+}
+
 /* ---- reading ------------------------------------------------------------------------------------------ */
 
 void kin_init(struct kin *in, const struct kafka_message *m, int version, struct slice body)

@@ -111,6 +111,9 @@ int kafka_check(const struct kafka_message *m, int version, struct slice body);
 /* The same for what a client sent: as in Kafka, bytes behind the last field are ignored (librdkafka from 2.1 on sends four of them
  * behind some Metadata requests). */
 int kafka_check_request(const struct kafka_message *m, int version, struct slice body);
+/* What a checked request may cost, in bytes. Handlers use a name once for each entry that stands under it (a
+ * group's id for each offset), and answer even an entry of one byte with some dozens. */
+uint64_t kafka_weigh_request(const struct kafka_message *m, int version, struct slice body);
 
 /* ---- reading a checked message ------------------------------------------------------------------------ */
 #define KAFKA_DEPTH 8

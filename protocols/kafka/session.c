@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/budget.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/diag.h"
@@ -290,6 +291,17 @@ int kafka_refuse_answer(struct kafka_session *s)
     return ERR_TOO_LARGE;
 }
 
+#define WEIGHED_FROM 4096 /* a shorter request cannot weigh much */
+#define WEIGHT_CLAIMED_FROM (16u << 20)
+#define WEIGHT_MAX (256u << 20)
+
+int kafka_admit_weight(uint64_t weight, uint64_t held)
+{
+    if (weight + held > WEIGHT_MAX)
+        return ERR_TOO_LARGE;
+    return weight < WEIGHT_CLAIMED_FROM || budget_claim(weight) ? 0 : ERR_NOMEM;
+}
+
 static int refuse_request(struct kafka_session *s, const char *why, int key, int version)
 {
     char peer[96];
@@ -357,9 +369,13 @@ static int handle_frame(struct kafka_session *s, uint8_t *data, size_t len)
     if (GM_UNLIKELY(kafka_quotas_apply(s)) && kafka_quota_admit(s, &rq) != 0)
         return KAFKA_RETRY;
     /* Produce and Fetch read their bodies themselves. */
-    if (s->turns == NULL && key != KAFKA_API_PRODUCE && key != KAFKA_API_FETCH &&
-        kafka_check_request(rq.api->request, rq.version, rq.body) != 0)
-        return refuse_request(s, "malformed body", key, rq.version);
+    if (s->turns == NULL && key != KAFKA_API_PRODUCE && key != KAFKA_API_FETCH) {
+        if (kafka_check_request(rq.api->request, rq.version, rq.body) != 0)
+            return refuse_request(s, "malformed body", key, rq.version);
+        if (rq.body.len >= WEIGHED_FROM &&
+            (outcome = kafka_admit_weight(kafka_weigh_request(rq.api->request, rq.version, rq.body), 0)) != 0)
+            return refuse_request(s, err_text(outcome), key, rq.version);
+    }
     outcome = rq.api->handle(s, &rq);
     if (outcome == KAFKA_RETRY)
         return outcome;

@@ -195,6 +195,9 @@ static inline bool kafka_reply_is_too_long(const struct kafka_reply *r)
     return r->out.b->len - r->at > KAFKA_ANSWER_MAX;
 }
 int kafka_refuse_answer(struct kafka_session *s);
+/* Before a request is served that may cost `weight` bytes, beside those that are `held` of earlier ones.
+ * 0, or ERR_TOO_LARGE or ERR_NOMEM, which close the connection. */
+int kafka_admit_weight(uint64_t weight, uint64_t held);
 /* Also counts the errors it told. */
 void kafka_reply_end(struct kafka_session *s, struct kafka_reply *r);
 void kafka_count_error(const struct kafka_front *f, int16_t code, uint32_t n);

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Kafka's groups of both protocols: rebalances, offsets, migration, what ends by itself, kill -9 and failover."""
 
-from access_wire import Client, i8, i64, pack, unpack
+from access_wire import Client, acl_bytes, i8, i64, pack, unpack
 from cluster_kafka_test import KafkaCluster
-from kafka_flexible import ask, describe_group, heartbeat, list_groups
+from kafka_flexible import ask, count, describe_group, heartbeat, list_groups
 from kafka_flexible import pack as flexible
 from node import SHORT, Node, eventually, run_tests
 from txn_wire import Brokers, Producer
@@ -260,6 +260,42 @@ def what_is_named_again_and_again_is_not_answered_without_end():
         assert "the answer to its request is too long" in node.log()
 
 
+def a_short_request_does_not_cost_without_end():
+    long = "x" * 30000
+
+    def many(n, *fields):
+        return pack(n) + pack(*fields) * n
+
+    def fetch(first, n, session=0, epoch=-1):
+        parts = [(i, i64(0), i64(0), 100) for i in range(first, first + n)]
+        return pack(-1, 0, 0, 1000, i8(0), session, epoch, [(long, parts)], [])
+
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        for api, version, body in (
+            (1, 7, lambda n: fetch(0, n)),
+            (8, 2, lambda n: pack(long, -1, "", i64(-1), 1, "t", many(n, 0, i64(1), ""))),
+            (47, 0, lambda n: pack(long, 1, "t", many(n, 0))),
+            (10, 4, lambda n: b"\0\0" + count(500 * n + 1) + b"\1" * 500 * n + b"\0"),
+            (65, 0, lambda n: b"\0" + count(500 * n + 1) + b"\1" * 500 * n + b"\0"),
+        ):
+            k = Client(node)
+            k.request(api, version, body(10))
+            assert k.response(), api
+            k.request(api, version, body(10000))
+            assert k.sock.recv(1) == b"", api
+        k = Client(node)  # what a fetch session holds counts, too
+        _, _, session = k.ask(1, 7, "ihi", fetch(0, 1000, 0, 0))
+        k.request(1, 7, fetch(1000, 8500, session, 1))
+        assert k.sock.recv(1) == b""
+        k = Client(node)
+        assert set(k.create_acls(*[(2, f"{i}" + "y" * 900, 3, "User:u", "*", 3, 2) for i in range(30)])) == {0}
+        k.request(31, 1, many(1000, acl_bytes()))
+        assert unpack("i", k.read(4))[0] < 20 << 20
+        assert Client(node).describe_acls() == []
+
+
 if __name__ == "__main__":
     run_tests([
         members_share_partitions_and_survive_a_kill,
@@ -267,6 +303,7 @@ if __name__ == "__main__":
         a_transaction_commits_offsets_only_at_the_members_epoch,
         a_group_has_times_of_its_own,
         what_is_named_again_and_again_is_not_answered_without_end,
+        a_short_request_does_not_cost_without_end,
         a_group_migrates_there_and_back_while_it_runs,
         silent_members_offsets_and_groups_end_by_themselves,
         the_first_rebalance_waits_for_further_members,
