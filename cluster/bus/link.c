@@ -420,6 +420,18 @@ static int take_hello(struct link *l, const struct frame *f, bool last)
     return 0;
 }
 
+/* Only links that are up hear of changes: those since the hellos are made up for. */
+static void catch_up(struct link *l)
+{
+    struct hello now;
+
+    bus_identity(l->bus, l->channel, &now);
+    if (now.node_id != l->mine.node_id || now.node_epoch != l->mine.node_epoch ||
+        memcmp(now.cluster_id, l->mine.cluster_id, sizeof(now.cluster_id)) != 0)
+        link_say_identity(l);
+    link_judge_again(l);
+}
+
 static int take_proof(struct link *l, const struct frame *f)
 {
     if (f->type != FRAME_PROOF || f->flags != 0 || f->id != 0 || f->payload.len != PROOF_SIZE)
@@ -431,6 +443,7 @@ static int take_proof(struct link *l, const struct frame *f)
     if (!l->dialled)
         say_proof(l);
     go_up(l);
+    catch_up(l);
     return 0;
 }
 

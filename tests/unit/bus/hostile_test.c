@@ -147,8 +147,8 @@ static struct hello stranger(enum bus_channel channel)
     return h;
 }
 
-/* A connection that is up: this one knows the secret. */
-static int friendly(unsigned node, enum bus_channel channel)
+/* A connection that is up: this one knows the secret. `meanwhile` runs on the node between hellos and proofs. */
+static int friendly_with(unsigned node, enum bus_channel channel, void (*meanwhile)(struct worker *, void *), void *arg)
 {
     struct hello h = stranger(channel);
     struct buf mine = {0}, out = {0}, in = {0}, theirs = {0};
@@ -161,6 +161,8 @@ static int friendly(unsigned node, enum bus_channel channel)
     say(fd, &out);
     cr_assert(hear(fd, &in, &f) && f.type == FRAME_HELLO);
     buf_put_slice(&theirs, f.payload);
+    if (meanwhile != NULL)
+        worker_run(workers_extra(nodes[node].ws, 0), meanwhile, arg);
     hello_proof("a secret", false, buf_slice(&mine), buf_slice(&theirs), proof);
     buf_clear(&out);
     frame_put(&out, FRAME_PROOF, 0, 0, slice_of(proof, sizeof(proof)));
@@ -173,6 +175,11 @@ static int friendly(unsigned node, enum bus_channel channel)
     buf_fini(&in);
     buf_fini(&theirs);
     return fd;
+}
+
+static int friendly(unsigned node, enum bus_channel channel)
+{
+    return friendly_with(node, channel, NULL, NULL);
 }
 
 Test(hostile, garbage_and_other_protocols_are_hung_up_on_without_an_answer)
@@ -514,5 +521,23 @@ Test(hostile, a_node_on_an_old_copy_of_its_disk_is_refused_also_when_it_is_found
     worker_run(workers_extra(nodes[1].ws, 0), start_anew, &epoch);
     WAIT_UNTIL(is_refused(0));
     WAIT_UNTIL(is_refused(1));
+    stop_nodes(2);
+}
+
+/* Else its peer keeps the old one, and never lets it into an in-sync set. */
+Test(hostile, an_epoch_that_begins_amid_a_handshake_is_told_behind_it)
+{
+    uint64_t epoch = 2;
+    struct buf in = {0};
+    struct hello h;
+    struct frame f;
+    int fd;
+
+    start_nodes(2);
+    fd = friendly_with(1, BUS_CONTROL, start_anew, &epoch);
+    cr_assert(hear(fd, &in, &f) && f.type == BUS_IDENTITY);
+    cr_assert(hello_get(f.payload, &h) == 0 && h.node_epoch == 2);
+    buf_fini(&in);
+    close(fd);
     stop_nodes(2);
 }
