@@ -257,10 +257,41 @@ static void die_in_disk(struct machine *m)
     disk_die_at(m->disk, 1 + sched_below(200));
 }
 
+/* A disk that was lost keeps its vote for cluster.replace_after, though its copies are made again at once. */
+static bool all_voters_live(void)
+{
+    json_t *groups = json_array(), *group, *member, *other;
+    size_t i, k, o;
+    bool live = true;
+
+    for (unsigned n = 1; n <= world.machines; n++) {
+        char *text = resp_verb(world.machine[n].name, "GOMSG cluster group");
+
+        live = text != NULL && json_array_append_new(groups, json_loads(text, 0, NULL)) == 0 && live;
+        mem_free(text);
+    }
+    json_array_foreach(groups, i, group)
+    {
+        json_array_foreach(json_object_get(group, "members"), k, member)
+        {
+            bool found = !json_is_true(json_object_get(member, "voter"));
+
+            json_array_foreach(groups, o, other) found =
+                found || number(other, "node_id") == number(member, "node_id");
+            live = live && found;
+        }
+    }
+    json_decref(groups);
+    return live;
+}
+
 static void lose_disk(struct machine *m)
 {
-    if (world.machines < 3 || !all_whole())
+    static bool lost_before;
+
+    if (world.machines < 3 || !all_whole() || (lost_before && !all_voters_live()))
         return;
+    lost_before = true;
     disks_lost++;
     machine_kill(m);
     is_old[m->host] = m->old != NULL && sched_below(2) == 0;
