@@ -49,6 +49,21 @@ static void send_messages(struct topology_store *t, const struct raft_update *up
     }
 }
 
+static void note_asker(struct topology_store *t, const struct raft_message *m, const char *address)
+{
+    struct asker *a = &t->askers[t->next_asker];
+
+    if (m->type != RAFT_MSG_APPEND && m->type != RAFT_MSG_SNAPSHOT && m->type != RAFT_MSG_VOTE && m->type != RAFT_MSG_PRE_VOTE)
+        return;
+    for (size_t i = 0; i < ARRAY_LEN(t->askers); i++)
+        if (t->askers[i].node.id == m->from.id)
+            return;
+    a->node = m->from;
+    snprintf(a->address, sizeof(a->address), "%s", address);
+    t->next_asker = (t->next_asker + 1) % ARRAY_LEN(t->askers);
+    host_set_targets(t); /* answers go over connections of our own */
+}
+
 void host_handle_raft(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
 {
     struct topology_store *t = arg;
@@ -65,12 +80,30 @@ void host_handle_raft(void *arg, const struct bus_peer *from, struct bus_request
         return; /* the bus proved who it is; nobody speaks for another */
     if (from->node_epoch < starts_of(t, from->uuid))
         return; /* an old copy of its disk; the bus is about to refuse it */
+    note_asker(t, &t->decoder.m, from->address);
     ev.message = &t->decoder.m;
     host_step(t, &ev, NULL);
     store_soon(t);
 }
 
-/* Whom to keep connections to: the members, and those seeds that are none of them (a node that moved is found again there). */
+/* Appends those askers that are neither among the `count` targets nor removed; how many there are then. */
+static unsigned add_askers(const struct topology_store *t, struct bus_target *targets, unsigned count)
+{
+    for (const struct asker *a = t->askers; a < t->askers + ARRAY_LEN(t->askers); a++) {
+        uint32_t id = a->node.id;
+        bool skip = id == 0 || id == t->identity.node_id || (id < t->state.v.next_node_id && topo_node_find(&t->state.v, id) == NULL);
+
+        for (unsigned k = 0; k < count; k++)
+            skip |= targets[k].node_id == id;
+        if (skip)
+            continue;
+        targets[count] = (struct bus_target){.address = a->address, .node_id = id};
+        memcpy(targets[count++].uuid, a->node.uuid, 16);
+    }
+    return count;
+}
+
+/* Whom to keep connections to: the members, who asks as one, and those seeds that are none of them (a node that moved is found again there). */
 void host_set_targets(struct topology_store *t)
 {
     struct raft_member *members = NULL;
@@ -89,7 +122,7 @@ void host_set_targets(struct topology_store *t)
         if (config.len == 0 || raft_config_decode(config, &members, &n) < 0)
             n = 0;
     }
-    targets = mem_calloc(n + t->o.seed_count + 2, sizeof(*targets));
+    targets = mem_calloc(n + ARRAY_LEN(t->askers) + t->o.seed_count + 2, sizeof(*targets));
     addresses = mem_calloc(n + 1, sizeof(*addresses));
     for (size_t i = 0; i < n; i++) {
         const struct topo_node *node = topo_node_find(&t->state.v, members[i].node.id);
@@ -109,6 +142,7 @@ void host_set_targets(struct topology_store *t)
         x->node_epoch = starts_of(t, members[i].node.uuid);
         count++;
     }
+    count = add_askers(t, targets, count);
     for (unsigned i = 0, known = count; i < t->o.seed_count; i++) {
         bool have = false;
 

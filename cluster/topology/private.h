@@ -145,6 +145,12 @@ struct topology_store {
     struct form_word *form_word GUARDED_BY(lock); /* the waiting administrator's */
     bool joining;
     struct bus_call join_call;
+    /* Who led or stood for election lately. A node that was away, or has no log yet, may not find them in its configuration, and has to answer them all the same. */
+    struct asker {
+        struct raft_node node; /* id 0: none */
+        char address[300];
+    } askers[8];
+    unsigned next_asker;
     struct buf join_members; /* a configuration: whom a node that was just taken in may listen to */
     uint64_t form_said_us, form_begun_us;
     uint64_t led_us, asked_removed_us; /* when a leader was known last, and when the others were asked whether this node was removed */

@@ -327,6 +327,26 @@ def a_fourth_joins_and_learns():
         assert four.status()["node_id"] == 4
 
 
+def a_node_that_was_away_answers_a_controller_that_came_since():
+    with Cluster(3, "--cluster.replace_after=1s") as c:
+        away = c.members[2]
+        away.kill()
+        four = c.add("n4", "--cluster.replace_after=1s")
+        four.begin()
+        eventually(lambda: four.is_ready() and [x["voter"] for x in four.status()["members"]] == [True, True, False, True], timeout=30)
+
+        def four_controls():
+            m = eventually(c.controller)
+            if m is not four:
+                m.stop()
+                m.start()
+            return m is four
+
+        eventually(four_controls, timeout=60)
+        away.begin()
+        eventually(away.is_ready, timeout=15)
+
+
 def an_empty_disk_at_the_address_of_a_member_is_a_new_node():
     with Cluster() as c:
         lost = c.members[2]
@@ -587,7 +607,7 @@ if __name__ == "__main__":
     run_tests([three_start_in_any_order_and_form_one_cluster, one_missing_is_waited_for_by_name, an_administrator_may_leave_one_out_and_it_joins_later,
                a_seed_that_names_only_itself_is_a_cluster_of_one, a_node_that_was_alone_becomes_a_cluster_with_what_it_has, each_restarts_and_comes_back_with_what_it_knew,
                a_killed_controller_is_replaced_within_two_seconds, a_controller_that_stops_hands_over_first,
-               without_a_majority_a_change_is_refused_in_bounded_time, a_fourth_joins_and_learns,
+               without_a_majority_a_change_is_refused_in_bounded_time, a_fourth_joins_and_learns, a_node_that_was_away_answers_a_controller_that_came_since,
                an_empty_disk_at_the_address_of_a_member_is_a_new_node, another_number_of_partitions_is_refused, a_wrong_or_missing_secret_is_refused,
                two_clusters_never_merge, another_list_of_seeds_is_named, a_node_that_is_no_seed_never_forms, a_copy_of_a_disk_that_is_in_use_is_refused,
                a_disk_put_back_from_a_backup_is_refused_and_says_what_to_do, a_disk_from_before_the_founding_is_refused_and_says_what_to_do,
