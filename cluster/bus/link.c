@@ -303,6 +303,17 @@ static enum bus_refusal judge(struct link *l)
     return code;
 }
 
+/* Of one who does not say where it can be dialled: where it called from, with our port. */
+static void guess_address(struct link *l)
+{
+    char *colon;
+
+    conn_peer_text(l->conn, l->who_address, sizeof(l->who_address));
+    colon = strrchr(l->who_address, ':');
+    if (colon != NULL)
+        snprintf(colon, sizeof(l->who_address) - (size_t)(colon - l->who_address), ":%u", l->bus->port);
+}
+
 static void go_up(struct link *l)
 {
     l->state = LINK_UP;
@@ -314,7 +325,7 @@ static void go_up(struct link *l)
     else if (l->dialled)
         snprintf(l->who_address, sizeof(l->who_address), "%s", l->dial_address);
     else
-        conn_peer_text(l->conn, l->who_address, sizeof(l->who_address));
+        guess_address(l);
     l->backoff_ms = 0;
     l->other_secret = false;
     l->hangups = 0;

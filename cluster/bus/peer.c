@@ -200,10 +200,7 @@ bool bus_called_by_member(struct bus *b, char ret_address[300])
 
         if (l->dialled || l->loopback || l->state != LINK_UP || l->theirs.node_id == 0 || !known(l->theirs.cluster_id) || strchr(l->who_address, ':') == NULL)
             continue;
-        if (l->theirs.address[0] != '\0')
-            snprintf(ret_address, HELLO_ADDRESS_MAX + 1, "%s", l->theirs.address);
-        else
-            snprintf(ret_address, HELLO_ADDRESS_MAX + 1, "%.*s:%u", (int)(strrchr(l->who_address, ':') - l->who_address), l->who_address, b->port);
+        snprintf(ret_address, HELLO_ADDRESS_MAX + 1, "%s", l->who_address);
         return true;
     }
     return false;

@@ -57,10 +57,13 @@ static void note_asker(struct topology_store *t, const struct raft_message *m, c
         return;
     for (size_t i = 0; i < ARRAY_LEN(t->askers); i++)
         if (t->askers[i].node.id == m->from.id)
-            return;
+            a = &t->askers[i];
+    if (a->node.id == m->from.id && strcmp(a->address, address) == 0)
+        return;
+    if (a->node.id != m->from.id)
+        t->next_asker = (t->next_asker + 1) % ARRAY_LEN(t->askers);
     a->node = m->from;
     snprintf(a->address, sizeof(a->address), "%s", address);
-    t->next_asker = (t->next_asker + 1) % ARRAY_LEN(t->askers);
     host_set_targets(t); /* answers go over connections of our own */
 }
 

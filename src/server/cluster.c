@@ -119,7 +119,6 @@ int server_open_bus(struct server *s)
         .control = workers_extra(s->workers, 0),
         .data = workers_extra(s->workers, 1),
         .listen = s->config->cluster_listen.items[0],
-        .advertise = advertise,
         .secret = s->config->cluster_secret,
         .former_secret = s->config->cluster_former_secret,
         .tls = s->config->cluster_tls == CONFIG_BUS_TLS_OFF ? NULL : s->tls,
@@ -140,6 +139,8 @@ int server_open_bus(struct server *s)
         return err;
     }
     memcpy(o.node_uuid, id.node_uuid, 16);
+    /* As a node that joins says it to the controller. */
+    o.advertise = advertise = advertise != NULL ? advertise : server_bus_address(s);
     err = bus_open(&o, &s->bus);
     mem_free(advertise);
     if (err < 0) {
@@ -209,9 +210,11 @@ char *server_bus_address(struct server *s)
     struct address a;
 
     CHECK(address_parse(listen, &a) == 0);
-    if (a.is_unix || a.host[0] == '\0' || strcmp(a.host, "0.0.0.0") == 0 || strcmp(a.host, "::") == 0)
+    if (s->bus != NULL)
+        a.port = bus_port(s->bus);
+    if (a.is_unix || a.port == 0 || a.host[0] == '\0' || strcmp(a.host, "0.0.0.0") == 0 || strcmp(a.host, "::") == 0)
         return NULL;
-    return mem_printf(strchr(a.host, ':') != NULL ? "[%s]:%u" : "%s:%u", a.host, bus_port(s->bus));
+    return mem_printf(strchr(a.host, ':') != NULL ? "[%s]:%u" : "%s:%u", a.host, a.port);
 }
 
 /* ---- news of the control worker -------------------------------------------------------------------------------------- */

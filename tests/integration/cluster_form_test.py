@@ -338,7 +338,8 @@ def a_node_that_was_away_answers_a_controller_that_came_since():
         def four_controls():
             m = eventually(c.controller)
             if m is not four:
-                m.stop()
+                m.kill()  # one of the two others is elected, by chance
+                eventually(c.controller)
                 m.start()
             return m is four
 
