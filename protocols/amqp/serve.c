@@ -221,6 +221,12 @@ static bool claims_are_sound(struct reader r, uint64_t n)
     return forward_is_whole(&r);
 }
 
+/* Which delivery of its message it is. */
+static uint64_t turn_of(const struct queue_handle *h)
+{
+    return h->offset_flags & QUEUE_HANDLE_COUNT;
+}
+
 /* What the client holds and what we think it holds become the same: ours that it does not name were lost on the way and are ready again; its that we do not have are claimed.
  * While its node was given up they may have gone to another one. Then they do not come to it a second time, and what it acknowledges of them counts. */
 static void reconcile(struct ask *a, struct served *c, uint64_t n)
@@ -230,10 +236,13 @@ static void reconcile(struct ask *a, struct served *c, uint64_t n)
 
     holding_clear(&c->elsewhere);
     while (n-- > 0) {
-        struct queue_handle handle;
+        struct queue_handle handle, *twin;
 
         forward_get_handle(&a->r, &handle);
-        if (holding_find(h, queue_handle_offset(&handle)) != NULL || queue_claim(a->q, c->attached ? &c->qc : NULL, &handle))
+        twin = holding_find(&told, queue_handle_offset(&handle));
+        if (twin != NULL) /* it was given back, which is not answered yet, and has come again */
+            *twin = turn_of(&handle) > turn_of(twin) ? handle : *twin;
+        else if (holding_find(h, queue_handle_offset(&handle)) != NULL || queue_claim(a->q, c->attached ? &c->qc : NULL, &handle))
             holding_put(&told, &handle);
         else
             holding_put(&c->elsewhere, &handle);
@@ -387,14 +396,21 @@ static bool settles_are_sound(struct reader r, uint64_t n)
 static void settle_group(struct ask *a, struct served *c, enum queue_settle how, uint64_t k)
 {
     while (k-- > 0) {
+        const struct queue_handle *held;
         struct queue_handle asked, h;
 
         forward_get_handle(&a->r, &asked);
+        held = holding_find(&c->holding, queue_handle_offset(&asked));
+        /* A request whose answer was lost comes twice: what it gave back may have been delivered again since. */
+        if (held != NULL && queue_settle_keeps(how) && turn_of(held) > turn_of(&asked))
+            continue;
         if (holding_take(&c->holding, queue_handle_offset(&asked), &h)) {
             queue_settle(a->q, c->attached ? &c->qc : NULL, how, &h, 1);
         } else if (holding_take(&c->elsewhere, queue_handle_offset(&asked), &h) && !queue_settle_keeps(how)) {
             (void)queue_claim(a->q, NULL, &h); /* the other one gave it back meanwhile */
             queue_settle(a->q, NULL, how, &h, 1);
+        } else if (!queue_settle_keeps(how) && queue_claim(a->q, NULL, &asked)) { /* turns are counted only so far */
+            queue_settle(a->q, NULL, how, &asked, 1);
         }
     }
 }

@@ -244,7 +244,33 @@ def what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty() -
             c.expect(60, 72)
 
 
-run_tests([what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile,
+def what_was_given_back_is_given_back_once_though_the_answer_is_lost() -> None:
+    with formed(cluster_failure_timeout="60s", cluster_replica_lag_max="60s") as cluster:
+        leader = cluster.controller()
+        gateway, behind = (n for n in cluster.living() if n is not leader)
+        queue, c = queue_led_by(cluster, leader), amqp(gateway)
+        filled(c, queue, 1)
+        c.qos(1)
+        c.consume(queue)
+        tag = c.delivery()[0]
+        behind.pause()
+        other = amqp(leader)
+        other.publish(queue, b"not committed, so no answer is given")
+        eventually(lambda: amqp(leader).declare(queue, passive=True)[1] == 1)
+        c.nack(tag, requeue=True)
+        tag = c.delivery()[0]
+        gateway.pause()
+        time.sleep(6)  # the connection that was to bring the answer ends
+        behind.resume()
+        gateway.resume()
+        c.sync()
+        assert idle(c, 0.5), "it came a third time, though it is held"
+        c.ack(tag)
+        assert c.delivery()[2] != b"0"
+
+
+run_tests([what_was_given_back_is_given_back_once_though_the_answer_is_lost,
+           what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile,
            what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty,
            what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint,
            a_transaction_in_one_queue_survives_a_crash_whole_or_not_at_all,
