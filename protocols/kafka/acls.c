@@ -6,7 +6,7 @@
 #include "protocols/kafka/admin.h"
 
 enum { ANY = 1, PATTERN_MATCH = 2, PERMISSION_DENY = 2, PERMISSION_ALLOW = 3, OPERATION_LAST = 15 };
-enum { FILTERS_MAX = 1000 }; /* of a request: each is held against the whole table */
+enum { FILTERS_MAX = 1000 };     /* of a request: each is held against the whole table */
 enum { MATCHED_MAX = 16 << 20 }; /* bytes: a filter may be repeated, and matches the same rules each time */
 
 #define PRINCIPAL SLICE_LIT("User:")

@@ -110,7 +110,7 @@ def a_name_that_is_repeated_takes_no_reply_beyond_the_limit():
             c.call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
             c.send(c.encode(*request))
             if "BLOCK" in request:
-                eventually(lambda: b"blocked_clients:1" in other.call("INFO", "clients"))
+                eventually(lambda other=other: b"blocked_clients:1" in other.call("INFO", "clients"))
                 other.call(*entry)
             said = c.line()
             peak = memory(node, "VmHWM") - memory(node, "RssFile") - memory(node, "RssShmem")
