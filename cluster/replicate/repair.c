@@ -3,7 +3,7 @@
  *     found       a log failed with ERR_CORRUPT, or memory cannot be built from snapshot and log. From here on this node reads the record as if it did not lead: it stops serving before it says anything
  *     telling     the leader, if there is one, is told that the damaged logs are empty, and has answered: what it proposes from now on does not count this copy in
  *     proposing   PARTITION_DAMAGED: the copy leaves every set, and another that has what was committed leads. The record's version rises, which ends what the leader proposed before
- *     waiting     until the topology counts this copy nowhere and somebody else leads. The last copy waits here for an administrator, its files untouched
+ *     waiting     until the topology counts this copy nowhere and somebody else is heard to lead. The last copy waits here for an administrator, its files untouched
  *     repairing   as work: the files go to damaged/, the logs begin anew at 0. From then on it is a follower far behind, like any other (rule 3)
  *
  * A partition with one replica has nobody to fetch from: it stays refused. */
@@ -255,6 +255,12 @@ void repair_suspects(struct rpart *part, uint64_t now)
 
 /* ---- steps ---------------------------------------------------------------------------------------------------------------------- */
 
+/* The leader has taken the subscription, and so has opened its own copy. */
+static bool leader_has_answered(const struct rpart *part)
+{
+    return part->following != NULL && part->subscribed && part->following->answered >= part->subscribed_in;
+}
+
 /* The view holds what was proposed. */
 static void look_at_record(struct repair *p)
 {
@@ -280,6 +286,8 @@ static void look_at_record(struct repair *p)
         }
         return;
     }
+    if (!leader_has_answered(part))
+        return; /* who is only named so far may yet find its own copy damaged */
     if (part->role != PARTITION_FOLLOWER || part->leader != rec.leader || part->epoch != rec.epoch || !collect(p))
         return;
     p->stage = REPAIRING;
@@ -298,7 +306,7 @@ void repair_go_on(struct rpart *part, uint64_t now)
     if (p->stage == FOUND && f != NULL) {
         p->stage = TELLING;
         fetcher_resubscribe(part);
-    } else if (p->stage == FOUND || (p->stage == TELLING && (f == NULL || (part->subscribed && f->answered >= part->subscribed_in)))) {
+    } else if (p->stage == FOUND || (p->stage == TELLING && (f == NULL || leader_has_answered(part)))) {
         propose(p);
     } else if (p->stage == WAITING) {
         look_at_record(p);

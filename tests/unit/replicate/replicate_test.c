@@ -927,3 +927,31 @@ Test(replicate, random_faults_leave_equal_replicas)
     for (uint64_t seed = first; seed < first + count; seed++)
         cr_assert(random_run(seed, NULL), "seed %llu", (unsigned long long)seed);
 }
+
+/* Who is named may yet find its own copy damaged, and then this one may be the best that is left. */
+Test(replicate, a_damaged_copy_stays_until_its_leader_is_heard)
+{
+    int64_t end;
+
+    sim_init(&s, 3, 1);
+    s.lag_max_ms = 60000;
+    sim_begin(&s, 3);
+    cr_assert_eq(set("k", "v", &end), 0);
+    cr_assert(SIM_WAIT(sim_equal(&s)));
+    cr_assert_eq(sim_leader(&s, 0), 1);
+    __atomic_store_n(&s.cut[2][1], true, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&s.cut[1][2], true, __ATOMIC_SEQ_CST);
+    log_damaged(main_log(2, 0), "a test says so");
+    sim_fence(&s, 3, false);
+    sim_fence(&s, 1, false);
+    cr_assert(SIM_WAIT(sim_leader(&s, 0) == 0));
+    sim_activate(&s, 1);
+    cr_assert(SIM_WAIT(plays(1, PARTITION_LEADER) && plays(2, PARTITION_FOLLOWER)));
+    for (int k = 0; k < 1000; k++)
+        sim_nap();
+    cr_assert_eq(log_failed(main_log(2, 0)), ERR_CORRUPT);
+    __atomic_store_n(&s.cut[2][1], false, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&s.cut[1][2], false, __ATOMIC_SEQ_CST);
+    cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 2)));
+    sim_end(&s);
+}
