@@ -493,7 +493,7 @@ static int begin_empty(struct log *l)
 /* Of the file at `base`: where the next one begins, or a hole in between. Those in between may have gone while this one could not be removed. */
 static int64_t end_at_most(const struct log *l, int64_t base, int64_t next)
 {
-    return l->tail_from > base && l->tail_next == next ? l->tail_from : next;
+    return l->tail_from > base ? MIN_OF(l->tail_from, next) : next;
 }
 
 /* Readers and appenders wait in log_touch; nobody else looks at the list yet, which is why the stripe is not taken. */

@@ -783,6 +783,82 @@ Test(recover, a_log_that_was_cut_dropped_from_and_begun_anew_is_as_it_was)
     }
 }
 
+enum { SEALED = 4, EACH = 10 };
+static unsigned dropped; /* a bit a sealed segment */
+static int64_t new_start;
+
+static const char *kept(const struct rig *r, unsigned i)
+{
+    static char path[128];
+
+    snprintf(path, sizeof(path), "%s/kept-%u", r->dir, i);
+    return path;
+}
+
+static void drop_and_advance(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_QUEUE, "p-0001/queue/q", 1);
+
+    for (unsigned i = 0; i < SEALED; i++) {
+        rig_append(r, l, EACH, 10);
+        cr_assert_eq(log_seal(l), 0);
+        cr_assert_eq(link(rig_segment(r, "p-0001/queue/q", i * EACH), kept(r, i)), 0);
+    }
+    rig_append(r, l, EACH / 2, 10);
+    cr_assert_eq(log_store_sync(r->s), 0);
+    for (unsigned i = 0; i < SEALED; i++) {
+        if (dropped >> i & 1)
+            cr_assert_eq(log_drop_segment(l, i * EACH), 0);
+    }
+    cr_assert_eq(log_advance_start(l, new_start), 0);
+    log_close(l);
+    rig_close(r);
+    rig_open(r); /* a ledger that is written anew knows nothing of what lay below the start */
+    l = rig_log(r, LOG_QUEUE, "p-0001/queue/q", 1);
+    rig_append(r, l, EACH / 2, 10);
+    cr_assert_eq(log_store_sync(r->s), 0);
+}
+
+static void recover_with_leftovers(unsigned gone, unsigned left, bool power_cut)
+{
+    int64_t end = (SEALED + 1) * EACH, there = 0;
+    struct rig r;
+    struct log *l;
+
+    start(&r, drop_and_advance);
+    for (unsigned i = 0; i < SEALED; i++) {
+        if (gone >> i & 1)
+            (void)unlink(rig_segment(&r, "p-0001/queue/q", i * EACH));
+        if (left >> i & 1)
+            cr_assert_eq(link(kept(&r, i), rig_segment(&r, "p-0001/queue/q", i * EACH)), 0);
+    }
+    for (int64_t at = new_start; at < end; at++)
+        there += !(dropped >> at / EACH & 1);
+    r.opt.boot_id = power_cut ? other_boot : r.opt.boot_id;
+    rig_open(&r);
+    l = rig_log(&r, LOG_QUEUE, "p-0001/queue/q", 1);
+    cr_assert_eq(log_recover(l), 0, "dropped %x, start %lld, left %x", dropped, (long long)new_start, left);
+    cr_assert_eq(log_end(l), end);
+    cr_assert_eq(rig_check(l, log_start(l), end), there, "dropped %x, start %lld, left %x", dropped, (long long)new_start, left);
+    finish(&r, l);
+}
+
+Test(recover, any_two_files_that_were_to_go_may_be_left_where_the_start_lies_in_a_hole, .timeout = 120)
+{
+    unsigned n = 0;
+
+    for (dropped = 0; dropped < 1u << SEALED; dropped++) {
+        for (new_start = EACH / 2; new_start < (SEALED + 1) * EACH; new_start += EACH) {
+            unsigned gone = dropped | ((1u << new_start / EACH) - 1);
+
+            for (unsigned left = gone; left != 0 && (dropped >> new_start / EACH & 1); left = (left - 1) & gone) {
+                if (__builtin_popcount(left) == 2)
+                    recover_with_leftovers(gone, left, n++ % 2);
+            }
+        }
+    }
+}
+
 /* ---- failpoints and rule 5 -------------------------------------------------------------------------------------------- */
 
 static void append_participants(struct rig *r, struct log *l)
