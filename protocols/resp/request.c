@@ -74,20 +74,34 @@ uint32_t request_parse_fast(struct request_parser *parser, const uint8_t *data, 
     return n;
 }
 
+/* EVAL, FCALL and their kin, in any case. */
+static bool runs_a_script(struct slice name)
+{
+    uint32_t head;
+
+    if (name.len < 4)
+        return false;
+    memcpy(&head, name.data, sizeof(head));
+    head |= 0x20202020;
+    return memcmp(&head, "eval", sizeof(head)) == 0 || memcmp(&head, "fcal", sizeof(head)) == 0;
+}
+
 bool request_peek_key(const uint8_t *data, size_t len, struct slice *ret_key)
 {
     const uint8_t *p = data, *end = data + len;
     struct slice word;
-    int32_t size = 0;
+    int32_t size = 0, words, last = 1;
 
-    if (len == 0 || *p != '*' || header_fast(&p, end, '*') < 2)
+    if (len == 0 || *p != '*' || (words = header_fast(&p, end, '*')) < 2)
         return false;
-    for (int i = 0; i < 2; i++) {
+    for (int i = 0; i <= last; i++) {
         size = header_fast(&p, end, '$');
         if (size < 0 || end - p < size + 2)
             return false;
         word = slice_of(p, (size_t)size);
         p += size + 2;
+        if (words > 3 && i == 0 && runs_a_script(word))
+            last = 3;
     }
     *ret_key = word;
     return true;

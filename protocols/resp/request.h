@@ -63,8 +63,8 @@ void request_parser_free(struct request_parser *p);
  * the least that resp.max_bulk_bytes and resp.max_arguments can be set to; for others only the slow path serves. */
 uint32_t request_parse_fast(struct request_parser *p, const uint8_t *data, size_t len, struct request *ret);
 
-/* The second word of a multibulk command that begins here, mostly a key, if it came whole and is of the fast
- * path's kind. Only good for guessing. */
+/* The second word of a multibulk command that begins here, of a script's call the fourth: mostly a key. If it
+ * came whole and is of the fast path's kind. Only good for guessing. */
 bool request_peek_key(const uint8_t *data, size_t len, struct slice *ret_key);
 
 /* The slow path, one command of any shape. 1: *ret is it (also with argc 0) and *scan was reset; ERR_MORE:

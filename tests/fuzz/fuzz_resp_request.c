@@ -10,6 +10,11 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+static bool is_word(struct slice key, const struct request *q, uint32_t i)
+{
+    return i < q->argc && key.data == q->argv[i].data && key.len == q->argv[i].len;
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static const struct request_limits limits = {.bulk_max = REQUEST_BULK_MAX, .args_max = REQUEST_ARGS_MAX};
@@ -29,7 +34,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         /* Whatever it guesses lies within the input, and of what the fast path takes it guesses right. */
         CHECK(!peeked || (key.data >= data + at && key.data + key.len <= data + size));
         if (n > 0)
-            CHECK(peeked == (fast[0].argc >= 2) && (!peeked || (key.data == fast[0].argv[1].data && key.len == fast[0].argv[1].len)));
+            CHECK(peeked == (fast[0].argc >= 2) && (!peeked || is_word(key, &fast[0], 1) || is_word(key, &fast[0], 3)));
         for (uint32_t i = 0; i < n; i++) {
             struct request_scan scan = {0};
 

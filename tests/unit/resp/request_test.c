@@ -47,6 +47,19 @@ Test(request, the_key_of_a_first_command_is_peeked_at_when_it_is_whole)
     cr_assert_not(request_peek_key((const uint8_t *)"GET key\r\n", 9, &key));
 }
 
+Test(request, of_a_script_its_first_key_is_peeked_at)
+{
+    static const char *const texts[] = {"*4\r\n$7\r\nEvalSha\r\n$1\r\nf\r\n$1\r\n1\r\n$3\r\nkey\r\n",
+                                        "*5\r\n$5\r\nfcall\r\n$1\r\nf\r\n$1\r\n1\r\n$3\r\nkey\r\n$1\r\nv\r\n",
+                                        "*4\r\n$4\r\nHSET\r\n$3\r\nkey\r\n$1\r\nf\r\n$1\r\nv\r\n"};
+    struct slice key;
+
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        cr_assert(request_peek_key((const uint8_t *)texts[i], strlen(texts[i]), &key));
+        cr_assert_eq((const char *)key.data, strstr(texts[i], "key"));
+    }
+}
+
 Test(request, slow_path_resumes_wherever_the_bytes_were_cut)
 {
     char text[3000];
