@@ -183,20 +183,33 @@ static bool routes_by_topic(const struct topo_exchange *x)
     return (type != TOPO_DELAYED || amqp_delayed_type(x->args, &type)) && type == TOPO_TOPIC;
 }
 
-bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
-                          struct slice routing_key, struct slice headers)
+static bool keys_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
+                           struct slice routing_key, struct slice headers)
 {
     struct amqp_session *s = ch->session;
-    const struct topology *v = amqp_session_view(s);
-    const struct topo_exchange *x = v->rules.count == 0 ? NULL : topo_exchange_find(v, s->vhost, exchange);
     struct access_question q = {.kind = RULE_ROUTING_KEY, .operations = operations[p], .name = routing_key,
                                 .vhost = s->vhost, .exchange = exchange};
     char text[AMQP_RS_MAX];
 
-    if (x == NULL || !routes_by_topic(x) ||
-        (ask(s, &q) && copies_allowed(s, &q, headers, "CC") && copies_allowed(s, &q, headers, "BCC")))
+    if (ask(s, &q) && copies_allowed(s, &q, headers, "CC") && copies_allowed(s, &q, headers, "BCC"))
         return true;
     amqp_fail(ch, AMQP_ACCESS_REFUSED, "%s access to topic '%.*s' in %s refused for user '%.*s'", words[p],
               SLICE_FMT(q.name), amqp_rs(text, AMQP_EXCHANGE, exchange, s->vhost), SLICE_FMT(s->user));
     return false;
+}
+
+bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
+                          struct slice routing_key, struct slice headers)
+{
+    const struct topology *v = amqp_session_view(ch->session);
+    const struct topo_exchange *x = v->rules.count == 0 ? NULL : topo_exchange_find(v, ch->session->vhost, exchange);
+
+    return x == NULL || !routes_by_topic(x) || keys_permitted(ch, p, exchange, routing_key, headers);
+}
+
+bool amqp_letter_key_permitted(struct amqp_channel *ch, struct slice exchange, struct slice routing_key)
+{
+    const struct topo_exchange *x = topo_exchange_find(amqp_session_view(ch->session), ch->session->vhost, exchange);
+
+    return (x != NULL && !routes_by_topic(x)) || keys_permitted(ch, AMQP_WRITE, exchange, routing_key, SLICE_NONE);
 }

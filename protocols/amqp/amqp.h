@@ -70,12 +70,24 @@ bool amqp_stream_size(const struct amqp_front *f, const struct topology *v, cons
 /* Numbers of the whole front, summed over workers; any thread. */
 struct amqp_front_stats {
     uint64_t connections, channels, consumers;
-    uint64_t published, returned, unroutable, confirmed, nacked;
-    uint64_t delivered, got, get_empty, acked, redelivered;
+    uint64_t nacked, delivered;
     uint64_t channel_errors, connection_errors;
     uint64_t logins, login_failures;
+    uint64_t published, returned, unroutable, confirmed, got, get_empty, acked, redelivered; /* of events */
 };
 void amqp_front_stats(struct amqp_front *f, struct amqp_front_stats *ret);
+
+enum amqp_event {
+#define X(NAME, text) AMQP_EVENT_##NAME,
+#include "protocols/amqp/events.def"
+#undef X
+    AMQP_EVENTS
+};
+/* On the channels of this node's clients, since its start; any thread. */
+void amqp_front_events(const struct amqp_front *f, uint64_t ret[AMQP_EVENTS]);
+/* Appends uvarints, for each exchange and worker: its id, the messages that clients have published to it, the
+ * queues that these reached. Waits for the workers: not on one. */
+void amqp_front_flows(const struct amqp_front *f, struct buf *out);
 
 /* What a queue's arguments mean to the engine; for whoever opens a queue that no client touched yet. Pure. */
 struct queue_spec;

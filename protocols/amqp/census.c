@@ -1,5 +1,6 @@
 #include "protocols/amqp/census.h"
 
+#include "protocols/amqp/past.h"
 #include "protocols/amqp/session.h"
 #include "protocols/amqp/tx.h"
 
@@ -114,7 +115,17 @@ static void put_channel(struct walk *w, struct amqp_channel *ch)
                                      .unacked = amqp_unacked_count(&ch->unacked),
                                      .tx_publishes = ch->tx == NULL ? 0 : ch->tx->publish_count,
                                      .tx_settles = ch->tx == NULL ? 0 : ch->tx->settle_count};
+    uint64_t before[AMQP_EVENTS] = {0};
+    uint8_t events[2 * AMQP_EVENTS * VARINT_MAX];
+    size_t len = 0;
 
+    seen.span_ms =
+        (int64_t)amqp_past_recall(ch->past, worker_now_us(ch->session->aw->worker), before, AMQP_EVENTS);
+    for (size_t i = 0; i < AMQP_EVENTS; i++) {
+        len += uvarint_put(events + len, ch->events[i]);
+        len += uvarint_put(events + len, before[i]);
+    }
+    seen.events = slice_of(events, len);
     AMQP_SEEN_CHANNEL(PUT_NUMBER, PUT_SLICE)
     end_record(w, AMQP_CENSUS_CHANNELS);
     if (w->depth < AMQP_CENSUS_CONSUMERS)
@@ -127,13 +138,16 @@ static void put_connection(struct walk *w, struct amqp_session *s)
 {
     const struct conn *c = s->conn;
     uint64_t now_us = worker_now_us(c->worker);
+    uint64_t before[2] = {0}, span_ms = amqp_past_recall(s->past, now_us, before, 2);
     char certificate[256];
     struct amqp_seen_connection seen = {
         .peer = slice_str(w->peer),
         .local = slice_str(w->local),
         .user = s->user,
         .vhost = s->vhost,
-        .mechanism = slice_str(s->mechanism == SASL_MECHANISMS ? "AMQPLAIN" : sasl_name(s->mechanism)),
+        .mechanism = slice_str(s->anonymous                      ? "ANONYMOUS"
+                               : s->mechanism == SASL_MECHANISMS ? "AMQPLAIN"
+                                                                 : sasl_name(s->mechanism)),
         .node = topology_node_id(w->front->o.topology),
         .tls = conn_is_tls(c),
         .blocked = s->blocked,
@@ -145,6 +159,9 @@ static void put_connection(struct walk *w, struct amqp_session *s)
         .bytes_in = (int64_t)c->bytes_in,
         .bytes_out = (int64_t)c->bytes_out,
         .bytes_waiting = (int64_t)conn_output_pending(c),
+        .span_ms = (int64_t)span_ms,
+        .bytes_in_before = (int64_t)before[0],
+        .bytes_out_before = (int64_t)before[1],
     };
 
     if (w->depth == AMQP_CENSUS_CONNECTIONS) {
@@ -207,6 +224,17 @@ void amqp_census_channel(struct slice bytes, struct amqp_seen_channel *ret)
     struct reader r = reader_of(bytes);
 
     AMQP_SEEN_CHANNEL(GET_NUMBER, GET_SLICE)
+}
+
+void amqp_census_events(const struct amqp_seen_channel *ch, uint64_t ret_now[AMQP_EVENTS],
+                        uint64_t ret_before[AMQP_EVENTS])
+{
+    struct reader r = reader_of(ch->events);
+
+    for (size_t i = 0; i < AMQP_EVENTS; i++) {
+        ret_now[i] = reader_uvarint(&r);
+        ret_before[i] = reader_uvarint(&r);
+    }
 }
 
 void amqp_census_consumer(struct slice bytes, struct amqp_seen_consumer *ret)

@@ -11,10 +11,10 @@
 #define AMQP_SEEN_CONNECTION(N, S) \
     S(peer) S(local) S(user) S(vhost) S(mechanism) S(certificate) S(properties) N(node) N(tls) \
     N(blocked) N(channels) N(consumers) N(channel_max) N(frame_max) N(heartbeat_s) N(connected_ms) \
-    N(bytes_in) N(bytes_out) N(bytes_waiting)
+    N(bytes_in) N(bytes_out) N(bytes_waiting) N(span_ms) N(bytes_in_before) N(bytes_out_before)
 #define AMQP_SEEN_CHANNEL(N, S) \
     N(number) N(closing) N(confirming) N(transactional) N(prefetch) N(prefetch_global) N(consumers) \
-    N(unacked) N(tx_publishes) N(tx_settles)
+    N(unacked) N(tx_publishes) N(tx_settles) N(span_ms) S(events)
 #define AMQP_SEEN_CONSUMER(N, S) \
     S(tag) N(queue_id) N(prefetch) N(priority) N(no_ack) N(exclusive)
 
@@ -52,6 +52,9 @@ struct amqp_census_record {
 bool amqp_census_next(struct reader *r, struct amqp_census_record *ret);
 void amqp_census_connection(struct slice bytes, struct amqp_seen_connection *ret);
 void amqp_census_channel(struct slice bytes, struct amqp_seen_channel *ret);
+/* Its events now and `span_ms` ago. */
+void amqp_census_events(const struct amqp_seen_channel *ch, uint64_t ret_now[AMQP_EVENTS],
+                        uint64_t ret_before[AMQP_EVENTS]);
 void amqp_census_consumer(struct slice bytes, struct amqp_seen_consumer *ret);
 
 /* The version of RabbitMQ that clients are told. Any thread. */

@@ -57,6 +57,8 @@ void amqp_channel_unlink(struct amqp_channel *ch)
     memmove(&s->channels[i], &s->channels[i + 1], (s->channel_count - i - 1) * sizeof(*s->channels));
     s->channel_count--;
     amqp_limits_channel_closed(s);
+    mem_free(ch->past);
+    ch->past = NULL;
     if (s->last == ch)
         s->last = NULL;
     amqp_count(&s->aw->count.channels, (uint64_t)-1);

@@ -107,6 +107,12 @@ static int logged_in(struct amqp_session *s)
     return 0;
 }
 
+/* As in RabbitMQ, it stands for guest with its first password: so it opens nothing that PLAIN does not. */
+static enum login_verdict by_anonymous(struct amqp_session *s)
+{
+    return login_password(&s->login, SLICE_LIT("guest"), SLICE_LIT("guest"), true);
+}
+
 /* A table's bytes with LOGIN and PASSWORD. */
 static enum login_verdict by_amqplain(struct amqp_session *s, struct slice response)
 {
@@ -122,7 +128,8 @@ static enum login_verdict by_amqplain(struct amqp_session *s, struct slice respo
 static int take_response(struct amqp_session *s, struct slice mechanism, struct slice response)
 {
     struct buf answer = {0};
-    enum login_verdict verdict = s->mechanism == SASL_MECHANISMS
+    enum login_verdict verdict = s->anonymous ? by_anonymous(s)
+                                 : s->mechanism == SASL_MECHANISMS
                                      ? by_amqplain(s, response)
                                      : login_sasl(&s->login, s->mechanism, response, &answer);
 
@@ -148,7 +155,8 @@ int amqp_on_connection_start_ok(struct amqp_session *s, const struct amqp_connec
     if (s->client_properties.len == 0 && m->client_properties.len <= CLIENT_PROPERTIES_MAX)
         buf_put_slice(&s->client_properties, m->client_properties);
     s->mechanism = sasl_find(m->mechanism);
-    if (!login_offers(&s->login, s->mechanism) && !slice_eq(m->mechanism, SLICE_LIT("AMQPLAIN")))
+    s->anonymous = login_is_local(&s->login) && slice_eq(m->mechanism, SLICE_LIT("ANONYMOUS"));
+    if (!login_offers(&s->login, s->mechanism) && !s->anonymous && !slice_eq(m->mechanism, SLICE_LIT("AMQPLAIN")))
         return amqp_connection_fail(s, AMQP_COMMAND_INVALID, "unknown authentication mechanism '%.*s'",
                                     SLICE_FMT(m->mechanism));
     return take_response(s, m->mechanism, m->response);

@@ -189,8 +189,14 @@ void amqp_consumer_put(struct amqp_consumer *c, const struct queue_delivery *d)
     struct amqp_channel *ch = c->channel;
     struct amqp_session *s = ch->session;
     struct queue_handle h = d->handle;
+    struct queue_delivery fitted;
     uint64_t tag;
 
+    if (!amqp_session_takes(s, d->properties)) {
+        fitted = *d;
+        fitted.properties = amqp_session_fit(s, d->properties);
+        d = &fitted;
+    }
     if (c->qc.no_ack) {
         tag = amqp_unacked_skip(&ch->unacked);
     } else {
@@ -210,7 +216,9 @@ void amqp_consumer_put(struct amqp_consumer *c, const struct queue_delivery *d)
     } else {
         put_deliver(conn_out(s->conn), c, s->frame_max, tag, d);
     }
-    amqp_count(&s->aw->count.redelivered, d->redelivered);
+    amqp_count_event(ch, c->qc.no_ack ? AMQP_EVENT_DELIVER_NO_ACK : AMQP_EVENT_DELIVER, 1);
+    if (GM_UNLIKELY(d->redelivered))
+        amqp_count_event(ch, AMQP_EVENT_REDELIVER, 1);
 }
 
 void amqp_consumer_deliver(struct amqp_consumer *c, const struct queue_delivery *d)

@@ -1,6 +1,7 @@
 /* The front end as a whole: options, server properties, numbers. */
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
+#include "protocols/amqp/alarm.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/claims.h"
 #include "protocols/amqp/letters.h"
@@ -94,6 +95,7 @@ int amqp_front_new(const struct amqp_front_options *options, struct amqp_front *
         amqp_remote_init(f);
         f->serve = amqp_serve_new(f);
         f->claims = amqp_claims_new(f);
+        f->alarms = amqp_alarms_new(f);
     }
     f->couriers = amqp_couriers_new(f);
     amqp_streams_init(f);
@@ -111,6 +113,7 @@ static void leave_cluster(struct worker *w, void *arg)
     if (w == f->o.data) {
         amqp_serve_stop(f->serve);
         amqp_claims_stop(f->claims);
+        amqp_alarms_stop(f->alarms);
     }
 }
 
@@ -134,9 +137,12 @@ void amqp_front_free(struct amqp_front *f)
         amqp_batch_free(f->workers[i].spare);
         access_cache_fini(&f->workers[i].rights);
         buf_fini(&f->workers[i].scratch);
+        buf_fini(&f->workers[i].fitted);
+        mem_free(f->workers[i].flows);
     }
     mem_free(f->workers);
     mem_free(f->keeper);
+    mem_free(f->alarms);
     amqp_ids_fini(&f->exclusive);
     mutex_fini(&f->unowned.mutex);
     buf_fini(&f->unowned.seen);
@@ -154,16 +160,33 @@ const struct conn_ops *amqp_front_ops(const struct amqp_front *f)
 
 /* ---- numbers ------------------------------------------------------------------------------------------- */
 
+void amqp_front_events(const struct amqp_front *f, uint64_t ret[AMQP_EVENTS])
+{
+    for (size_t k = 0; k < AMQP_EVENTS; k++) {
+        ret[k] = 0;
+        for (unsigned i = 0; i < workers_count(f->o.workers); i++)
+            ret[k] += __atomic_load_n(&f->workers[i].events[k], __ATOMIC_RELAXED);
+    }
+}
+
 void amqp_front_stats(struct amqp_front *f, struct amqp_front_stats *ret)
 {
-    uint64_t *sum = (uint64_t *)ret;
+    uint64_t *sum = (uint64_t *)ret, e[AMQP_EVENTS];
 
-    static_assert(sizeof(struct amqp_front_stats) == sizeof(struct amqp_counters), "one list of numbers");
-    *ret = (struct amqp_front_stats){0};
+    static_assert(offsetof(struct amqp_front_stats, published) == sizeof(struct amqp_counters), "one list of numbers");
+    amqp_front_events(f, e);
+    *ret = (struct amqp_front_stats){.published = e[AMQP_EVENT_PUBLISH],
+                                     .returned = e[AMQP_EVENT_RETURN],
+                                     .unroutable = e[AMQP_EVENT_RETURN] + e[AMQP_EVENT_DROP],
+                                     .confirmed = e[AMQP_EVENT_CONFIRM],
+                                     .got = e[AMQP_EVENT_GET] + e[AMQP_EVENT_GET_NO_ACK],
+                                     .get_empty = e[AMQP_EVENT_GET_EMPTY],
+                                     .acked = e[AMQP_EVENT_ACK],
+                                     .redelivered = e[AMQP_EVENT_REDELIVER]};
     for (unsigned i = 0; i < workers_count(f->o.workers); i++) {
         const uint64_t *one = (const uint64_t *)&f->workers[i].count;
 
-        for (size_t k = 0; k < sizeof(*ret) / sizeof(uint64_t); k++)
+        for (size_t k = 0; k < sizeof(struct amqp_counters) / sizeof(uint64_t); k++)
             sum[k] += __atomic_load_n(&one[k], __ATOMIC_RELAXED);
     }
 }

@@ -22,6 +22,12 @@ struct getting {
     struct queue_copy *copy; /* in which it lies, counted; NULL: it is no such */
 };
 
+static void count_get(struct amqp_channel *ch, bool no_ack, const struct queue_delivery *d)
+{
+    amqp_count_event(ch, no_ack ? AMQP_EVENT_GET_NO_ACK : AMQP_EVENT_GET, 1);
+    amqp_count_event(ch, AMQP_EVENT_REDELIVER, d->redelivered);
+}
+
 static bool deliver_get(void *arg, const struct queue_delivery *d)
 {
     struct getting *get = arg;
@@ -46,14 +52,14 @@ static bool deliver_get(void *arg, const struct queue_delivery *d)
     amqp_put_basic_get_ok(out, ch->number, &m);
     get->count_at = out->len - 5;
     if (GM_UNLIKELY(d->copy != NULL && d->body.len >= QUEUE_LONG)) {
-        amqp_put_content_header(out, ch->number, d->body.len, d->properties);
+        amqp_put_content_header(out, ch->number, d->body.len, amqp_session_fit(s, d->properties));
         get->body = d->body;
         get->copy = d->copy;
         queue_copy_ref(d->copy);
     } else {
-        amqp_put_content(out, ch->number, s->frame_max, d->properties, d->body);
+        amqp_put_content(out, ch->number, s->frame_max, amqp_session_fit(s, d->properties), d->body);
     }
-    amqp_count(&s->aw->count.redelivered, d->redelivered);
+    count_get(ch, get->no_ack, d);
     if (amqp_may_trace(s))
         amqp_trace_delivery(ch, get->queue->id, d);
     return true;
@@ -83,7 +89,7 @@ static int locked(struct amqp_channel *ch, struct slice name)
 
 static int get_empty(struct amqp_channel *ch)
 {
-    amqp_count(&ch->session->aw->count.get_empty, 1);
+    amqp_count_event(ch, AMQP_EVENT_GET_EMPTY, 1);
     amqp_put_basic_get_empty(conn_out(ch->session->conn), ch->number, &(struct amqp_basic_get_empty){});
     return 0;
 }
@@ -123,11 +129,10 @@ static int get_remote(struct amqp_channel *ch, const struct amqp_basic_get *m, c
     ok.exchange = d.exchange;
     ok.routing_key = d.routing_key;
     amqp_put_basic_get_ok(conn_out(s->conn), ch->number, &ok);
-    amqp_put_content(conn_out(s->conn), ch->number, s->frame_max, d.properties, d.body);
-    amqp_count(&s->aw->count.redelivered, d.redelivered);
+    amqp_put_content(conn_out(s->conn), ch->number, s->frame_max, amqp_session_fit(s, d.properties), d.body);
+    count_get(ch, m->no_ack, &d);
     if (amqp_may_trace(s))
         amqp_trace_delivery(ch, tq->id, &d);
-    amqp_count(&s->aw->count.got, 1);
     return 0;
 }
 
@@ -178,7 +183,6 @@ int amqp_on_basic_get(struct amqp_channel *ch, const struct amqp_basic_get *m)
             amqp_write_long_body(s, ch->number, get.body, get.copy);
         if (s->aw->scratch.cap > SCRATCH_KEPT)
             buf_fini(&s->aw->scratch);
-        amqp_count(&s->aw->count.got, 1);
         return 0;
     }
     if (err == ERR_AGAIN)

@@ -4,6 +4,7 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/death.h"
+#include "protocols/amqp/flow.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/trace.h"
@@ -190,7 +191,6 @@ static void return_message(struct amqp_channel *ch, const struct amqp_content *c
     struct amqp_session *s = ch->session;
     struct buf *out = conn_out(s->conn);
 
-    amqp_count(&s->aw->count.returned, 1);
     amqp_put_basic_return(
         out, ch->number,
         &(struct amqp_basic_return){AMQP_NO_ROUTE, SLICE_LIT("NO_ROUTE"), c->exchange, c->routing_key});
@@ -267,12 +267,13 @@ int amqp_content_publish(struct amqp_channel *ch)
 
     if (route == NULL)
         return 0;
-    amqp_count(&s->aw->count.published, 1);
+    amqp_count_event(ch, AMQP_EVENT_PUBLISH, 1);
+    amqp_flow_count(s->aw, route);
     s->published = true;
     if (ch->confirming)
         ch->published++;
     if (route->unroutable && !(c->exchange.len == 0 && amqp_reply_is_name(c->routing_key) && amqp_reply_send(s, c))) {
-        amqp_count(&s->aw->count.unroutable, 1);
+        amqp_count_event(ch, c->mandatory ? AMQP_EVENT_RETURN : AMQP_EVENT_DROP, 1);
         if (c->mandatory)
             return_message(ch, c);
     }

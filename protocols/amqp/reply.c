@@ -122,9 +122,10 @@ static void deliver(struct worker *w, struct mail *mail)
                                &(struct amqp_basic_deliver){.consumer_tag = ch->reply->tag,
                                                             .delivery_tag = amqp_unacked_skip(&ch->unacked),
                                                             .routing_key = key});
-        amqp_put_content(conn_out(c), ch->number, s->frame_max, properties,
+        amqp_put_content(conn_out(c), ch->number, s->frame_max, amqp_session_fit(s, properties),
                          slice_of(properties.data + properties.len, m->body_len));
         amqp_count(&s->aw->count.delivered, 1);
+        amqp_count_event(ch, AMQP_EVENT_DELIVER_NO_ACK, 1);
         break;
     }
     mem_free(m);

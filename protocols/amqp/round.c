@@ -41,6 +41,7 @@ static uint64_t next_nack(const struct amqp_round *r, const struct amqp_round_pa
 static void round_answer_part(struct amqp_session *s, const struct amqp_round *r,
                               const struct amqp_round_part *part)
 {
+    struct amqp_channel *ch = amqp_channel_find(s, part->channel);
     uint64_t from = part->first;
 
     if (r->err < 0) {
@@ -53,7 +54,8 @@ static void round_answer_part(struct amqp_session *s, const struct amqp_round *r
 
         if (nack > from) {
             put_ack(s, part->channel, nack - 1, nack - 1 != from);
-            amqp_count(&s->aw->count.confirmed, nack - from);
+            if (ch != NULL)
+                amqp_count_event(ch, AMQP_EVENT_CONFIRM, nack - from);
         }
         if (nack <= part->last) {
             put_nack(s, part->channel, nack, false);

@@ -322,6 +322,7 @@ int amqp_route_message(const struct topology *v, const struct amqp_routed *m, st
     route = mem_zalloc(sizeof(*route) + exchange.len + routing_key.len);
     text = (uint8_t *)(route + 1);
     route->index = v->index;
+    route->exchange_id = x->id;
     route->exchange = slice_of(text, exchange.len);
     route->routing_key = slice_of(text + exchange.len, routing_key.len);
     if (exchange.len != 0)

@@ -25,6 +25,7 @@ static inline struct amqp_target amqp_target_of(const struct topo_queue *q, uint
 
 struct amqp_route {
     uint64_t index;                     /* of the topology it was made from */
+    uint64_t exchange_id;
     struct slice exchange, routing_key; /* owned by the route */
     bool by_headers;                    /* looked at the headers, or by chance: good for one message only */
     bool any_key;                       /* fanout exchanges alone: good for every routing key */

@@ -1,17 +1,18 @@
 /* A connection from its first byte to its end: header, frames, waiting, heartbeats, teardown. What methods do
  * stands in the handlers' files. */
-#include "base/budget.h"
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
 #include "cluster/topology/parameter.h"
 #include "io/stranger.h"
+#include "protocols/amqp/alarm.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/ending.h"
 #include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
+#include "protocols/amqp/past.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/trace.h"
 
@@ -75,6 +76,7 @@ static void session_free(struct amqp_session *s)
     amqp_session_wait_drop(s);
     list_remove(&s->failing);
     mem_free(s->failure);
+    mem_free(s->past);
     mem_free((void *)s->user.data);
     mem_free((void *)s->vhost.data);
     mem_free(s->channels);
@@ -193,6 +195,8 @@ static void put_start(struct amqp_session *s)
     for (enum sasl_mechanism other = SASL_PLAIN + 1; other < SASL_MECHANISMS; other++)
         if (login_offers(&s->login, other))
             buf_printf(&mechanisms, " %s", sasl_name(other));
+    if (login_is_local(&s->login))
+        buf_put_str(&mechanisms, " ANONYMOUS");
     m.mechanisms = buf_slice(&mechanisms);
     m.server_properties = server_properties(s);
     amqp_put_connection_start(conn_out(s->conn), 0, &m);
@@ -333,7 +337,7 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
         list_push_back(amqp_remote_full_list(s->aw), &s->remote_full);
         amqp_session_park(s);
     }
-    amqp_stats_flush(&s->aw->tally, began, s->aw->count.published);
+    amqp_stats_flush(&s->aw->tally, began, s->aw->events[AMQP_EVENT_PUBLISH]);
     if (s->borrowing != NULL)
         amqp_content_own(s->borrowing);
     return (ssize_t)at;
@@ -341,20 +345,18 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
 
 /* ---- once a second ------------------------------------------------------------------------------------- */
 
-enum { LEADS_AGAIN_US = 500000 };
-
-/* A node whose disk is full hands over what others have room for; it passes on what is published there. */
-static bool leads_any(struct amqp_worker *aw, uint64_t now_us)
+/* For the rates of the management API. What has had no message needs no memory for it. */
+static void note_counters(struct amqp_session *s, uint64_t now_us)
 {
-    struct partitions *ps = aw->front->o.partitions;
+    static const uint64_t none[AMQP_EVENTS];
 
-    if (now_us - aw->leads_looked_us < LEADS_AGAIN_US)
-        return aw->leads_any;
-    aw->leads_looked_us = now_us;
-    aw->leads_any = false;
-    for (uint32_t i = 0; !aw->leads_any && i < partitions_count(ps); i++)
-        aw->leads_any = partition_role(partitions_get(ps, i)) >= PARTITION_OPENING;
-    return aw->leads_any;
+    amqp_past_note(&s->past, now_us, (uint64_t[]){s->conn->bytes_in, s->conn->bytes_out}, 2);
+    for (uint32_t i = 0; i < s->channel_count; i++) {
+        struct amqp_channel *ch = s->channels[i];
+
+        if (ch->past != NULL || memcmp(ch->events, none, sizeof(none)) != 0)
+            amqp_past_note(&ch->past, now_us, ch->events, AMQP_EVENTS);
+    }
 }
 
 /* Why a publisher has to wait, in RabbitMQ's words where it has some; empty: it need not. */
@@ -364,9 +366,9 @@ static struct slice blocked_by(struct amqp_session *s, uint64_t now_us)
 
     if (clustered && !partitions_lease_ok(s->front->o.partitions))
         return SLICE_LIT("cut off from the cluster");
-    if (!log_store_may_grow(s->front->o.store) && (!clustered || leads_any(s->aw, now_us)))
+    if (amqp_alarm_is_on(s->aw, AMQP_ALARM_DISK, now_us))
         return SLICE_LIT("low on disk");
-    return s->fills_memory && budget_is_short() ? SLICE_LIT("low on memory") : SLICE_NONE;
+    return s->fills_memory && amqp_alarm_is_on(s->aw, AMQP_ALARM_MEMORY, now_us) ? SLICE_LIT("low on memory") : SLICE_NONE;
 }
 
 static void blocked_check(struct amqp_session *s, uint64_t now_us)
@@ -412,6 +414,7 @@ void amqp_session_tick(struct conn *c, uint64_t now_us)
         return;
     }
     blocked_check(s, now_us);
+    note_counters(s, now_us);
     amqp_end_overdue_channels(s, now_us);
     if (amqp_exclusive_is_unsure(s->front, now_us))
         amqp_exclusive_tick(s->front, now_us);

@@ -16,8 +16,8 @@
  * This header has the data and what every file may call. The files form layers; each calls only those that
  * stand before it here (tests/docs/layers_test.py):
  *
- *     bytes      table policy codec death plugins spec stats forward ids choose route unacked
- *     session    enter name fail access limits overdue queue_type channels exclusive content tx hint trace
+ *     bytes      table policy codec fit past death plugins spec stats forward ids choose route unacked
+ *     session    alarm flow enter name fail access limits overdue queue_type channels exclusive content tx hint trace
  *     delivery   round consumer source remote_queue attach remote claims aside
  *     streams    stream_record stream_scan stream_lead stream_call stream_write stream_letters stream_read stream_keep
  *     batches    batch deliver trace_send history
@@ -36,6 +36,7 @@
 #include "cluster/topology/access.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/codec.h"
+#include "protocols/amqp/fit.h"
 #include "protocols/amqp/ids.h"
 #include "protocols/amqp/stats.h"
 #include "queue/queue.h"
@@ -58,8 +59,8 @@ struct amqp_tx;
 
 struct amqp_counters {
     uint64_t connections, channels, consumers;
-    uint64_t published, returned, unroutable, confirmed, nacked;
-    uint64_t delivered, got, get_empty, acked, redelivered;
+    uint64_t nacked;
+    uint64_t delivered; /* to clients, and to gateways */
     uint64_t channel_errors, connection_errors;
     uint64_t logins, login_failures;
 };
@@ -100,15 +101,18 @@ struct amqp_worker {
     struct io_timer later_timer;
     struct amqp_batch *spare; /* an empty batch */
     struct buf scratch;       /* valid until the next use */
+    struct buf fitted;        /* the same: amqp_session_fit */
     struct access_cache rights;
     uint64_t serial; /* of channels */
     bool left_cluster;            /* nothing is sent to other nodes any more */
     struct amqp_remotes *remotes; /* queues that other nodes lead; NULL until there is one */
     struct amqp_streams *streams; /* stream queues; the same */
+    struct amqp_flows *flows;     /* owned; NULL until something is published, which any thread may ask */
     struct amqp_tracer *tracer;   /* owned; NULL until the firehose has something */
     struct list failing;          /* sessions whose failures are to be carried out: amqp_session.failing */
     struct list tellings;         /* leaders that ask what its clients hold: claims.c */
     struct amqp_counters count;
+    uint64_t events[AMQP_EVENTS];
     struct amqp_tally tally; /* of this read event */
     uint64_t leads_looked_us; /* when that was looked at: */
     bool leads_any;           /* this node leads a partition */
@@ -141,6 +145,7 @@ struct amqp_front {
     struct amqp_usage *usage;     /* owned: limits.h */
     struct amqp_serve *serve;     /* for the gateways of other nodes; NULL: a node alone */
     struct amqp_claims *claims;   /* the same */
+    struct amqp_alarms *alarms;   /* the same */
     struct amqp_couriers *couriers; /* of dead letters */
     struct amqp_stream_keeper *keeper; /* owned; retention of stream queues */
     void (*go_on)(struct amqp_session *s); /* amqp_session_continue */
@@ -217,6 +222,7 @@ struct amqp_session {
     bool unread;       /* input is paused: the client does not read what it asked for */
     bool tx_waits;     /* a tx.commit waits until its publishes are committed */
     bool broken;       /* the byte stream makes no sense any more: discard it */
+    bool visit;        /* of the management API (visit.h), which takes frames of any size */
     bool all_rights;   /* an administrator's import (visit.h): no rule is asked */
     uint16_t channel_max, heartbeat_s;
     uint32_t frame_max;
@@ -226,6 +232,7 @@ struct amqp_session {
     uint64_t conn_id;
     struct login login;
     enum sasl_mechanism mechanism;  /* of the login */
+    bool anonymous;                 /* else SASL_MECHANISMS stands for AMQPLAIN */
     enum amqp_secure secure;
     struct slice user, vhost;       /* owned */
     uint64_t rights_index;          /* of the view by which its consumers were looked at last */
@@ -249,6 +256,7 @@ struct amqp_session {
     uint64_t last_sent_bytes; /* at its last turn */
     uint64_t taken_bytes, taken_us; /* what the client had taken at the last tick, and since when */
     uint64_t closing_since_us;
+    struct amqp_past *past;       /* owned: of its bytes in and out */
     struct list failing;          /* of the worker, while a failure of it or of a channel is to be carried out */
     struct amqp_failure *failure; /* owned; of the connection */
     struct list remote_full; /* among those of the worker that wait because much waits for other nodes */
@@ -335,7 +343,26 @@ struct amqp_channel {
     uint32_t consumer_count;
     struct amqp_route *routes[AMQP_ROUTE_CACHE]; /* owned */
     struct slice last_queue;                     /* owned: most recently declared */
+    uint64_t events[AMQP_EVENTS];
+    struct amqp_past *past; /* owned: of `events` */
 };
+
+static inline void amqp_count_event(struct amqp_channel *ch, enum amqp_event event, uint64_t n)
+{
+    ch->events[event] += n;
+    amqp_count(&ch->session->aw->events[event], n);
+}
+
+static inline bool amqp_session_takes(const struct amqp_session *s, struct slice properties)
+{
+    return GM_LIKELY(properties.len + AMQP_HEADER_OVERHEAD <= s->frame_max) || s->visit;
+}
+
+/* The properties of a message as this client can take them; valid until the worker's next call. */
+static inline struct slice amqp_session_fit(struct amqp_session *s, struct slice properties)
+{
+    return amqp_session_takes(s, properties) ? properties : amqp_fit(properties, s->frame_max, &s->aw->fitted);
+}
 
 struct amqp_consumer {
     struct queue_consumer qc; /* first */
@@ -467,6 +494,8 @@ bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct sli
 /* The same for a routing key, and those of CC and BCC in `headers`; only topic exchanges ask. */
 bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struct slice exchange,
                           struct slice routing_key, struct slice headers);
+/* The same for the key that a queue's dead letters get; their exchange may be declared later. */
+bool amqp_letter_key_permitted(struct amqp_channel *ch, struct slice exchange, struct slice routing_key);
 /* The same for Kafka's operation (MAY_*) on the topic of a stream queue. */
 bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const struct topo_queue *queue);
 bool amqp_streams_permitted(struct amqp_channel *ch, const struct amqp_route *route); /* to write to all of its */

@@ -39,6 +39,7 @@ static void arrive(struct worker *w, void *arg)
     s = c->session;
     s->user = slice_of(mem_strdup_slice(who->user), who->user.len);
     s->vhost = slice_of(mem_strdup_slice(who->vhost), who->vhost.len);
+    s->visit = true;
     s->all_rights = who->all_rights;
     s->frame_max = AMQP_VISIT_FRAME_MAX;
     s->state = AMQP_RUNNING;

@@ -124,6 +124,7 @@ struct queue {
 
     struct list consumers, turn;
     uint32_t consumer_count;
+    bool tick_cold; /* what the expiry tick wants was warmed */
     uint64_t granted;
     struct queue_consumer *active; /* of a single-active queue */
     struct queue_consumer *successor; /* ... who is next as soon as that one holds nothing; NULL: it stays */
@@ -139,7 +140,6 @@ struct queue {
     uint64_t settled_since;                  /* messages settled since */
     struct queue_checkpoint_job *checkpoint; /* under way */
     struct queue_job *warm;                  /* a warming for the expiry tick is under way */
-    bool tick_cold;                          /* what the tick wants was warmed */
 
     struct buf own_window; /* of one that is `apart`: the table's is not its own */
     struct queue_frozen *frozen; /* owned; of one that is followed: a checkpoint that waits until the log is durable */
@@ -150,7 +150,8 @@ struct queue {
     int64_t began_at;   /* in memory, and begun empty: its first offset (open.c) */
     int64_t carry_from; /* in memory: the partition's next leader lacks the log from here on; INT64_MAX: it has all */
 
-    uint64_t published, delivered, redelivered, acked, expired, dropped;
+    uint64_t published, redelivered, acked, expired, dropped;
+    uint64_t taken[2][2]; /* as in struct queue_info */
 };
 
 /* The ring of a message. */

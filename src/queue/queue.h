@@ -235,6 +235,7 @@ struct queue_info {
     uint64_t ready_bytes;             /* bodies; exact only with x-max-length-bytes, else 0 */
     int64_t log_start, log_end, log_durable;
     uint64_t published, delivered, redelivered, acked, expired, dropped; /* since opened */
+    uint64_t taken[2][2]; /* `delivered` by [queue_get][no_ack] */
     bool durable;                                                        /* on disk */
     int failed;                                                          /* 0 or ERR_* that stopped it */
 };

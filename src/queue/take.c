@@ -27,7 +27,7 @@ static void want_visible(struct queue *q, struct queue_take *take)
 
 static void deliver_to(struct queue *q, struct queue_consumer *c, bool no_ack, int64_t offset, uint32_t size)
 {
-    q->delivered++;
+    q->taken[c == NULL][no_ack]++;
     q->ready_bytes -= MIN_OF(q->ready_bytes, size);
     if (no_ack) {
         q->acked++;

@@ -10,7 +10,7 @@ libserver_a_SOURCES += \
 	%D%/api/listing.c %D%/api/listing.h %D%/api/message.c %D%/api/node.c %D%/api/overview.c \
 	%D%/api/parameter.c %D%/api/permission.c %D%/api/queue.c %D%/api/reports.c %D%/api/reports.h \
 	%D%/api/request.c %D%/api/request.h %D%/api/routes.def %D%/api/tables.c %D%/api/user.c \
-	%D%/api/vhost.c
+	%D%/api/flows.c %D%/api/notes.c %D%/api/rates.c %D%/api/rates.h %D%/api/vhost.c
 
 sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c

@@ -14,9 +14,10 @@ from urllib.parse import quote
 
 from access_test import refusal, write
 from access_wire import Client
-from amqp_cluster import amqp, formed, roles
+from amqp_cluster import amqp, confirmed_to, formed, roles
 from audit_test import events, with_file
 from ctl_test import ctl
+from dead_letter_test import exchange
 from node import Node, eventually, run_tests
 from secure import Authority, secure_node
 from wire import Amqp, AmqpClosed, Resp
@@ -351,7 +352,79 @@ def streams_delays_and_the_firehose_are_shown():
         assert api.get("/queues?columns=name,type,messages") == [{"name": "s", "type": "stream", "messages": 1}]
         api("POST", "/queues/%2F/s/get", {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}, 400)
         api("PUT", "/vhosts/%2F", {"tracing": True}, 204)
+        api("PUT", f"/feature-flags/{api.get('/feature-flags')[0]['name']}/enable", {}, 204)
+        api("PUT", "/feature-flags/other/enable", {}, 400)
         assert api.get("/vhosts/%2F")["tracing"] and [q["name"] for q in api.get("/definitions")["queues"]] == ["s"]
+
+
+def counters_have_rates_that_follow_them():
+    with Node().start() as node:
+        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        c.declare("q")
+        c.confirm_select()
+        c.publish("nowhere", b"m")
+        c.publish("nowhere", b"m", mandatory=True)
+        assert c.get("q") is None and "message_stats" not in api.get("/queues/%2F/q")
+        for _ in range(3):
+            c.publish("q", b"m")
+        confirmed_to(c, 5)
+        c.nack(c.get("q")[0])
+        c.get("q", no_ack=True)
+        c.qos(1)
+        tag = c.consume("q")
+        held = c.delivery()[0]
+        c.cancel(tag)
+        c.ack(held)
+        tag = c.consume("q", no_ack=True)
+        c.delivery()
+        c.cancel(tag)
+        of_queue = dict.fromkeys(("get", "get_no_ack", "deliver", "deliver_no_ack", "redeliver", "ack"), 1)
+        of_queue.update(publish=3, deliver_get=4)
+        of_channel = dict(of_queue, publish=5, confirm=5, get_empty=1, return_unroutable=1, drop_unroutable=1)
+
+        def rows():  # with the query and the header of rabbitmq_exporter
+            accept = "application/bert, application/json;q=0.1"
+            found = [api("GET", f"/{path}?sort=", Accept=accept) for path in ("queues", "vhosts", "channels")]
+            return [row for (row,) in found] + [api("GET", "/overview?sort=", Accept=accept)]
+
+        for row, counts in zip(rows(), (of_queue, of_queue, of_channel, of_channel), strict=True):
+            assert {k: n for k, n in row["message_stats"].items() if not k.endswith("_details")} == counts, row
+
+        for i in range(60):  # the table of their counters grows, and forgets those that are deleted
+            exchange(c, f"x{i}", "fanout")
+            c.publish("", b"m", exchange=f"x{i}")
+            c.sync()
+            if i % 2:
+                api("DELETE", f"/exchanges/%2F/x{i}")
+        flows = {x["name"]: x["message_stats"] for x in api.get("/exchanges?sort=") if "message_stats" in x}
+        flows = {name: (stats["publish_in"], stats["publish_out"]) for name, stats in flows.items()}
+        assert flows == {"": (5, 3), **{f"x{i}": (1, 0) for i in range(0, 60, 2)}}, flows
+
+        def rises():
+            c.publish("q", b"m")
+            queue, vhost, _, overview = seen = rows()
+            rising = [row["message_stats"].get("publish_details") for row in seen]
+            rising += [row.get("messages_ready_details") for row in (queue, vhost, overview["queue_totals"])]
+            rising.append(api.get("/connections")[0].get("recv_oct_details"))
+            rising.append(api.get("/exchanges/%2F/amq.default")["message_stats"].get("publish_out_details"))
+            return all(details and details["rate"] > 0 for details in rising) and queue
+
+        queue = eventually(rises, 70, every=0.2)
+        stats = queue["message_stats"]
+        assert stats["publish_details"]["rate"] <= stats["publish"] / 2, "a rate spans two seconds at least"
+        assert queue["messages_unacknowledged_details"] == {"rate": 0}
+        c.declare("new")
+        assert api.get("/queues/%2F/new")["messages_details"] == {"rate": 0}
+
+        def falls():
+            c.get("q", no_ack=True)
+            seen = api.get("/queues/%2F/q")
+            return seen["messages_details"]["rate"] < 0 == seen["message_stats"]["publish_details"]["rate"]
+
+        for _ in range(500):
+            c.publish("q", b"m")
+        eventually(falls, 130, every=0.25)
+        assert api.get("/exchanges/%2F/x0")["message_stats"]["publish_in_details"] == {"rate": 0}
 
 
 def the_tls_port_serves_it():
@@ -389,6 +462,12 @@ def every_node_answers_for_the_cluster():
         assert overview["message_stats"]["publish"] == 3 and len({n["os_pid"] for n in api.get("/nodes")}) == 3, (
             overview
         )
+        assert overview["message_stats"]["deliver"] == 1, "a forwarded delivery counts once"
+        assert api.get("/channels")[0]["message_stats"]["deliver"] == 1
+        elsewhere = Api(third.ports["http"], "rig", "rig", third.host)
+        assert elsewhere.get("/exchanges/%2F/amq.default")["message_stats"]["publish_in"] == 3
+        eventually(lambda: "deliver_details" in api.get(path)["message_stats"], 70, every=0.2)
+        eventually(lambda: "deliver_details" in api.get("/overview")["message_stats"], 70, every=0.2)
         api.get("/health/checks/node-is-quorum-critical")
         api("DELETE", "/connections/" + quote(api.get("/connections")[0]["name"]), status=204)
         try:
@@ -419,6 +498,7 @@ if __name__ == "__main__":
             a_node_stops_while_requests_are_served_and_wait,
             definitions_move_by_gomsgctl_and_counts_outlive_a_kill,
             streams_delays_and_the_firehose_are_shown,
+            counters_have_rates_that_follow_them,
             the_tls_port_serves_it,
             every_node_answers_for_the_cluster,
         ]

@@ -155,6 +155,12 @@ static void fill_connection(struct row *row, const void *item, void *arg)
     ROW_NUMBER(row, "recv_oct", c.bytes_in);
     ROW_NUMBER(row, "send_oct", c.bytes_out);
     ROW_NUMBER(row, "send_pend", c.bytes_waiting);
+    if (c.span_ms <= 0)
+        return;
+    ROW(row, "recv_oct_details",
+        api_rate_json(api_rate((uint64_t)c.bytes_in, (uint64_t)c.bytes_in_before, (uint64_t)c.span_ms)));
+    ROW(row, "send_oct_details",
+        api_rate_json(api_rate((uint64_t)c.bytes_out, (uint64_t)c.bytes_out_before, (uint64_t)c.span_ms)));
 }
 
 /* connection_details of a channel; with its `number`, channel_details of a consumer. */
@@ -171,6 +177,17 @@ static json_t *details_of(const struct census *census, const struct amqp_seen_co
         put_owner(&row, census, c);
     }
     return row.object;
+}
+
+static void put_events(struct row *row, const struct amqp_seen_channel *ch)
+{
+    uint64_t now[AMQP_EVENTS], before[AMQP_EVENTS];
+    struct api_events events = {0};
+
+    amqp_census_events(ch, now, before);
+    api_events_add(&events, now, before, (uint64_t)ch->span_ms);
+    if (api_events_any(&events))
+        ROW(row, "message_stats", api_events_json(&events, API_EVENTS_OF_CHANNELS));
 }
 
 static void fill_channel(struct row *row, const void *item, void *arg)
@@ -196,6 +213,7 @@ static void fill_channel(struct row *row, const void *item, void *arg)
     ROW_NUMBER(row, "messages_unacknowledged", ch.unacked);
     ROW_NUMBER(row, "messages_uncommitted", ch.tx_publishes);
     ROW_NUMBER(row, "acks_uncommitted", ch.tx_settles);
+    put_events(row, &ch);
 }
 
 static void fill_consumer(struct row *row, const void *item, void *arg)

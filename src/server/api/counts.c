@@ -1,9 +1,8 @@
 /* The counts of queues, each from the node that leads it. A report is a record a queue: a lslice of
- * the members of struct api_count as uvarints.
+ * uvarints: the single members of struct api_count, then each level as it is and as it was.
  *
  * Queues open on first use, so after a start a report has to open them. It does so for a short
  * while; what is not open by then has no counts in that report. */
-#include <assert.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -11,7 +10,11 @@
 #include "server/api/reports.h"
 
 enum { OPEN_FOR_US = 100000, AGAIN_US = 2000 };
-enum { MEMBERS = sizeof(struct api_count) / sizeof(uint64_t) };
+enum {
+    MEMBERS = sizeof(struct api_count) / sizeof(uint64_t),
+    SINGLES = offsetof(struct api_count, now) / sizeof(uint64_t),
+    LEVELS = sizeof(struct api_levels) / sizeof(uint64_t)
+};
 
 struct slice api_queue_type(const struct topo_queue *q)
 {
@@ -46,20 +49,58 @@ struct counting {
     struct buf *out;
     uint64_t opening_us; /* spent so far */
     bool out_of_time;
+    bool noting; /* for api_counts_note */
 };
+
+/* Which member stands at this place of a record. So a level that is added comes at the end. */
+static size_t member_at(size_t place)
+{
+    return place < SINGLES ? place : SINGLES + (place - SINGLES) / 2 + (place - SINGLES) % 2 * LEVELS;
+}
 
 static void put_count(struct counting *c, const struct api_count *count)
 {
-    uint8_t *record = buf_reserve(c->out, 1 + MEMBERS * VARINT_MAX);
+    static const struct api_levels none;
+    uint8_t record[MEMBERS * VARINT_MAX];
     uint64_t members[MEMBERS];
-    size_t len = 0;
+    size_t len = 0, end = MEMBERS;
 
-    static_assert(MEMBERS * VARINT_MAX < 128, "the length is one byte");
     memcpy(members, count, sizeof(members));
-    for (size_t i = 0; i < MEMBERS; i++)
-        len += uvarint_put(record + 1 + len, members[i]);
-    record[0] = (uint8_t)len;
-    buf_advance(c->out, 1 + len);
+    if (memcmp(&count->now, &none, sizeof(none)) == 0 && memcmp(&count->before, &none, sizeof(none)) == 0)
+        end = SINGLES; /* most of very many queues are idle, and what a record lacks is read as 0 */
+    for (size_t i = 0; i < end; i++)
+        len += uvarint_put(record + len, members[member_at(i)]);
+    buf_put_lslice(c->out, slice_of(record, len));
+}
+
+/* To the engine a delivery without acknowledgement is acknowledged at once; to RabbitMQ it never is. */
+static void put_open_queue(struct counting *c, const struct queue *q)
+{
+    struct api_noted noted;
+    struct api_count count;
+    struct queue_info i;
+
+    queue_info(q, &i);
+    noted = (struct api_noted){i.id,
+                               queue_opened(q),
+                               {i.ready,
+                                i.unacked,
+                                {
+                                    [AMQP_EVENT_PUBLISH] = i.published,
+                                    [AMQP_EVENT_DELIVER] = i.taken[0][0],
+                                    [AMQP_EVENT_DELIVER_NO_ACK] = i.taken[0][1],
+                                    [AMQP_EVENT_GET] = i.taken[1][0],
+                                    [AMQP_EVENT_GET_NO_ACK] = i.taken[1][1],
+                                    [AMQP_EVENT_REDELIVER] = i.redelivered,
+                                    [AMQP_EVENT_ACK] = i.acked - i.taken[0][1] - i.taken[1][1],
+                                }}};
+    if (c->noting) {
+        buf_put(c->out, &noted, sizeof(noted));
+        return;
+    }
+    count = (struct api_count){i.id, i.failed != 0, i.consumers, i.memory_bytes, .now = noted.levels};
+    count.span_ms = api_notes_of_queue(api_notes_of(c->server), &noted, &count.before);
+    put_count(c, &count);
 }
 
 /* Of a stream, the node tells that leads all partitions of its topic. */
@@ -68,7 +109,7 @@ static void count_stream(struct counting *c, const struct topo_queue *q)
     struct api_count count = {.id = q->id, .stream = 1};
     uint64_t bytes;
 
-    if (amqp_stream_size(c->server->amqp, c->view, q, &count.ready, &bytes))
+    if (amqp_stream_size(c->server->amqp, c->view, q, &count.now.ready, &bytes))
         put_count(c, &count);
 }
 
@@ -76,9 +117,9 @@ static bool choose(const struct topo_queue *q, void *arg)
 {
     struct counting *c = arg;
 
-    if (q != NULL && q->stream)
+    if (q != NULL && q->stream && !c->noting)
         count_stream(c, q);
-    else if (q != NULL && api_node_of_queue(c->server, c->view, q) == c->node)
+    else if (q != NULL && !q->stream && api_node_of_queue(c->server, c->view, q) == c->node)
         buf_put(&c->ids[q->partition], &q->id, sizeof(q->id));
     return true;
 }
@@ -107,18 +148,14 @@ static int open_queue(struct counting *c, struct partition *p, uint64_t id, stru
 static bool count_queue(struct counting *c, struct partition *p, uint64_t id)
 {
     struct queue *q = queue_find(partition_queues(p), id);
-    int err = q == NULL ? open_queue(c, p, id, &q) : 0;
-    struct queue_info i;
+    int err = q != NULL ? 0 : c->noting ? ERR_NOT_FOUND : open_queue(c, p, id, &q);
 
     if (err == ERR_AGAIN || (err == 0 && queue_awaits_claims(q)))
         return false;
-    if (err == 0) {
-        queue_info(q, &i);
-        put_count(c, &(struct api_count){id, i.failed != 0, i.ready, i.unacked, i.consumers, i.memory_bytes,
-                                         i.published, i.delivered, i.redelivered, i.acked, 0});
-    } else if (err != ERR_NOT_FOUND) {
+    if (err == 0)
+        put_open_queue(c, q);
+    else if (err != ERR_NOT_FOUND)
         put_count(c, &(struct api_count){.id = id, .failed = 1});
-    }
     return true;
 }
 
@@ -145,41 +182,67 @@ static bool count_partition(struct counting *c, uint32_t index)
     return left == 0;
 }
 
-bool api_counts_report(struct server *s, struct reader *ids, struct buf *out)
+/* Returns the id that the next queue gets. */
+static uint64_t count_all(struct counting *c, struct reader *ids)
 {
+    struct server *s = c->server;
     uint32_t partitions = partitions_count(s->partitions);
-    struct counting c = {.server = s, .node = topology_node_id(s->topology), .out = out};
+    uint64_t next_id;
 
     if (!server_has_majority(s)) /* others may lead by now */
-        return false;
-    c.ids = mem_calloc(partitions, sizeof(*c.ids));
-    c.view = topology_pin(s->topology);
+        return UINT64_MAX;
+    c->node = topology_node_id(s->topology);
+    c->ids = mem_calloc(partitions, sizeof(*c->ids));
+    c->view = topology_pin(s->topology);
+    next_id = c->view->next_id;
     if (reader_left(ids) == 0)
-        topo_each_queue(c.view, SLICE_NONE, choose, &c);
+        topo_each_queue(c->view, SLICE_NONE, choose, c);
     while (reader_left(ids) > 0)
-        (void)choose(topo_queue_by_id(c.view, reader_uvarint(ids)), &c);
+        (void)choose(topo_queue_by_id(c->view, reader_uvarint(ids)), c);
     topology_unpin(s->topology);
     for (uint64_t until_us = clock_mono_us() + OPEN_FOR_US;; usleep(AGAIN_US)) {
         bool done = true;
 
         for (uint32_t i = 0; i < partitions; i++)
-            done = count_partition(&c, i) && done;
-        if (done || clock_mono_us() > until_us)
+            done = count_partition(c, i) && done;
+        if (done || c->noting || clock_mono_us() > until_us)
             break;
     }
     for (uint32_t i = 0; i < partitions; i++)
-        buf_fini(&c.ids[i]);
-    mem_free(c.ids);
+        buf_fini(&c->ids[i]);
+    mem_free(c->ids);
+    return next_id;
+}
+
+bool api_counts_report(struct server *s, struct reader *ids, struct buf *out)
+{
+    struct counting c = {.server = s, .out = out};
+
+    (void)count_all(&c, ids);
     return c.out_of_time;
+}
+
+uint64_t api_counts_note(struct server *s, struct buf *out)
+{
+    struct reader all = reader_of(SLICE_LIT(""));
+
+    return count_all(&(struct counting){.server = s, .out = out, .noting = true}, &all);
 }
 
 /* ---- all nodes' ---- */
 
-static struct api_count *place_of(const struct api_counts *c, uint64_t id)
+static uint64_t id_in(struct slice record)
+{
+    struct reader r = reader_of(record);
+
+    return reader_uvarint(&r);
+}
+
+static struct slice *place_of(const struct api_counts *c, uint64_t id)
 {
     size_t at = (size_t)(id * 0x9e3779b97f4a7c15u >> 32) & c->mask;
 
-    while (c->places[at].id != 0 && c->places[at].id != id)
+    while (c->places[at].len != 0 && id_in(c->places[at]) != id)
         at = (at + 1) & c->mask;
     return &c->places[at];
 }
@@ -187,19 +250,16 @@ static struct api_count *place_of(const struct api_counts *c, uint64_t id)
 static void take_report(struct api_counts *c, struct slice bytes)
 {
     for (struct reader r = reader_of(bytes); reader_left(&r) > 0;) {
-        struct reader record = reader_of(reader_lslice(&r));
-        uint64_t members[MEMBERS];
+        struct slice record = reader_lslice(&r);
 
-        for (size_t i = 0; i < MEMBERS; i++)
-            members[i] = reader_uvarint(&record);
-        memcpy(place_of(c, members[0]), members, sizeof(members));
+        *place_of(c, id_in(record)) = record;
     }
 }
 
 void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct api_counts *ret)
 {
     struct buf question = {0};
-    struct api_reports reports;
+    struct api_reports *reports = &ret->reports;
     size_t records = 0, places = 2;
 
     *ret = (struct api_counts){0};
@@ -210,29 +270,33 @@ void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct 
     buf_put_u8(&question, API_ASK_COUNTS);
     for (size_t i = 0; ids != NULL && i < count; i++)
         buf_put_uvarint(&question, ids[i]);
-    api_ask_nodes(s, &question, &reports);
-    for (unsigned i = 0; i < reports.count; i++)
-        for (struct reader r = reader_of(buf_slice(&reports.of[i].bytes)); reader_left(&r) > 0; records++)
+    api_ask_nodes(s, &question, reports);
+    for (unsigned i = 0; i < reports->count; i++)
+        for (struct reader r = reader_of(buf_slice(&reports->of[i].bytes)); reader_left(&r) > 0; records++)
             (void)reader_lslice(&r);
     while (places <= records + records / 4)
         places *= 2;
     ret->places = mem_calloc(places, sizeof(*ret->places));
     ret->mask = places - 1;
-    for (unsigned i = 0; i < reports.count; i++)
-        take_report(ret, buf_slice(&reports.of[i].bytes));
-    api_reports_fini(&reports);
+    for (unsigned i = 0; i < reports->count; i++)
+        take_report(ret, buf_slice(&reports->of[i].bytes));
 }
 
-const struct api_count *api_counts_find(const struct api_counts *c, uint64_t id)
+bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret)
 {
-    const struct api_count *count = c->places == NULL ? NULL : place_of(c, id);
+    struct reader r = reader_of(c->places == NULL ? SLICE_NONE : *place_of(c, id));
+    uint64_t members[MEMBERS] = {0};
 
-    return count != NULL && count->id != 0 ? count : NULL;
+    for (size_t i = 0; i < MEMBERS && reader_left(&r) > 0; i++)
+        members[member_at(i)] = reader_uvarint(&r);
+    memcpy(ret, members, sizeof(members));
+    return ret->id != 0;
 }
 
 void api_counts_fini(struct api_counts *c)
 {
     mem_free(c->places);
+    api_reports_fini(&c->reports);
 }
 
 struct summing {
@@ -249,15 +313,25 @@ static bool has_teller(const struct topology *v, const struct topo_queue *q)
     return topic == NULL || topic->partitions == 1;
 }
 
+void api_totals_add(struct api_totals *sum, const struct api_count *c)
+{
+    sum->ready += c->now.ready;
+    sum->unacked += c->now.unacked;
+    if (c->stream)
+        return;
+    sum->ready_rate += api_rate(c->now.ready, c->before.ready, c->span_ms);
+    sum->unacked_rate += api_rate(c->now.unacked, c->before.unacked, c->span_ms);
+    api_events_add(&sum->events, c->now.events, c->before.events, c->span_ms);
+}
+
 static bool add_queue(const struct topo_queue *q, void *arg)
 {
     const struct summing *s = arg;
-    const struct api_count *count = api_counts_find(s->counts, q->id);
+    struct api_count count;
 
     s->sum->queues++;
-    if (count != NULL && !count->failed) {
-        s->sum->ready += count->ready;
-        s->sum->unacked += count->unacked;
+    if (api_counts_find(s->counts, q->id, &count) && !count.failed) {
+        api_totals_add(s->sum, &count);
     } else if (q->id < s->counts->next_id && has_teller(s->view, q)) {
         s->sum->unknown++;
     }
@@ -270,11 +344,23 @@ void api_counts_add(const struct api_counts *c, const struct topology *v, struct
     topo_each_queue(v, vhost, add_queue, &(struct summing){v, c, sum});
 }
 
-void api_totals_put(const struct api_totals *sum, json_t *object)
+void api_totals_put(const struct api_totals *sum, struct row *row)
 {
     if (sum->unknown != 0)
         return;
-    json_object_set_new(object, "messages", json_integer((json_int_t)(sum->ready + sum->unacked)));
-    json_object_set_new(object, "messages_ready", json_integer((json_int_t)sum->ready));
-    json_object_set_new(object, "messages_unacknowledged", json_integer((json_int_t)sum->unacked));
+    ROW_NUMBER(row, "messages", sum->ready + sum->unacked);
+    ROW_NUMBER(row, "messages_ready", sum->ready);
+    ROW_NUMBER(row, "messages_unacknowledged", sum->unacked);
+    if (sum->events.unrated)
+        return;
+    ROW(row, "messages_details", api_rate_json(sum->ready_rate + sum->unacked_rate));
+    ROW(row, "messages_ready_details", api_rate_json(sum->ready_rate));
+    ROW(row, "messages_unacknowledged_details", api_rate_json(sum->unacked_rate));
+}
+
+/* As in RabbitMQ, there are none before the first message; that keeps lists of idle queues short. */
+void api_totals_put_events(const struct api_totals *sum, struct row *row)
+{
+    if (sum->unknown == 0 && api_events_any(&sum->events))
+        ROW(row, "message_stats", api_events_json(&sum->events, API_EVENTS_OF_QUEUES));
 }

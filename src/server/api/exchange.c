@@ -6,7 +6,14 @@
 struct exchanges {
     struct listing listing;
     const struct topology *view;
+    struct api_flows flows;
 };
+
+static void ask_flows(struct api_request *r, struct exchanges *xs)
+{
+    if (!api_flag(r, "disable_stats"))
+        api_flows_ask(r->server, &xs->flows);
+}
 
 static void fill_exchange(struct row *row, const void *item, void *arg)
 {
@@ -20,6 +27,7 @@ static void fill_exchange(struct row *row, const void *item, void *arg)
     ROW(row, "auto_delete", json_boolean(x->auto_delete));
     ROW(row, "internal", json_boolean(x->internal));
     ROW(row, "arguments", api_table_json(x->args));
+    api_flows_put(&xs->flows, x->id, row);
     if (row_wants(row, "policy")) {
         struct policies p = amqp_exchange_policies(xs->view, x);
 
@@ -43,41 +51,50 @@ static void add_vhost(struct slice vhost, void *arg)
 
 void api_exchanges(struct api_request *r)
 {
-    struct exchanges xs;
+    struct exchanges xs = {0};
 
     if (listing_begin(&xs.listing, r, fill_exchange, &xs)) {
+        ask_flows(r, &xs);
         xs.view = api_pin(r);
         api_each_vhost(r, xs.view, add_vhost, &xs);
         listing_write(&xs.listing);
         api_unpin(r);
     }
     listing_fini(&xs.listing);
+    buf_fini(&xs.flows.sums);
 }
 
 /* What waits in a delayed-message exchange is in a hidden queue. */
 static void add_delayed(struct api_request *r, struct row *row, uint64_t queue_id)
 {
-    const struct api_count *count;
+    struct api_count count;
     struct api_counts counts;
 
     api_counts_ask(r->server, &queue_id, 1, &counts);
-    count = api_counts_find(&counts, queue_id);
-    if (count != NULL && !count->failed)
-        ROW_NUMBER(row, "messages_delayed", count->ready + count->unacked);
+    if (api_counts_find(&counts, queue_id, &count) && !count.failed)
+        ROW_NUMBER(row, "messages_delayed", count.now.ready + count.now.unacked);
     api_counts_fini(&counts);
 }
 
 void api_exchange_get(struct api_request *r)
 {
-    struct exchanges xs = {.view = api_pin(r)};
-    const struct topo_exchange *x = topo_exchange_find(xs.view, r->path.vhost, r->path.exchange);
-    struct row row = {.object = x == NULL ? NULL : json_object()};
-    const struct topo_queue *delays = x == NULL ? NULL : topo_delays_of(xs.view, x);
-    uint64_t delays_id = delays == NULL ? 0 : delays->id;
+    struct exchanges xs = {0};
+    const struct topo_exchange *x;
+    struct row row = {0};
+    uint64_t delays_id = 0;
 
-    if (x != NULL)
+    ask_flows(r, &xs);
+    xs.view = api_pin(r);
+    x = topo_exchange_find(xs.view, r->path.vhost, r->path.exchange);
+    if (x != NULL) {
+        const struct topo_queue *delays = topo_delays_of(xs.view, x);
+
+        delays_id = delays == NULL ? 0 : delays->id;
+        row.object = json_object();
         fill_exchange(&row, x, &xs);
+    }
     api_unpin(r);
+    buf_fini(&xs.flows.sums);
     if (delays_id != 0)
         add_delayed(r, &row, delays_id);
     api_answer_row(r, row.object);

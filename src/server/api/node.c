@@ -71,31 +71,20 @@ static void add_descriptors(json_t *facts)
     json_object_set_new(facts, "fd_used", json_integer(used));
 }
 
-static json_t *message_stats_of(struct server *s)
-{
-    struct amqp_front_stats n;
-
-    amqp_front_stats(s->amqp, &n);
-    return json_pack("{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I}", "publish", (json_int_t)n.published,
-                     "confirm", (json_int_t)n.confirmed, "deliver_get", (json_int_t)(n.delivered + n.got),
-                     "get_empty", (json_int_t)n.get_empty, "ack", (json_int_t)n.acked, "redeliver",
-                     (json_int_t)n.redelivered, "return_unroutable", (json_int_t)n.returned,
-                     "drop_unroutable", (json_int_t)(n.unroutable - MIN_OF(n.unroutable, n.returned)));
-}
-
 json_t *api_node_facts(struct server *s)
 {
     struct log_store_stats logs;
     json_t *facts;
 
     log_store_stats(s->logs, &logs);
-    facts = json_pack(
-        "{s:I, s:o, s:i, s:I, s:I, s:b, s:I, s:I, s:b, s:o, s:o}", "uptime",
-        (json_int_t)((clock_mono_us() - s->started_us) / 1000), "os_pid", json_sprintf("%ld", (long)getpid()),
-        "processors", (int)sysconf(_SC_NPROCESSORS_ONLN), "mem_used", (json_int_t)budget_used(), "mem_limit",
-        (json_int_t)budget_limit(), "mem_alarm", budget_is_short(), "disk_free", (json_int_t)logs.disk_free,
-        "disk_free_limit", (json_int_t)s->config->log_disk_reserve, "disk_free_alarm",
-        !log_store_may_grow(s->logs), "listeners", listeners_of(s), "message_stats", message_stats_of(s));
+    facts =
+        json_pack("{s:I, s:o, s:i, s:I, s:I, s:b, s:I, s:I, s:b, s:o, s:o}", "uptime",
+                  (json_int_t)((clock_mono_us() - s->started_us) / 1000), "os_pid",
+                  json_sprintf("%ld", (long)getpid()), "processors", (int)sysconf(_SC_NPROCESSORS_ONLN),
+                  "mem_used", (json_int_t)budget_used(), "mem_limit", (json_int_t)budget_limit(), "mem_alarm",
+                  budget_is_short(), "disk_free", (json_int_t)logs.disk_free, "disk_free_limit",
+                  (json_int_t)s->config->log_disk_reserve, "disk_free_alarm", !log_store_may_grow(s->logs),
+                  "listeners", listeners_of(s), "message_stats", api_notes_of_node(api_notes_of(s), s));
     add_descriptors(facts);
     return facts;
 }
@@ -137,7 +126,7 @@ static bool add_node(const struct topo_node *n, void *arg)
     struct nodes *ns = arg;
     json_t *row = json_pack("{s:o, s:s, s:b, s:b, s:[], s:s}", "name", api_node_name(ns->view, n->id), "type",
                             "disc", "running", n->state != TOPO_NODE_FENCED, "being_drained",
-                            n->drain != TOPO_DRAIN_NONE, "partitions", "rates_mode", "none");
+                            n->drain != TOPO_DRAIN_NONE, "partitions", "rates_mode", "basic");
 
     for (size_t i = 0; i < json_array_size(ns->facts); i++)
         if (json_integer_value(json_object_get(json_array_get(ns->facts, i), "id")) == n->id)

@@ -3,6 +3,8 @@
 #include "server/api/listing.h"
 #include "server/api/reports.h"
 
+#define FLAG_NAME "feature_level_%u"
+
 static json_t *exchange_types(const struct topology *v)
 {
     json_t *list = json_array();
@@ -54,22 +56,11 @@ static void add_totals(struct api_request *r, struct row *row)
     api_unpin(r);
     api_counts_fini(&t.counts);
     if (counted)
-        api_totals_put(&t.queues, messages);
+        api_totals_put(&t.queues, &(struct row){.object = messages});
     objects = json_pack("{s:I, s:I}", "queues", (json_int_t)t.queues.queues, "exchanges", t.exchanges);
     api_count_clients(r, objects);
     json_object_set_new(row->object, "queue_totals", messages);
     json_object_set_new(row->object, "object_totals", objects);
-}
-
-static void add_up(json_t *sums, json_t *numbers)
-{
-    for (void *at = json_object_iter(numbers); at != NULL; at = json_object_iter_next(numbers, at)) {
-        const char *name = json_object_iter_key(at);
-
-        json_object_set_new(sums, name,
-                            json_integer(json_integer_value(json_object_get(sums, name)) +
-                                         json_integer_value(json_object_iter_value(at))));
-    }
 }
 
 /* Nodes count messages as a whole, not by vhost: so only monitoring is told. */
@@ -77,18 +68,19 @@ static void add_of_nodes(struct api_request *r, json_t *overview)
 {
     bool whole = false;
     json_t *nodes = r->tags & API_MONITORING ? api_nodes_facts(r->server, &whole) : NULL;
-    json_t *stats = json_object(), *listeners = json_array();
+    json_t *listeners = json_array();
+    struct api_events events = {0};
 
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         json_t *node = json_array_get(nodes, i), *own = json_object_get(node, "listeners");
 
-        if (whole)
-            add_up(stats, json_object_get(node, "message_stats"));
+        api_events_add_json(&events, json_object_get(node, "message_stats"));
         for (size_t k = 0; k < json_array_size(own); k++)
             json_object_set(json_array_get(own, k), "node", json_object_get(node, "name"));
         json_array_extend(listeners, own);
     }
-    json_object_set_new(overview, "message_stats", stats);
+    json_object_set_new(overview, "message_stats",
+                        whole ? api_events_json(&events, API_EVENTS_OF_CHANNELS) : json_object());
     if (nodes != NULL)
         json_object_set(overview, "listeners", listeners);
     json_decref(listeners);
@@ -106,7 +98,7 @@ void api_overview(struct api_request *r)
         api_text(version), "rabbitmq_version", api_text(version), "product_name", "GoMsg", "product_version",
         PACKAGE_VERSION, "erlang_version", "", "erlang_full_version", "", "cluster_name", api_cluster_name(v),
         "node", api_node_name(v, topology_node_id(r->server->topology)), "exchange_types", exchange_types(v),
-        "rates_mode", "none", "cluster_tags", "node_tags", "is_op_policy_updating_enabled", 1);
+        "rates_mode", "basic", "cluster_tags", "node_tags", "is_op_policy_updating_enabled", 1);
     api_unpin(r);
     if (row_wants(&row, "queue_totals") || row_wants(&row, "object_totals"))
         add_totals(r, &row);
@@ -140,9 +132,26 @@ void api_feature_flags(struct api_request *r)
     api_unpin(r);
     for (uint32_t level = 1; level <= EFFECT_LEVEL_MAX; level++)
         json_array_append_new(rows, json_pack("{s:o, s:s, s:s, s:s, s:s, s:s}", "name",
-                                              json_sprintf("feature_level_%u", level), "desc",
+                                              json_sprintf(FLAG_NAME, level), "desc",
                                               "Formats that all nodes of the cluster can read", "doc_url", "",
                                               "state", level <= reached ? "enabled" : "disabled", "stability",
                                               "stable", "provided_by", "gomsg"));
     api_answer_rows(r, rows);
+}
+
+/* Tools enable all that they have listed. A level that is not reached cannot be hurried. */
+void api_feature_flag_enable(struct api_request *r)
+{
+    uint32_t reached = api_pin(r)->level;
+    char name[32];
+
+    api_unpin(r);
+    for (uint32_t level = 1; level <= reached; level++) {
+        snprintf(name, sizeof(name), FLAG_NAME, level);
+        if (slice_eq(r->path.name, slice_str(name))) {
+            api_answer(r, 204, NULL);
+            return;
+        }
+    }
+    api_bad(r, "unsupported");
 }

@@ -21,19 +21,15 @@ static json_t *node_names(const struct topology *v, struct topo_replica_set set)
 }
 
 /* Every durable queue has the replicas of its partition. */
-static void fill_place(struct row *row, const struct queues *qs, const struct topo_queue *q)
+static void fill_place(struct row *row, const struct queues *qs, const struct topo_queue *q, bool failed)
 {
     const struct server *s = qs->listing.request->server;
     const struct topo_partition *p =
         server_is_clustered(s) ? topo_partition_at(qs->view, q->partition) : NULL;
-    const struct api_count *count = api_counts_find(&qs->counts, q->id);
     struct topo_replica_set alone = {1, {api_node_of_queue(s, qs->view, q)}};
 
     ROW(row, "node", api_node_name(qs->view, alone.nodes[0]));
-    ROW(row, "state",
-        json_string(alone.nodes[0] == 0              ? "down"
-                    : count != NULL && count->failed ? "crashed"
-                                                     : "running"));
+    ROW(row, "state", json_string(alone.nodes[0] == 0 ? "down" : failed ? "crashed" : "running"));
     if (!q->durable)
         return;
     ROW(row, "leader", api_node_name(qs->view, alone.nodes[0]));
@@ -58,26 +54,26 @@ static void fill_policies(struct row *row, const struct topology *v, const struc
 
 static void fill_counts(struct row *row, const struct api_count *c)
 {
-    if (c == NULL || c->failed)
+    struct api_totals own = {.events.unrated = c->stream};
+
+    if (c->id == 0 || c->failed)
         return;
-    ROW_NUMBER(row, "messages", c->ready + c->unacked);
-    ROW_NUMBER(row, "messages_ready", c->ready);
-    ROW_NUMBER(row, "messages_unacknowledged", c->unacked);
+    api_totals_add(&own, c);
+    api_totals_put(&own, row);
     if (c->stream)
         return;
     ROW_NUMBER(row, "consumers", c->consumers);
     ROW_NUMBER(row, "memory", c->memory);
-    ROW(row, "message_stats",
-        json_pack("{s:I, s:I, s:I, s:I}", "publish", (json_int_t)c->published, "deliver_get",
-                  (json_int_t)c->delivered, "redeliver", (json_int_t)c->redelivered, "ack",
-                  (json_int_t)c->acked));
+    api_totals_put_events(&own, row);
 }
 
 static void fill_queue(struct row *row, const void *item, void *arg)
 {
     const struct topo_queue *q = item;
     const struct queues *qs = arg;
+    struct api_count count;
 
+    (void)api_counts_find(&qs->counts, q->id, &count);
     ROW(row, "name", api_text(q->name));
     ROW(row, "vhost", api_text(q->vhost));
     ROW(row, "type", api_text(api_queue_type(q)));
@@ -85,8 +81,8 @@ static void fill_queue(struct row *row, const void *item, void *arg)
     ROW(row, "auto_delete", json_boolean(q->auto_delete));
     ROW(row, "exclusive", json_boolean(q->exclusive));
     ROW(row, "arguments", api_table_json(q->args));
-    fill_counts(row, api_counts_find(&qs->counts, q->id));
-    fill_place(row, qs, q);
+    fill_counts(row, &count);
+    fill_place(row, qs, q, count.failed);
     fill_policies(row, qs->view, q);
 }
 
@@ -185,11 +181,11 @@ void api_queue_get(struct api_request *r)
     }
     api_unpin(r);
     if (row.object != NULL) {
-        const struct api_count *count = api_counts_find(&qs.counts, id);
+        struct api_count count;
+        bool known = api_counts_find(&qs.counts, id, &count);
 
         ROW(&row, "consumer_details",
-            count != NULL && !count->stream && count->consumers == 0 ? json_array()
-                                                                     : api_consumers_of(r, id));
+            known && !count.stream && count.consumers == 0 ? json_array() : api_consumers_of(r, id));
     }
     api_answer_row(r, row.object);
     api_counts_fini(&qs.counts);

@@ -1,12 +1,14 @@
 /* Asking the other nodes, and answering them. Answers are made on a thread of their own, since
- * they wait for workers and for partitions; it also opens the queues that a report had no time for. */
+ * they wait for workers and for partitions; it also opens the queues that a report had no time for,
+ * and makes the notes for rates. */
 #include "server/api/reports.h"
 
 #include <semaphore.h>
 
+#include "base/clock.h"
 #include "protocols/amqp/census.h"
 
-enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, REPORT_LEVEL = 3 };
+enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, REPORT_LEVEL = 3, READY_AGAIN_US = 500000 };
 
 struct api {
     struct server *server;
@@ -18,6 +20,8 @@ struct api {
     bool opens GUARDED_BY(lock);
     bool stopping GUARDED_BY(lock);
     pthread_t thread;
+    struct api_notes *notes; /* owned */
+    uint64_t note_due_us;    /* the thread's own */
 };
 
 struct question {
@@ -31,6 +35,11 @@ struct question {
 static struct worker *data_worker(const struct server *s)
 {
     return workers_extra(s->workers, 1);
+}
+
+struct api_notes *api_notes_of(const struct server *s)
+{
+    return s->api->notes;
 }
 
 /* ---- answering ---- */
@@ -77,6 +86,9 @@ static int report(struct api *a, struct slice question, struct buf *out)
     case API_ASK_CLOSE:
         buf_put_uvarint(out, amqp_census_close(s->amqp, &which, reader_lslice(&r)));
         return 0;
+    case API_ASK_FLOWS:
+        api_notes_of_flows(a->notes, s, out);
+        return 0;
     case API_ASK_NODE:
         report_node(s, out);
         return 0;
@@ -101,6 +113,18 @@ static void answer(struct api *a, struct question *q, bool stopping)
     mem_free(q);
 }
 
+/* Returns when the next one is due. */
+static struct timespec note_if_due(struct api *a)
+{
+    if (clock_mono_us() >= a->note_due_us) {
+        bool ready = __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) == SERVER_READY;
+        uint64_t rest_us = ready ? api_notes_take(a->notes, a->server) : READY_AGAIN_US;
+
+        a->note_due_us = clock_mono_us() + rest_us;
+    }
+    return (struct timespec){(time_t)(a->note_due_us / 1000000), (long)(a->note_due_us % 1000000 * 1000)};
+}
+
 static void *reports_main(void *arg)
 {
     struct api *a = arg;
@@ -108,16 +132,19 @@ static void *reports_main(void *arg)
     for (;;) {
         struct question *q = NULL;
         struct buf unused = {0};
-        bool stopping;
+        struct timespec due = note_if_due(a);
+        bool stopping, opens = false;
 
         mutex_lock(&a->lock);
-        while (a->waiting == 0 && !a->opens && !a->stopping)
-            pthread_cond_wait(&a->news, &a->lock.m);
+        while (a->waiting == 0 && !a->opens && !a->stopping &&
+               pthread_cond_timedwait(&a->news, &a->lock.m, &due) == 0)
+            continue;
         stopping = a->stopping;
         if (a->waiting != 0) {
             q = CONTAINER_OF(list_pop_front(&a->questions), struct question, node);
             a->waiting--;
         } else {
+            opens = a->opens;
             a->opens = false;
         }
         mutex_unlock(&a->lock);
@@ -125,7 +152,7 @@ static void *reports_main(void *arg)
             answer(a, q, stopping);
         else if (stopping)
             return NULL;
-        else
+        else if (opens)
             (void)report(a, slice_of(&(uint8_t){API_ASK_COUNTS}, 1), &unused);
         buf_fini(&unused);
     }
@@ -159,12 +186,17 @@ static void hear_question(void *arg, const struct bus_peer *from, struct bus_req
 struct api *api_new(struct server *s)
 {
     struct api *a = mem_zalloc(sizeof(*a));
+    pthread_condattr_t monotonic;
 
     a->server = s;
+    a->notes = api_notes_new();
     a->bus = s->bus;
     mutex_init(&a->lock);
     list_init(&a->questions);
-    CHECK(pthread_cond_init(&a->news, NULL) == 0);
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    CHECK(pthread_cond_init(&a->news, &monotonic) == 0);
+    pthread_condattr_destroy(&monotonic);
     CHECK(pthread_create(&a->thread, NULL, reports_main, a) == 0);
     pthread_setname_np(a->thread, "reports");
     if (a->bus != NULL)
@@ -187,6 +219,7 @@ void api_free(struct api *a)
 {
     if (a == NULL)
         return;
+    api_notes_free(a->notes);
     pthread_cond_destroy(&a->news);
     mutex_fini(&a->lock);
     mem_free(a);

@@ -5,13 +5,15 @@
  *   API_ASK_COUNTS   ids (uvarints); none: all       counts.c
  *   API_ASK_CENSUS   depth u8, name, user (lslices)  protocols/amqp/census.h
  *   API_ASK_CLOSE    name, user, reason (lslices)    how many (uvarint)
- *   API_ASK_NODE                                     JSON: node.c */
+ *   API_ASK_NODE                                     JSON: node.c
+ *   API_ASK_FLOWS                                    flows.c */
 #ifndef GM_SERVER_API_REPORTS_H
 #define GM_SERVER_API_REPORTS_H
 
-#include "server/api/request.h"
+#include "server/api/listing.h"
+#include "server/api/rates.h"
 
-enum api_question { API_ASK_COUNTS = 1, API_ASK_CENSUS, API_ASK_CLOSE, API_ASK_NODE };
+enum api_question { API_ASK_COUNTS = 1, API_ASK_CENSUS, API_ASK_CLOSE, API_ASK_NODE, API_ASK_FLOWS };
 
 struct api_reports {
     struct api_report {
@@ -26,34 +28,68 @@ struct api_reports {
 /* Waits a second at most for the others. Takes the question. */
 void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *ret);
 void api_reports_fini(struct api_reports *reports);
+struct api_notes *api_notes_of(const struct server *s);
 
 /* ---- counts.c ---- */
+struct api_levels {
+    uint64_t ready, unacked, events[AMQP_EVENTS];
+};
 struct api_count {
-    uint64_t id; /* 0: a free place */
-    uint64_t failed, ready, unacked, consumers, memory, published, delivered, redelivered, acked;
-    uint64_t stream; /* not 0: only `ready` is known */
+    uint64_t id, failed, consumers, memory;
+    uint64_t stream;  /* not 0: only `ready` is known */
+    uint64_t span_ms; /* from `before` to `now`; 0: its past is not known */
+    struct api_levels now, before;
 };
 struct api_counts {
-    struct api_count *places; /* owned; by id */
+    struct api_reports reports;
+    struct slice *places; /* owned; by id: records in the reports; empty: free */
     size_t mask;
     uint64_t next_id; /* queues from this one on were declared after the question */
 };
 /* `ids` NULL: of all queues. */
 void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct api_counts *ret);
-const struct api_count *api_counts_find(const struct api_counts *c, uint64_t id); /* NULL: not known */
+bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret); /* false: zeros */
 void api_counts_fini(struct api_counts *c);
 
 struct api_totals {
     uint64_t queues, unknown, ready, unacked;
+    double ready_rate, unacked_rate;
+    struct api_events events;
 };
+void api_totals_add(struct api_totals *sum, const struct api_count *count);
 void api_counts_add(const struct api_counts *c, const struct topology *v, struct slice vhost,
                     struct api_totals *sum);
-void api_totals_put(const struct api_totals *sum, json_t *object); /* nothing, if a count is unknown */
+/* These put nothing if a count is unknown. */
+void api_totals_put(const struct api_totals *sum, struct row *row);
+void api_totals_put_events(const struct api_totals *sum, struct row *row);
 
+struct api_noted {
+    uint64_t id, opened;
+    struct api_levels levels;
+};
+/* Appends a struct api_noted for each open queue that this node leads; returns the next queue's id. */
+uint64_t api_counts_note(struct server *s, struct buf *out);
 /* This node's answer. True: there was no time to open all queues that were asked for. */
 bool api_counts_report(struct server *s, struct reader *ids, struct buf *out);
 uint32_t api_node_of_queue(const struct server *s, const struct topology *v, const struct topo_queue *q);
 struct slice api_queue_type(const struct topo_queue *q);
+
+/* ---- flows.c ---- */
+struct api_flows {
+    struct buf sums; /* the caller frees it; empty if a node does not answer */
+    bool unrated;
+};
+void api_flows_ask(struct server *s, struct api_flows *ret);
+void api_flows_put(const struct api_flows *flows, uint64_t exchange_id, struct row *row);
+
+/* ---- notes.c ---- */
+struct api_notes *api_notes_new(void);
+void api_notes_free(struct api_notes *n);
+uint64_t api_notes_take(struct api_notes *n, struct server *s); /* returns the us until the next is due */
+/* Returns how many ms ago it was as *ret says; 0: that is not known. */
+uint64_t api_notes_of_queue(struct api_notes *n, const struct api_noted *now, struct api_levels *ret);
+json_t *api_notes_of_node(struct api_notes *n, struct server *s);                /* its message_stats */
+void api_notes_of_flows(struct api_notes *n, struct server *s, struct buf *out); /* its report */
 
 /* ---- node.c ---- */
 json_t *api_node_facts(struct server *s);

@@ -66,7 +66,8 @@ static bool add_vhost(const struct topo_vhost *vhost, void *arg)
     json_object_set(row, "cluster_state", vs->states);
     if (vs->counts.places != NULL) {
         api_counts_add(&vs->counts, vs->view, vhost->name, &sum);
-        api_totals_put(&sum, row);
+        api_totals_put(&sum, &(struct row){.object = row});
+        api_totals_put_events(&sum, &(struct row){.object = row});
     }
     json_array_append_new(vs->rows, row);
     return true;

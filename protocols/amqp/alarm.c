@@ -1,0 +1,93 @@
+#include "protocols/amqp/alarm.h"
+
+#include "base/budget.h"
+#include "base/mem.h"
+#include "cluster/bus/bus.h"
+
+enum { TELL_MS = 500, BELIEVE_US = 2000000, LEADS_AGAIN_US = 500000, ALARM_LEVEL = 3 };
+
+struct amqp_alarms {
+    struct amqp_front *front; /* borrowed */
+    struct mail start;
+    struct io_timer timer;
+    uint64_t until_us[AMQP_ALARMS]; /* atomic; of other nodes' */
+};
+
+/* A node whose disk is full hands over what others have room for; it passes on what is published there. */
+static bool leads_any(struct amqp_worker *aw, uint64_t now_us)
+{
+    struct partitions *ps = aw->front->o.partitions;
+
+    if (now_us - aw->leads_looked_us < LEADS_AGAIN_US)
+        return aw->leads_any;
+    aw->leads_looked_us = now_us;
+    aw->leads_any = false;
+    for (uint32_t i = 0; !aw->leads_any && i < partitions_count(ps); i++)
+        aw->leads_any = partition_role(partitions_get(ps, i)) >= PARTITION_OPENING;
+    return aw->leads_any;
+}
+
+static bool is_on_here(struct amqp_worker *aw, enum amqp_alarm alarm, uint64_t now_us)
+{
+    const struct amqp_front_options *o = &aw->front->o;
+
+    if (alarm == AMQP_ALARM_MEMORY)
+        return budget_is_short();
+    return !log_store_may_grow(o->store) && (o->bus == NULL || leads_any(aw, now_us));
+}
+
+bool amqp_alarm_is_on(struct amqp_worker *aw, enum amqp_alarm alarm, uint64_t now_us)
+{
+    const struct amqp_alarms *a = aw->front->alarms;
+
+    return is_on_here(aw, alarm, now_us) ||
+           (a != NULL && __atomic_load_n(&a->until_us[alarm], __ATOMIC_RELAXED) > now_us);
+}
+
+static void tell(struct worker *w, struct io_timer *t)
+{
+    struct amqp_front *f = CONTAINER_OF(t, struct amqp_alarms, timer)->front;
+    uint8_t bits = 0;
+
+    for (enum amqp_alarm alarm = 0; alarm < AMQP_ALARMS; alarm++)
+        bits |= (uint8_t)(is_on_here(&f->workers[worker_index(w)], alarm, worker_now_us(w)) << alarm);
+    if (bits != 0 && topology_view(f->o.topology)->level >= ALARM_LEVEL)
+        (void)bus_cast(f->o.bus, BUS_AMQP_ALARM, slice_of(&bits, 1));
+}
+
+static void hear(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
+{
+    struct amqp_alarms *a = arg;
+    uint64_t until_us = worker_now_us(a->front->o.data) + BELIEVE_US;
+    struct reader in = reader_of(payload);
+    uint8_t bits = reader_u8(&in);
+
+    (void)from;
+    for (enum amqp_alarm alarm = 0; alarm < AMQP_ALARMS; alarm++)
+        if (bits >> alarm & 1)
+            __atomic_store_n(&a->until_us[alarm], until_us, __ATOMIC_RELAXED);
+    if (r != NULL)
+        bus_reply(a->front->o.bus, r, 0, SLICE_NONE);
+}
+
+static void start(struct worker *w, struct mail *m)
+{
+    io_timer_start(w, &CONTAINER_OF(m, struct amqp_alarms, start)->timer, TELL_MS, TELL_MS);
+}
+
+struct amqp_alarms *amqp_alarms_new(struct amqp_front *f)
+{
+    struct amqp_alarms *a = mem_zalloc(sizeof(*a));
+
+    a->front = f;
+    io_timer_init(&a->timer, tell);
+    bus_handle(f->o.bus, BUS_AMQP_ALARM, hear, a);
+    a->start.deliver = start;
+    worker_post(f->o.data, &a->start);
+    return a;
+}
+
+void amqp_alarms_stop(struct amqp_alarms *a)
+{
+    io_timer_stop(a->front->o.data, &a->timer);
+}

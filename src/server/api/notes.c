@@ -1,0 +1,133 @@
+/* The past of this node's counters and of the queues that it leads (protocols/amqp/past.h). The
+ * reports thread makes the notes; any thread reads them. A note has only queues that are open. */
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "protocols/amqp/past.h"
+#include "server/api/reports.h"
+
+/* Very many queues are noted less often, so that it takes a 500th of the time. */
+enum { REST_FACTOR = 500, REST_MAX_US = 60000000 };
+
+struct note {
+    uint64_t at_us;
+    uint64_t next_id;  /* queues from this one on were declared later */
+    struct buf queues; /* struct api_noted, by id */
+    struct buf flows;  /* of amqp_front_flows */
+};
+
+struct api_notes {
+    struct mutex lock;                       /* taken under a partition's */
+    struct note of[2] GUARDED_BY(lock);      /* the latest first */
+    struct amqp_past *node GUARDED_BY(lock); /* owned */
+};
+
+static void note_fini(struct note *note)
+{
+    buf_fini(&note->queues);
+    buf_fini(&note->flows);
+}
+
+struct api_notes *api_notes_new(void)
+{
+    struct api_notes *n = mem_zalloc(sizeof(*n));
+
+    mutex_init(&n->lock);
+    return n;
+}
+
+void api_notes_free(struct api_notes *n)
+{
+    mutex_lock(&n->lock);
+    note_fini(&n->of[0]);
+    note_fini(&n->of[1]);
+    mem_free(n->node);
+    mutex_unlock(&n->lock);
+    mutex_fini(&n->lock);
+    mem_free(n);
+}
+
+static int compare_ids(const void *left, const void *right)
+{
+    const struct api_noted *a = left, *b = right;
+
+    return (a->id > b->id) - (a->id < b->id);
+}
+
+uint64_t api_notes_take(struct api_notes *n, struct server *s)
+{
+    struct note note = {.at_us = clock_mono_us()}, oldest;
+    uint64_t events[AMQP_EVENTS], rest_us;
+
+    amqp_front_events(s->amqp, events);
+    amqp_front_flows(s->amqp, &note.flows);
+    note.next_id = api_counts_note(s, &note.queues);
+    if (note.queues.len != 0)
+        qsort(note.queues.data, note.queues.len / sizeof(struct api_noted), sizeof(struct api_noted),
+              compare_ids);
+    mutex_lock(&n->lock);
+    amqp_past_note(&n->node, note.at_us, events, AMQP_EVENTS);
+    oldest = n->of[1];
+    n->of[1] = n->of[0];
+    n->of[0] = note;
+    mutex_unlock(&n->lock);
+    note_fini(&oldest);
+    rest_us = MIN_OF((clock_mono_us() - note.at_us) * REST_FACTOR, (uint64_t)REST_MAX_US);
+    return MAX_OF(rest_us, (uint64_t)AMQP_NOTE_EVERY_US);
+}
+
+/* A queue that was opened again has begun to count again. One that is new began at nothing. */
+static bool find_in(const struct note *note, const struct api_noted *now, struct api_levels *ret)
+{
+    size_t count = note->queues.len / sizeof(*now);
+    const struct api_noted *then =
+        count == 0 ? NULL : bsearch(now, note->queues.data, count, sizeof(*now), compare_ids);
+
+    if (then != NULL ? then->opened != now->opened : now->id < note->next_id)
+        return false;
+    *ret = then != NULL ? then->levels : (struct api_levels){0};
+    return true;
+}
+
+uint64_t api_notes_of_queue(struct api_notes *n, const struct api_noted *now, struct api_levels *ret)
+{
+    uint64_t now_us = clock_mono_us(), span_ms = 0;
+
+    mutex_lock(&n->lock);
+    for (size_t i = 0; i < 2 && span_ms == 0; i++)
+        if (amqp_note_is_older(n->of[i].at_us, now_us, AMQP_SPAN_MIN_US) && find_in(&n->of[i], now, ret))
+            span_ms = (now_us - n->of[i].at_us) / 1000;
+    mutex_unlock(&n->lock);
+    return span_ms;
+}
+
+json_t *api_notes_of_node(struct api_notes *n, struct server *s)
+{
+    uint64_t now[AMQP_EVENTS], before[AMQP_EVENTS] = {0}, span_ms;
+    struct api_events events = {0};
+
+    mutex_lock(&n->lock);
+    span_ms = amqp_past_recall(n->node, clock_mono_us(), before, AMQP_EVENTS);
+    mutex_unlock(&n->lock);
+    amqp_front_events(s->amqp, now);
+    api_events_add(&events, now, before, span_ms);
+    return api_events_json(&events, API_EVENTS_OF_CHANNELS);
+}
+
+void api_notes_of_flows(struct api_notes *n, struct server *s, struct buf *out)
+{
+    uint64_t now_us = clock_mono_us();
+    const struct note *then = NULL;
+    struct buf now = {0};
+
+    mutex_lock(&n->lock);
+    for (size_t i = 0; i < 2 && then == NULL; i++)
+        if (amqp_note_is_older(n->of[i].at_us, now_us, AMQP_SPAN_MIN_US))
+            then = &n->of[i];
+    buf_put_uvarint(out, then == NULL ? 0 : (now_us - then->at_us) / 1000);
+    buf_put_lslice(out, then == NULL ? SLICE_NONE : buf_slice(&then->flows));
+    mutex_unlock(&n->lock);
+    amqp_front_flows(s->amqp, &now);
+    buf_put_lslice(out, buf_slice(&now));
+    buf_fini(&now);
+}

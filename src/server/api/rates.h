@@ -1,0 +1,29 @@
+/* Counters with their rates a second (protocols/amqp/past.h). Pure. */
+#ifndef GM_SERVER_API_RATES_H
+#define GM_SERVER_API_RATES_H
+
+#include "server/api/request.h"
+
+/* Of a channel, a queue, a node, or a sum of such. */
+struct api_events {
+    uint64_t counts[AMQP_EVENTS];
+    double rates[AMQP_EVENTS];
+    bool unrated; /* some part has no past yet */
+};
+
+enum {
+    API_EVENTS_OF_CHANNELS = (1 << AMQP_EVENTS) - 1,
+    API_EVENTS_OF_QUEUES = API_EVENTS_OF_CHANNELS & ~(1 << AMQP_EVENT_CONFIRM | 1 << AMQP_EVENT_RETURN |
+                                                      1 << AMQP_EVENT_DROP | 1 << AMQP_EVENT_GET_EMPTY),
+};
+
+double api_rate(uint64_t now, uint64_t before, uint64_t span_ms);
+json_t *api_rate_json(double rate);
+
+/* span_ms 0: `before` is not known. */
+void api_events_add(struct api_events *sum, const uint64_t *now, const uint64_t *before, uint64_t span_ms);
+void api_events_add_json(struct api_events *sum, const json_t *stats);
+bool api_events_any(const struct api_events *e);
+json_t *api_events_json(const struct api_events *e, unsigned which); /* bit n: event n */
+
+#endif

@@ -1,0 +1,164 @@
+"""AMQP at its limits: headers that outgrow a client's frames, keys of dead letters, alarms of other nodes."""
+
+import os
+import signal
+import struct
+import sys
+
+from amqp_cluster import confirmed_to, formed, roles
+from dead_letter_test import ctl, exchange, into, publish, table
+from node import Node, eventually, run_tests
+from wire import Amqp, AmqpClosed, Notified, longstr, shortstr
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat-tests", "lib"))
+from management import Api
+
+
+def fields(data, named=True):
+    """A table as a dict, an array as a list."""
+    found = {}
+    while data:
+        name, data = (data[1 : 1 + data[0]].decode(), data[1 + data[0] :]) if named else (len(found), data)
+        if data[:1] in b"lT":
+            found[name], data = struct.unpack(">q", data[1:9])[0], data[9:]
+            continue
+        end = 5 + struct.unpack(">I", data[1:5])[0]
+        found[name] = data[5:end].decode() if data[:1] == b"S" else fields(data[5:end], data[:1] == b"F")
+        data = data[end:]
+    return found if named else list(found.values())
+
+
+class Strict(Amqp):
+    """Takes no frame above its size, as rabbitmq-c. `headers` are those of the last message."""
+
+    def __init__(self, port, frame_max=4096, **kwargs):
+        self.frame_max = frame_max
+        super().__init__(port, **kwargs)
+
+    def method(self, channel, klass, method, args=b""):
+        if (klass, method) == (10, 31):
+            args = args[:2] + struct.pack(">I", self.frame_max) + args[6:]
+        super().method(channel, klass, method, args)
+
+    def read_frame(self):
+        kind, channel, payload = super().read_frame()
+        assert len(payload) + 8 <= self.frame_max, len(payload)
+        if kind == 2:
+            self.headers = fields(payload[18 : 18 + struct.unpack(">I", payload[14:18])[0]])
+        return kind, channel, payload
+
+
+def what_the_server_adds_gives_way_first():
+    with Node().start() as node:
+        c = Strict(node.ports["amqp"])
+        c.declare("q", arguments=into("q"))
+        for size, summaries, time, cut in ((3000, 1, 1, 0), (3850, 0, 1, 0), (3980, 0, 0, 0), (4060, 0, 0, 1)):
+            assert not publish(c, [size], "", "q", lambda n: table(a="x" * n))
+            for _ in range(3):
+                c.nack(eventually(lambda: c.get("q"))[0], requeue=False)
+            assert int(eventually(lambda: c.get("q", no_ack=True))[3]) == size
+            (death,) = c.headers["x-death"]
+            assert (death["count"], death["reason"], death["queue"]) == (3, "rejected", "q"), death
+            seen = "x-last-death-queue" in c.headers, "time" in death, "x-headers-cut" in c.headers
+            assert seen == (summaries, time, cut) and (len(c.headers["a"]) < size) == cut, (size, seen)
+
+
+def a_client_with_small_frames_gets_cut_headers_and_the_queue_keeps_them():
+    sent = {"trace": "\u20ac" * 40_000, "id": "7"}
+    with Node().start() as node:
+        large, small = Strict(node.ports["amqp"], 131072), Strict(node.ports["amqp"])
+        large.declare("q", arguments=table(x_queue_type="quorum"))
+        assert not publish(large, [1], "", "q", lambda _: table(**sent))
+        tag = small.consume("q")
+        small.nack(small.delivery()[0])
+        held = small.delivery()[0]
+        got = small.headers
+        assert got["id"] == "7" and got["x-delivery-count"] == 1 and got["x-headers-cut"] > 100_000, got
+        assert len(got["trace"]) > 1200 and sent["trace"].startswith(got["trace"])
+        small.cancel(tag)
+        small.nack(held)
+        small.sync()
+        assert large.get("q", no_ack=True) and large.headers.items() >= sent.items()
+
+        large.declare("s", arguments=table(x_queue_type="stream"))
+        assert not publish(large, [2], "", "s", lambda _: table(**{f"h{i}": i for i in range(5000)}))
+        small.qos(1)
+        small.method(1, 60, 20, b"\0\0" + shortstr("s") + b"\0\0" + longstr(table(x_stream_offset="first")))
+        assert int(small.delivery()[2]) == 2 and small.headers["x-stream-offset"] == 0
+
+        large.declare("dies", arguments=into("q", x_message_ttl=0))
+        assert not publish(large, [3], "", "dies", lambda _: table(a="x" * 131_030))
+        (whole,) = eventually(lambda: Api(node.ports["http"], "guest", "guest").take("%2F", "q"))
+        assert len(whole["properties"]["headers"]["a"]) == 131_030 and "x-last-death-queue" in str(whole)
+
+
+def the_key_of_dead_letters_needs_the_topic_permission():
+    with Node().start() as node:
+        ctl(node, "user", "add", "u", "secret")
+        exchange(Amqp(node.ports["amqp"]), "direct", "direct")
+        for name in ("amq.topic", "later", "direct"):
+            ctl(node, "permission", "set-topic", "u", "/", name, "^mine$", ".*")
+
+        def declare(name, key):
+            arguments = table(x_dead_letter_exchange=name, x_dead_letter_routing_key=key)
+            try:
+                Amqp(node.ports["amqp"], user="u", password="secret").declare(name[4:] + key, arguments=arguments)
+            except AmqpClosed as e:
+                return str(e)
+            return None
+
+        for name in ("amq.topic", "later"):
+            assert f"403 ACCESS_REFUSED - write access to topic 'other' in exchange '{name}'" in declare(name, "other")
+            assert declare(name, "mine") is None
+        assert declare("direct", "other") is None
+
+
+class Anonymous(Amqp):
+    def method(self, channel, klass, method, args=b""):
+        if (klass, method) == (10, 11):
+            args = longstr(b"") + shortstr("ANONYMOUS") + longstr(b"") + shortstr("en_US")
+        super().method(channel, klass, method, args)
+
+
+def anonymous_is_guest_until_that_has_another_password():
+    with Node().start() as node:
+        assert b" ANONYMOUS" in Notified(node.ports["amqp"]).server_properties
+        c = Anonymous(node.ports["amqp"])
+        c.declare("q")
+        seen = Api(node.ports["http"], "guest", "guest").get("/connections?columns=user,auth_mechanism")
+        assert {"user": "guest", "auth_mechanism": "ANONYMOUS"} in seen, seen
+        ctl(node, "user", "password", "guest", "another")
+        try:
+            Anonymous(node.ports["amqp"])
+        except (EOFError, ConnectionError):
+            return
+        raise AssertionError("it was let in")
+
+
+def the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes():
+    with formed() as cluster:
+        q, leader, (gateway, _) = roles(cluster)
+        login = {"host": gateway.host, "user": "rig", "password": "rig"}
+        c = Notified(gateway.ports["amqp"], **login)
+        c.declare(q, durable=False)
+        assert not publish(c, [1], "", q, lambda _: table(a="x" * 9000))
+        assert Strict(gateway.ports["amqp"], **login).get(q)
+        for limit, told in ((1, (10, 60, shortstr("low on memory"))), (0, (10, 61, b""))):
+            cluster.write_config(**{"node.memory_limit": limit})
+            leader.process.send_signal(signal.SIGHUP)
+            assert c.step() == told
+            c.publish(q, b"m")
+            c.sent += 1
+            assert len(confirmed_to(c, c.sent)) == limit
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            what_the_server_adds_gives_way_first,
+            a_client_with_small_frames_gets_cut_headers_and_the_queue_keeps_them,
+            the_key_of_dead_letters_needs_the_topic_permission,
+            anonymous_is_guest_until_that_has_another_password,
+            the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes,
+        ]
+    )
