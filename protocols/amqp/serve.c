@@ -401,9 +401,13 @@ static void settle_group(struct ask *a, struct served *c, enum queue_settle how,
 
         forward_get_handle(&a->r, &asked);
         held = holding_find(&c->holding, queue_handle_offset(&asked));
-        /* A request whose answer was lost comes twice: what it gave back may have been delivered again since. */
-        if (held != NULL && queue_settle_keeps(how) && turn_of(held) > turn_of(&asked))
+        /* A request whose answer was lost comes twice: what it gave back may have been delivered again since.
+         * Or it came back from another one, and was not sent a second time. The gateway knows which:
+         * it attaches again and tells what its client holds. */
+        if (held != NULL && queue_settle_keeps(how) && turn_of(held) > turn_of(&asked)) {
+            c->broken = true;
             continue;
+        }
         if (holding_take(&c->holding, queue_handle_offset(&asked), &h)) {
             queue_settle(a->q, c->attached ? &c->qc : NULL, how, &h, 1);
         } else if (holding_take(&c->elsewhere, queue_handle_offset(&asked), &h) && !queue_settle_keeps(how)) {

@@ -222,6 +222,8 @@ def what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile() -> No
         eventually(lambda: amqp(other).declare(queue, passive=True)[1:] == (0, 1), 20)
         a.sync()
         assert a.deliveries == [], a.deliveries
+        a.nack(tags[3], requeue=True)  # until it gives that back
+        assert a.delivery()[2] == b"3"
         a.close()
         eventually(lambda: amqp(other).declare(queue, passive=True)[1:] == (2, 0), 20)
         c = amqp(other)
