@@ -166,6 +166,14 @@ static void close_unread(struct conn_impl *c)
     conn_abort(&c->pub, ERR_LIMIT);
 }
 
+/* What is left of the first segment, and of a file behind it, whose head that is. */
+static uint64_t on_its_way(const struct conn_impl *c)
+{
+    const struct seg *next = c->head->next;
+
+    return seg_len(c->head) - c->head->off + (next != NULL && next->kind == SEG_FILE ? next->len : 0);
+}
+
 bool conn_may_push(struct conn *conn)
 {
     struct conn_impl *c = conn_impl(conn);
@@ -178,7 +186,7 @@ bool conn_may_push(struct conn *conn)
     if (waiting <= output_hard_max(c) && !budget_is_short())
         return true;
     /* One long reply or message that is on its way is not held against who reads it. */
-    if (waiting - (seg_len(c->head) - c->head->off) <= (budget_is_short() ? soft_max(c) : output_hard_max(c)))
+    if (waiting - on_its_way(c) <= (budget_is_short() ? soft_max(c) : output_hard_max(c)))
         return true;
     close_unread(c);
     return false;

@@ -227,6 +227,33 @@ def a_follower_that_does_not_read_is_closed():
         follower.close()
 
 
+def the_file_of_a_follower_is_not_held_against_it():
+    """Amid writes, commands are there for it before the first byte of the file has left."""
+    with Node("--resp.output_max_bytes=1MiB", "--node.threads=2") as node:
+        node.start()
+        port = node.ports["resp"]
+        Resp(port).pipeline([("SET", f"k{i}", os.urandom(20000)) for i in range(400)])
+        stop = threading.Event()
+
+        def count():
+            c = Resp(port)
+            while not stop.is_set():
+                c.pipeline([("INCR", "n")] * 16)
+
+        writers = [threading.Thread(target=count) for _ in range(2)]
+        for t in writers:
+            t.start()
+        try:
+            for _ in range(10):
+                follower = sync(port)
+                follower.reply()
+                follower.close()
+        finally:
+            stop.set()
+            for t in writers:
+                t.join()
+
+
 if __name__ == "__main__":
     if shutil.which("redis-server") is None:
         print("SKIP: redis-server is not installed (Debian package: redis-server)")
@@ -239,5 +266,6 @@ if __name__ == "__main__":
             a_node_of_a_cluster_is_followed,
             a_follower_is_told_as_redis_tells,
             a_follower_that_does_not_read_is_closed,
+            the_file_of_a_follower_is_not_held_against_it,
         ]
     )
