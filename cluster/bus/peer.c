@@ -392,7 +392,8 @@ static void link_is_down(struct bus *b, struct peer *p, const struct news *v)
     enum bus_channel channel = v->link->channel;
     bool resting = p->self || p->same_as != NULL;
 
-    if (v->ourselves) {
+    /* An address that a caller gave for itself may be ours, too, in another network. */
+    if (v->ourselves && strcmp(v->dialled_to, p->target) == 0) {
         if (!p->self)
             rest(b, p, true, NULL);
         return;

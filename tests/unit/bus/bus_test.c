@@ -331,6 +331,25 @@ Test(bus, a_node_that_moved_is_not_gone_because_nobody_is_where_it_was)
     node_stop(0);
 }
 
+/* Behind translations of addresses two nodes may listen on the same private one. */
+Test(bus, a_node_that_says_our_own_address_is_looked_for_where_it_was_named)
+{
+    struct bus_target t = {.address = "127.0.0.1:1", .node_id = 2};
+    struct bus_peer_info info;
+
+    node_open(0, NULL);
+    node_open(1, &(struct node_options){.advertise = nodes[0].address});
+    memcpy(t.uuid, nodes[1].uuid, sizeof(t.uuid));
+    bus_set_targets(nodes[0].bus, &t, 1);
+    node_targets(1, 1, true);
+    node_start(0);
+    node_start(1);
+    WAIT_UNTIL(bus_peers(nodes[0].bus, &info, 1) == 0 || info.refused[0] != '\0');
+    cr_assert_eq(bus_peers(nodes[0].bus, &info, 1), 1, "it is taken for ourselves");
+    WAIT_UNTIL(bus_peers(nodes[0].bus, &info, 1) == 1 && strcmp(info.address, t.address) == 0);
+    stop_nodes(2);
+}
+
 Test(bus, a_target_taken_away_goes_down_and_comes_up_when_named_again)
 {
     start_nodes(2);

@@ -120,6 +120,7 @@ void node_open(unsigned i, const struct node_options *o)
     memcpy(bo.node_uuid, n->uuid, sizeof(n->uuid));
     bo.total_partitions = o->partitions != 0 ? o->partitions : 32;
     bo.heartbeat_ms = o->heartbeat_ms != 0 ? o->heartbeat_ms : 100;
+    bo.advertise = o->advertise;
     bo.message_max = o->message_max;
     bo.assembly_max = o->assembly_max;
     bo.waiting_max = o->waiting_max;

@@ -32,6 +32,7 @@ extern struct node nodes[NODES_MAX];
 /* What may differ from the default of a node. */
 struct node_options {
     const char *secret;
+    const char *advertise;
     uint8_t cluster; /* repeated 16 times */
     uint32_t id;     /* default index + 1 */
     uint32_t partitions;
