@@ -100,6 +100,75 @@ static bool read_one(const struct reading *g, const struct source *s, struct kv_
     return news;
 }
 
+/* ---- memory: what a group has been given cannot be taken back ---- */
+
+enum { COPIES = 2 };         /* the reply moves while it grows */
+enum { ENTRY_FRAMING = 32 }; /* bytes of an entry's id and headers in a reply */
+
+static void add_bytes(struct kv_stream_entry *e, void *arg)
+{
+    uint64_t *bytes = arg;
+
+    while (e->pairs > 0) {
+        struct slice name, value;
+
+        kv_stream_pair(e, &name, &value);
+        *bytes += name.len + value.len;
+    }
+}
+
+struct tally {
+    uint64_t n, max;
+};
+
+static bool count_one(const struct kv_pending_info *p, void *arg)
+{
+    struct tally *t = arg;
+
+    (void)p;
+    return ++t->n < t->max;
+}
+
+/* Of at most `count` entries that the group has not been given yet. */
+static uint64_t bytes_of_news(const struct reading *g, const struct source *s, struct kv_ctx *kv,
+                              uint64_t count)
+{
+    struct kv_group_info group;
+    uint64_t bytes = 0, n = 0;
+
+    if (kv_group_info(kv, s->key, g->group, &group) == 0 && kv_stream_id_next(&group.last_id))
+        kv_stream_range(kv, s->key, group.last_id, KV_STREAM_ID_MAX, count, false, add_bytes, &bytes, &n);
+    return bytes + n * ENTRY_FRAMING;
+}
+
+/* Of the entries that are told again, if they are as long as the others. */
+static uint64_t bytes_of_pending(const struct reading *g, const struct source *s, struct kv_ctx *kv)
+{
+    struct tally pending = {.max = g->count};
+    struct kv_stream_info info;
+    int64_t next_ms;
+    uint64_t all;
+
+    if (s->again)
+        kv_pending_each(kv, s->key, g->group, g->consumer, s->after, KV_STREAM_ID_MAX, count_one, &pending);
+    else if (s->claims)
+        kv_stream_idle(kv, s->key, g->group, g->idle_ms, g->count, &pending.n, &next_ms);
+    if (pending.n == 0 || kv_stream_info(kv, s->key, &info) != 0 || kv_key_bytes(kv, s->key, &all) != 0)
+        return 0;
+    return pending.n * (all / MAX_OF(info.length, pending.n) + ENTRY_FRAMING);
+}
+
+/* For the streams of one partition. One entry may end the waits of many groups at once. */
+static bool has_memory_to_serve(const struct reading *g, uint32_t index, struct kv_ctx *kv)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i < g->n && bytes < budget_limit(); i++)
+        if (g->from[i].index == index)
+            bytes += bytes_of_pending(g, &g->from[i], kv) + bytes_of_news(g, &g->from[i], kv, g->count);
+    return COPIES * bytes < BUDGET_LARGE || budget_claim(COPIES * bytes);
+}
+
 /* ---- waiting ---- */
 
 static const struct source *source_of(const struct reading *g, struct slice key)
@@ -143,6 +212,7 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
         if (g->from[i].index == index && refuse(g, &g->from[i], kv, r))
             return true;
     r->refusable = g->group.data == NULL;
+    r->starved = !r->refusable && !has_memory_to_serve(g, index, kv);
     for (uint32_t i = 0; i < g->n && !r->starved; i++)
         n += g->from[i].index == index && read_one(g, &g->from[i], kv, r);
     if (r->starved) {
@@ -320,34 +390,7 @@ static bool parse_sources(struct exec *x, const struct options *o, struct readin
     return true;
 }
 
-/* ---- memory: what a group has been given cannot be taken back ---- */
-
-enum { COPIES = 2 };         /* the reply moves while it grows */
-enum { ENTRY_FRAMING = 32 }; /* bytes of an entry's id and headers in a reply */
-
-static void add_bytes(struct kv_stream_entry *e, void *arg)
-{
-    uint64_t *bytes = arg;
-
-    while (e->pairs > 0) {
-        struct slice name, value;
-
-        kv_stream_pair(e, &name, &value);
-        *bytes += name.len + value.len;
-    }
-}
-
-struct tally {
-    uint64_t n, max;
-};
-
-static bool count_one(const struct kv_pending_info *p, void *arg)
-{
-    struct tally *t = arg;
-
-    (void)p;
-    return ++t->n < t->max;
-}
+/* ---- memory of a command that does not wait ---- */
 
 /* False: an error was written. Looks at the entries only where there may be many. */
 static bool has_memory(struct exec *x, const struct reading *g, const struct source *s)
@@ -356,8 +399,7 @@ static bool has_memory(struct exec *x, const struct reading *g, const struct sou
     struct kv_ctx *kv = exec_kv(x, s->key);
     struct tally pending = {.max = g->count};
     struct kv_stream_info info;
-    struct kv_group_info group;
-    uint64_t all, bytes = 0, idle = 0, n;
+    uint64_t all, idle = 0;
     int64_t next_ms;
 
     if (kv_stream_info(kv, s->key, &info) != 0 || info.length == 0 || kv_key_bytes(kv, s->key, &all) != 0 ||
@@ -372,11 +414,7 @@ static bool has_memory(struct exec *x, const struct reading *g, const struct sou
         if (!exec_may_take(&x->r, kv, s->key, idle, info.length, COPIES))
             return false;
     }
-    if (kv_group_info(kv, s->key, g->group, &group) != 0 || !kv_stream_id_next(&group.last_id))
-        return true;
-    kv_stream_range(kv, s->key, group.last_id, KV_STREAM_ID_MAX, g->count - idle, false, add_bytes, &bytes,
-                    &n);
-    return exec_claim(x, COPIES * bytes);
+    return exec_claim(x, COPIES * bytes_of_news(g, s, kv, g->count - idle));
 }
 
 /* What is pending is told again each time its stream is named, so small shares add up. */
@@ -384,22 +422,8 @@ static bool has_memory_for_pending(struct exec *x, const struct reading *g)
 {
     uint64_t bytes = 0;
 
-    for (uint32_t i = 0; i < g->n && bytes < budget_limit(); i++) {
-        const struct source *s = &g->from[i];
-        struct kv_ctx *kv = exec_kv(x, s->key);
-        struct tally pending = {.max = g->count};
-        struct kv_stream_info info;
-        int64_t next_ms;
-        uint64_t all;
-
-        if (s->again)
-            kv_pending_each(kv, s->key, g->group, g->consumer, s->after, KV_STREAM_ID_MAX, count_one,
-                            &pending);
-        else if (s->claims)
-            kv_stream_idle(kv, s->key, g->group, g->idle_ms, g->count, &pending.n, &next_ms);
-        if (pending.n != 0 && kv_stream_info(kv, s->key, &info) == 0 && kv_key_bytes(kv, s->key, &all) == 0)
-            bytes += pending.n * (all / MAX_OF(info.length, pending.n) + ENTRY_FRAMING);
-    }
+    for (uint32_t i = 0; i < g->n && bytes < budget_limit(); i++)
+        bytes += bytes_of_pending(g, &g->from[i], exec_kv(x, g->from[i].key));
     return exec_claim(x, COPIES * bytes);
 }
 

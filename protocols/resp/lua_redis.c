@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "base/diag.h"
+#include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/busy.h"
@@ -117,6 +118,22 @@ static const char *refuse_place(struct lua_home *h, struct exec *x)
     return exec_lacks_replicas(x, h->wrote_to) ? "-NOREPLICAS Not enough good replicas to write." : NULL;
 }
 
+/* A script that has written goes on to its end, also when memory or disk are short. */
+static const char *refuse_growth(struct lua_home *h)
+{
+    const struct log_store *store = h->w->front->o.store;
+
+    if (__atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) == LUA_WROTE)
+        return NULL;
+    if (GM_UNLIKELY(h->over_memory))
+        return "-OOM command not allowed when used memory > 'maxmemory'.";
+    if (GM_LIKELY(store == NULL || log_store_may_grow(store)))
+        return NULL;
+    buf_printf(&h->out, "-%s", reply_err_text(ERR_NOSPACE));
+    buf_put_u8(&h->out, 0);
+    return (const char *)h->out.data;
+}
+
 static const char *refuse(struct lua_home *h, struct exec *x)
 {
     const struct command *c = x->cmd;
@@ -134,9 +151,8 @@ static const char *refuse(struct lua_home *h, struct exec *x)
         return why;
     if ((c->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) && h->readonly)
         return "Write commands are not allowed from read-only scripts.";
-    if ((c->flags & CMD_DENYOOM) && GM_UNLIKELY(h->over_memory) &&
-        __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) != LUA_WROTE)
-        return "-OOM command not allowed when used memory > 'maxmemory'.";
+    if ((c->flags & CMD_DENYOOM) && (why = refuse_growth(h)) != NULL)
+        return why;
     if ((c->flags & CMD_WRITE) && __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) != LUA_WROTE &&
         exec_all_lack_followers(x))
         return "-NOREPLICAS Not enough good replicas to write.";

@@ -56,6 +56,11 @@ struct lua_home *lua_home_of(lua_State *L)
     return home;
 }
 
+static bool is_killed(const struct lua_home *h)
+{
+    return h->x != NULL && __atomic_load_n(&h->w->script_phase, __ATOMIC_ACQUIRE) == LUA_KILLED;
+}
+
 static void hook(lua_State *L, lua_Debug *ar)
 {
     struct lua_home *h = lua_home_of(L);
@@ -67,7 +72,7 @@ static void hook(lua_State *L, lua_Debug *ar)
         return;
     }
     busy_look(h);
-    if (__atomic_load_n(&h->w->script_phase, __ATOMIC_ACQUIRE) == LUA_KILLED) {
+    if (is_killed(h)) {
         /* Behind a pcall it would go on: from now on every line fails. */
         lua_sethook(L, hook, LUA_MASKLINE | LUA_MASKCOUNT, 1);
         h->spent = true;
@@ -213,6 +218,35 @@ static int safe_pcall(lua_State *L)
     return 2;
 }
 
+/* In front of a script's handler of errors (upvalue 1). The error of a script that is killed comes from
+ * within the hook, where Lua calls no hook: nothing could end a handler that ran there. */
+static int handle_unless_killed(lua_State *L)
+{
+    lua_settop(L, 1);
+    if (is_killed(lua_home_of(L)))
+        return 1;
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_insert(L, 1);
+    lua_call(L, 1, 1);
+    return 1;
+}
+
+static int safe_xpcall(lua_State *L)
+{
+    int err;
+
+    luaL_checkany(L, 2);
+    lua_settop(L, 2);
+    if (lua_isfunction(L, 2))
+        lua_pushcclosure(L, handle_unless_killed, 1);
+    lua_insert(L, 1);
+    err = lua_pcall(L, 0, LUA_MULTRET, 1);
+    luaL_checkstack(L, 1, "too many results");
+    lua_pushboolean(L, err == 0);
+    lua_replace(L, 1);
+    return lua_gettop(L);
+}
+
 /* bit.tohex(x, digits) of the library (upvalue 1) writes far behind its text for the one number of digits
  * that has no opposite, -2^31. Upvalue 2 is bit.tobit, by which it reads numbers. */
 static int safe_tohex(lua_State *L)
@@ -322,6 +356,7 @@ static void open_all(lua_State *L)
     lua_register(L, "loadstring", safe_loadstring);
     lua_register(L, "load", safe_load);
     lua_register(L, "pcall", safe_pcall);
+    lua_register(L, "xpcall", safe_xpcall);
     for (size_t i = 0; i < ARRAY_LEN(libraries); i++) {
         lua_getglobal(L, libraries[i]);
         protect(L);

@@ -117,6 +117,20 @@ def a_name_that_is_repeated_takes_no_reply_beyond_the_limit():
             assert said.startswith(b"-OOM ") and peak < LIMIT + VALUE, (request[:2], said, peak)
 
 
+def groups_that_wait_for_one_entry_take_no_replies_beyond_the_limit():
+    with Node("--node.memory_limit=%d" % LIMIT).start() as node:
+        c, readers = Resp(node.ports["resp"]), [Resp(node.ports["resp"]) for _ in range(40)]
+        for group, r in enumerate(readers):
+            c.call("XGROUP", "CREATE", "s", group, "$", "MKSTREAM")
+            r.send(r.encode("XREADGROUP", "GROUP", group, "c", "BLOCK", 0, "STREAMS", "s", ">"))
+        eventually(lambda: b"blocked_clients:40" in c.call("INFO", "clients"))
+        c.call("XADD", "s", "*", "f", b"v" * (VALUE // 4))
+        refused = [r.line().startswith(b"-OOM ") for r in readers]
+        peak = memory(node, "VmHWM") - memory(node, "RssFile") - memory(node, "RssShmem")
+        assert any(refused) and not all(refused) and peak < LIMIT + VALUE, (refused, peak)
+        assert [c.call("XPENDING", "s", group)[0] == 0 for group in range(40)] == refused
+
+
 def a_script_that_wrote_says_so_when_its_reply_is_refused():
     with Node("--node.memory_limit=%d" % LIMIT) as node:
         node.start()
@@ -138,5 +152,6 @@ if __name__ == "__main__":
         publishers_are_told_when_memory_is_short_and_when_it_is_over,
         long_replies_are_refused_before_they_are_built,
         a_name_that_is_repeated_takes_no_reply_beyond_the_limit,
+        groups_that_wait_for_one_entry_take_no_replies_beyond_the_limit,
         a_script_that_wrote_says_so_when_its_reply_is_refused,
     ])

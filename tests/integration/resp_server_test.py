@@ -76,10 +76,26 @@ def a_script_without_end_is_ended_unless_it_has_written():
     with Node(*ONE_THREAD, "--resp.script_max_time=200ms").start() as node:
         c = client(node)
         assert "resp.script_max_time" in ask(c, "EVAL", ENDLESS, 0)
+        handled = "local function spin() %s end xpcall(spin, spin) spin()" % ENDLESS
+        assert "resp.script_max_time" in ask(c, "EVAL", handled, 0)
+        assert c.call("EVAL", "return {xpcall(function() return 1, 2 end, error)}", 0) == [1, 1, 2]
+        assert c.call("EVAL", "return {xpcall(function() error({3}) end, unpack)}", 0) == [None, 3]
         runner, other = begin(node, ("EVAL", "redis.call('set', 'n', 1) " + counting_until(4) + "return 7", 0))
         time.sleep(0.4)
         fourth = client(node)
         assert runner.reply() == 7 and fourth.call("GET", "n") == b"1"
+
+
+def a_script_adds_nothing_below_the_reserve_of_the_disk():
+    with Node().start() as node:
+        client(node).call("RPUSH", "l", 1, 2)
+        node.args.append("--log.disk_reserve=%d" % (1 << 55))
+        node.restart()
+        c = client(node)
+        eventually(lambda: str(ask(c, "SET", "k", 1)).startswith("MISCONF"))
+        assert str(ask(c, "EVAL", "return redis.call('set', 'e', 1)", 0)).startswith("MISCONF")
+        assert c.call("EXISTS", "e") == 0
+        assert c.call("EVAL", "return redis.call('rpush', 'begun', redis.call('lpop', 'l'))", 0) == 1
 
 
 def queues_and_topics_go_on_beside_a_busy_script():
@@ -380,6 +396,7 @@ if __name__ == "__main__":
         [
             a_busy_script_is_killed_from_any_connection,
             a_script_without_end_is_ended_unless_it_has_written,
+            a_script_adds_nothing_below_the_reserve_of_the_disk,
             queues_and_topics_go_on_beside_a_busy_script,
             messages_follow_the_reply_that_is_being_written,
             what_a_long_script_writes_is_whole,
