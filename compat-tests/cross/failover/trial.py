@@ -13,6 +13,7 @@ A trial is the steps named by --faults, one after the other under one client: ea
 does not come back, or when the client ends otherwise. The longest pause of a lane is told for each step, as are the errors; they are to be judged by who reads them.
 """
 import argparse
+import atexit
 import collections
 import json
 import os
@@ -122,12 +123,12 @@ class Cluster(DevCluster):
             time.sleep(0.1)
 
     def leader(self):
-        """A node that leads something: after a drain that may take a while."""
+        """A node that leads a good part, once all lead something: after a drain that may take a while. What was transferred stays where it went."""
         end = time.monotonic() + RECOVER_S
         while True:
             leads = {row["node"]: row["leads"] for row in json.loads(self.on(1, "--json", "cluster", "nodes", check=True).stdout)}
-            if min(leads.values()) >= PARTITIONS // 3 - 3:
-                return self.rng.choice(sorted(leads))
+            if min(leads.values()) > 0:
+                return self.rng.choice(sorted(node for node in leads if leads[node] >= PARTITIONS // 4))
             assert time.monotonic() < end, "the leaderships are not spread: %s" % leads
             time.sleep(0.2)
 
@@ -177,7 +178,8 @@ class Client:
         self.acked, self.last, self.other = {}, {}, []  # number -> time; lane -> time; lines that are none of ours
         self.lock = threading.Lock()
         self.p = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
-        self.reader = threading.Thread(target=self.listen)
+        atexit.register(self.p.kill)  # when a step fails
+        self.reader = threading.Thread(target=self.listen, daemon=True)
         self.reader.start()
 
     def listen(self):
