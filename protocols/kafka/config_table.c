@@ -59,17 +59,6 @@ static const char *node_option(const char *field)
     UNREACHABLE();
 }
 
-/* Whether somebody set it; tools show what is not a default. */
-static bool node_option_is_set(const struct config *cfg, const char *field)
-{
-    struct buf source = {0};
-    bool set = config_get_source(cfg, node_option(field), &source) == 0 &&
-               !slice_eq(buf_slice(&source), SLICE_LIT("default"));
-
-    buf_fini(&source);
-    return set;
-}
-
 static int64_t node_default(const struct config *cfg, const char *field)
 {
     if (strcmp(field, "kafka_message_max_bytes") == 0)
@@ -89,7 +78,7 @@ enum kafka_config_source kafka_topic_config_default(const struct config *cfg,
 {
     if (row->def[0] == '=') {
         snprintf(ret, KAFKA_CONFIG_TEXT, "%" PRId64, node_default(cfg, row->def + 1));
-        return node_option_is_set(cfg, row->def + 1) ? KAFKA_SOURCE_STATIC : KAFKA_SOURCE_DEFAULT;
+        return config_is_set(cfg, node_option(row->def + 1)) ? KAFKA_SOURCE_STATIC : KAFKA_SOURCE_DEFAULT;
     }
     snprintf(ret, KAFKA_CONFIG_TEXT, "%s", row->def);
     return KAFKA_SOURCE_DEFAULT;

@@ -500,6 +500,18 @@ int config_get_source(const struct config *cfg, const char *name, struct buf *ou
     return 0;
 }
 
+bool config_is_set(const struct config *cfg, const char *name)
+{
+    int index = option_find(name);
+    bool set;
+
+    CHECK(index >= 0);
+    mutex_lock(&change_lock);
+    set = cfg->sources[index].shared ? !config_is_default(cfg, (unsigned)index) : cfg->sources[index].kind != SOURCE_DEFAULT;
+    mutex_unlock(&change_lock);
+    return set;
+}
+
 bool config_changed_running(const struct config *cfg, unsigned index, union value *ret)
 {
     bool changed;

@@ -97,6 +97,8 @@ void config_option_at(unsigned index, struct config_option *ret);
 
 /* The value as it would stand in the file, without quotes; secrets give "(hidden)". ERR_NOT_FOUND. */
 int config_get(const struct config *cfg, const char *name, struct buf *out);
+/* Whether somebody set it: it is not the default that a cluster merely stored at its founding. */
+bool config_is_set(const struct config *cfg, const char *name);
 /* Where it came from: "default", "FILE:LINE", "command line", "runtime", "cluster". */
 int config_get_source(const struct config *cfg, const char *name, struct buf *out);
 /* Any thread. ERR_NOT_FOUND, ERR_INVALID, ERR_READ_ONLY (needs a restart) with one line in errors. */

@@ -15,6 +15,7 @@
 #include "base/rand.h"
 #include "log/batch.h"
 #include "node.h"
+#include "protocols/kafka/config_table.h"
 
 static struct node n;
 static struct client c;
@@ -1101,5 +1102,19 @@ Test(front, names_and_settings_are_checked)
     cr_assert_eq(create_topic("a....._....b", 1, NULL, NULL), KAFKA_ERR_INVALID_TOPIC_EXCEPTION);
     cr_assert_eq(create_topic("t", 1, "retention.ms", "1000"), 0);
     cr_assert_eq(create_topic("t", 1, NULL, NULL), KAFKA_ERR_TOPIC_ALREADY_EXISTS);
+    end();
+}
+
+/* kafka-topics lists with a topic what is not a default. */
+Test(front, a_default_that_the_cluster_keeps_is_told_as_a_default)
+{
+    const struct kafka_config_row *row = kafka_topic_config_find(SLICE_LIT("retention.ms"));
+    char text[KAFKA_CONFIG_TEXT];
+
+    begin();
+    cr_assert_geq(config_take(n.config, "log.retention", "168h"), 0);
+    cr_assert_eq(kafka_topic_config_default(n.config, row, text), KAFKA_SOURCE_DEFAULT);
+    cr_assert_geq(config_take(n.config, "log.retention", "1h"), 0);
+    cr_assert_eq(kafka_topic_config_default(n.config, row, text), KAFKA_SOURCE_STATIC);
     end();
 }
