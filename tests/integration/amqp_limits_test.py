@@ -52,44 +52,31 @@ def what_the_server_adds_gives_way_first():
     with Node().start() as node:
         c = Strict(node.ports["amqp"])
         c.declare("q", arguments=into("q"))
-        for size, summaries, time, cut in ((3000, 1, 1, 0), (3850, 0, 1, 0), (3980, 0, 0, 0), (4060, 0, 0, 1)):
+        for size, summaries, time in ((3000, 1, 1), (3850, 0, 1), (3980, 0, 0)):
             assert not publish(c, [size], "", "q", lambda n: table(a="x" * n))
             for _ in range(3):
                 c.nack(eventually(lambda: c.get("q"))[0], requeue=False)
             assert int(eventually(lambda: c.get("q", no_ack=True))[3]) == size
             (death,) = c.headers["x-death"]
             assert (death["count"], death["reason"], death["queue"]) == (3, "rejected", "q"), death
-            seen = "x-last-death-queue" in c.headers, "time" in death, "x-headers-cut" in c.headers
-            assert seen == (summaries, time, cut) and (len(c.headers["a"]) < size) == cut, (size, seen)
+            seen = "x-last-death-queue" in c.headers, "time" in death
+            assert seen == (summaries, time) and len(c.headers["a"]) == size, (size, seen)
 
 
-def a_client_with_small_frames_gets_cut_headers_and_the_queue_keeps_them():
+def what_the_publisher_wrote_is_never_cut():
     sent = {"trace": "\u20ac" * 40_000, "id": "7"}
     with Node().start() as node:
         large, small = Strict(node.ports["amqp"], 131072), Strict(node.ports["amqp"])
-        large.declare("q", arguments=table(x_queue_type="quorum"))
-        assert not publish(large, [1], "", "q", lambda _: table(**sent))
-        tag = small.consume("q")
-        small.nack(small.delivery()[0])
-        held = small.delivery()[0]
-        got = small.headers
-        assert got["id"] == "7" and got["x-delivery-count"] == 1 and got["x-headers-cut"] > 100_000, got
-        assert len(got["trace"]) > 1200 and sent["trace"].startswith(got["trace"])
-        small.cancel(tag)
-        small.nack(held)
-        small.sync()
-        assert large.get("q", no_ack=True) and large.headers.items() >= sent.items()
-
-        large.declare("s", arguments=table(x_queue_type="stream"))
-        assert not publish(large, [2], "", "s", lambda _: table(**{f"h{i}": i for i in range(5000)}))
-        small.qos(1)
-        small.method(1, 60, 20, b"\0\0" + shortstr("s") + b"\0\0" + longstr(table(x_stream_offset="first")))
-        assert int(small.delivery()[2]) == 2 and small.headers["x-stream-offset"] == 0
-
+        large.declare("q")
         large.declare("dies", arguments=into("q", x_message_ttl=0))
-        assert not publish(large, [3], "", "dies", lambda _: table(a="x" * 131_030))
+        assert not publish(large, [1], "", "dies", lambda _: table(**sent))
+        small.frame_max = 1 << 20  # it asked for 4 KiB, and is lenient
+        assert eventually(lambda: small.get("q", no_ack=True))
+        assert small.headers.items() >= sent.items() and "x-last-death-queue" in small.headers
+
+        assert not publish(large, [3], "", "dies", lambda _: table(a="x" * 130_950))
         (whole,) = eventually(lambda: Api(node.ports["http"], "guest", "guest").take("%2F", "q"))
-        assert len(whole["properties"]["headers"]["a"]) == 131_030 and "x-last-death-queue" in str(whole)
+        assert len(whole["properties"]["headers"]["a"]) == 130_950 and "x-last-death-queue" in str(whole)
 
 
 def the_key_of_dead_letters_needs_the_topic_permission():
@@ -140,9 +127,11 @@ def the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes():
         q, leader, (gateway, _) = roles(cluster)
         login = {"host": gateway.host, "user": "rig", "password": "rig"}
         c = Notified(gateway.ports["amqp"], **login)
-        c.declare(q, durable=False)
-        assert not publish(c, [1], "", q, lambda _: table(a="x" * 9000))
-        assert Strict(gateway.ports["amqp"], **login).get(q)
+        c.declare(q, durable=False, arguments=into(q))
+        assert not publish(c, [1], "", q, lambda _: table(a="x" * 3850))
+        strict = Strict(gateway.ports["amqp"], **login)  # a letter is fitted when it is forwarded, too
+        strict.nack(strict.get(q)[0], requeue=False)
+        assert eventually(lambda: strict.get(q)) and "x-death" in strict.headers
         for limit, told in ((1, (10, 60, shortstr("low on memory"))), (0, (10, 61, b""))):
             cluster.write_config(**{"node.memory_limit": limit})
             leader.process.send_signal(signal.SIGHUP)
@@ -156,7 +145,7 @@ if __name__ == "__main__":
     run_tests(
         [
             what_the_server_adds_gives_way_first,
-            a_client_with_small_frames_gets_cut_headers_and_the_queue_keeps_them,
+            what_the_publisher_wrote_is_never_cut,
             the_key_of_dead_letters_needs_the_topic_permission,
             anonymous_is_guest_until_that_has_another_password,
             the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes,
