@@ -27,7 +27,7 @@ static void put_features(struct kafka_reply *r)
     static const struct {
         const char *name;
         uint16_t level;
-    } features[] = {{"group.version", 1}, {"transaction.version", 2}};
+    } features[] = {{"group.version", 1}, {"share.version", 1}, {"transaction.version", 2}};
     struct buf *b = r->out.b, list = {0};
 
     kafka_put_len(&list, ARRAY_LEN(features), true);

@@ -5,12 +5,17 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "metrics/metrics.h"
+#include "protocols/kafka/share.h"
 #include "stream/txn_offsets.h"
 
 uint32_t errand_partition(const struct kafka_front *f, const struct errand_order *order)
 {
     const struct txn_target *target = &order->target;
 
+    if (order->kind == ERRAND_SHARE_ERASE)
+        return target->index % f->partition_count;
+    if (order->kind == ERRAND_SHARE_READ || order->kind == ERRAND_SHARE_SET)
+        return placement_of_topic(target->name, target->index, f->partition_count);
     if (order->kind != ERRAND_MARK)
         return placement_of_group(order->id, f->partition_count);
     if (target->topic_id == 0)
@@ -54,13 +59,12 @@ static void opening_run(struct bg_job *job)
     if (err == 0)
         stream_unref(st);
     else if (err != ERR_BUSY && err != ERR_NOT_FOUND)
-        DIAG_EVERY(DIAG_ERROR, "a topic partition cannot be opened for a transaction's marker",
+        DIAG_EVERY(DIAG_ERROR, "a topic partition cannot be opened for a transaction or a share group",
                    "topic=%s index=%u err=%s", o->topic, o->place.index, err_name(err));
     mem_free(o);
 }
 
-/* Nobody waits for it: the errand looks again. */
-static void open_stream(struct kafka_front *f, const struct topo_topic *t, uint32_t index)
+void errand_open_stream(struct kafka_front *f, const struct topo_topic *t, uint32_t index)
 {
     struct opening *o = mem_zalloc(sizeof(*o) + t->name.len + 1);
 
@@ -89,7 +93,7 @@ static int mark_stream(struct kafka_front *f, struct partition *p, const struct 
     st = stream_find(f->options.streams, t->id, target->index);
     if (st == NULL) {
         if (open)
-            open_stream(f, t, target->index);
+            errand_open_stream(f, t, target->index);
         return ERR_AGAIN;
     }
     err = stream_end_txn(st, &order->marker, worker_wall_ms(commit->worker), commit);
@@ -149,7 +153,10 @@ void errand_perform(struct kafka_front *f, struct errand_result *r, bool open, s
         return;
     }
     err = partition_enter(p, KV_DB_INTERNAL, NULL, &g);
-    if (err == 0) {
+    if (err == 0 && r->order.kind >= ERRAND_SHARE_ENROL) {
+        r->code = share_errand_step(f, &g, r, open);
+        err = kafka_group_leave(f, &g, partition_index(p), NULL);
+    } else if (err == 0) {
         r->code = step(f, &g, r);
         err = partition_leave(&g);
     }

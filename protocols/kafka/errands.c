@@ -3,8 +3,9 @@
  *
  * BUS_TXN_ERRAND
  *   request  u8 kind | lslice transactional id | lslice name, be64 topic id, be32 index |
- *            be64 producer id, be16 epoch, u8 commit, be32 coordinator epoch, be64 decided
- *   answer   be16 error code of Kafka's | be64 voucher */
+ *            be64 producer id, be16 epoch, u8 commit, be32 coordinator epoch, be64 decided |
+ *            of a share group: be64 offset
+ *   answer   be16 error code of Kafka's | be64 voucher | be64 offset, be64 lag */
 #include "protocols/kafka/errands.h"
 
 #include "base/err.h"
@@ -12,6 +13,7 @@
 #include "cluster/bus/bus.h"
 
 #define ATTEMPT_MAX_MS 10000
+#define ANSWER_BYTES 26
 #define LOOK_MS 50 /* whether the node that was called still leads; the longest pause, too */
 
 enum place { BETWEEN, COMMITTING, CALLING, OVER };
@@ -41,6 +43,8 @@ static void encode(const struct errand_order *o, struct buf *b)
     buf_put_u8(b, o->marker.commit);
     buf_put_be32(b, (uint32_t)o->marker.coordinator_epoch);
     buf_put_be64(b, (uint64_t)o->marker.decided_ms);
+    if (o->kind >= ERRAND_SHARE_ENROL)
+        buf_put_be64(b, (uint64_t)o->offset);
 }
 
 static bool decode(struct slice bytes, struct errand_order *o)
@@ -57,6 +61,8 @@ static bool decode(struct slice bytes, struct errand_order *o)
     o->marker.commit = reader_u8(&r) != 0;
     o->marker.coordinator_epoch = (int32_t)reader_be32(&r);
     o->marker.decided_ms = (int64_t)reader_be64(&r);
+    if (o->kind >= ERRAND_SHARE_ENROL)
+        o->offset = (int64_t)reader_be64(&r);
     return !r.bad;
 }
 
@@ -137,6 +143,10 @@ static void answered(struct bus_call *c, int err, struct slice payload)
         return;
     }
     e->result.voucher = (int64_t)be64_get(payload.data + 2);
+    if (payload.len >= ANSWER_BYTES) {
+        e->result.offset = (int64_t)be64_get(payload.data + 10);
+        e->result.lag = (int64_t)be64_get(payload.data + 18);
+    }
     attempt_ended(e, (int16_t)be16_get(payload.data));
 }
 
@@ -186,7 +196,8 @@ void kafka_errands_add(struct kafka_errands *all, const struct errand_order *ord
     struct errand *e = mem_zalloc(sizeof(*e));
 
     encode(order, &e->bytes);
-    e->result = (struct errand_result){*order, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE, STREAM_NO_VOUCHER};
+    e->result =
+        (struct errand_result){*order, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE, STREAM_NO_VOUCHER, -1, -1};
     (void)decode(buf_slice(&e->bytes), &e->result.order);
     e->all = all;
     e->partition = errand_partition(all->front, order);
@@ -262,13 +273,22 @@ struct served {
 static void served_done(struct kafka_errands *all)
 {
     struct served *v = CONTAINER_OF(all, struct served, errands);
-    uint8_t answer[10];
+    uint8_t answer[ANSWER_BYTES];
 
     be16_put(answer, (uint16_t)all->results[0]->code);
     be64_put(answer + 2, (uint64_t)all->results[0]->voucher);
+    be64_put(answer + 10, (uint64_t)all->results[0]->offset);
+    be64_put(answer + 18, (uint64_t)all->results[0]->lag);
     bus_reply(all->front->options.bus, v->request, 0, slice_of(answer, sizeof(answer)));
     kafka_errands_fini(all);
     mem_free(v);
+}
+
+static bool is_for_other_nodes(const struct errand_order *o)
+{
+    if (o->kind <= ERRAND_MARK)
+        return o->marker.producer_id >= 0;
+    return o->kind >= ERRAND_SHARE_ENROL && o->kind <= ERRAND_SHARE_ERASE && o->offset >= 0;
 }
 
 static void serve(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
@@ -280,7 +300,7 @@ static void serve(void *arg, const struct bus_peer *from, struct bus_request *r,
     (void)from;
     if (r == NULL)
         return;
-    if (!decode(payload, &order) || order.kind > ERRAND_MARK || order.marker.producer_id < 0) {
+    if (!decode(payload, &order) || !is_for_other_nodes(&order)) {
         bus_reply(f->options.bus, r, ERR_MALFORMED, SLICE_LIT("no errand of a transaction"));
         return;
     }
@@ -306,13 +326,18 @@ static void asked_done(struct kafka_errands *all)
     kafka_retry(&CONTAINER_OF(all, struct kafka_asked, errands)->async, 0);
 }
 
-void kafka_ask_add(struct kafka_session *s, const struct errand_order *order)
+struct kafka_asked *kafka_asked(struct kafka_session *s)
 {
     if (s->asked == NULL) {
         s->asked = mem_zalloc(sizeof(*s->asked));
         kafka_errands_init(&s->asked->errands, s->front, s->conn->worker, asked_done);
     }
-    kafka_errands_add(&s->asked->errands, order);
+    return s->asked;
+}
+
+void kafka_ask_add(struct kafka_session *s, const struct errand_order *order)
+{
+    kafka_errands_add(&kafka_asked(s)->errands, order);
 }
 
 int kafka_ask_start(struct kafka_session *s)
@@ -328,6 +353,7 @@ void kafka_ask_drop(struct kafka_session *s)
     if (s->asked == NULL)
         return;
     kafka_errands_fini(&s->asked->errands);
+    buf_fini(&s->asked->notes);
     mem_free(s->asked);
     s->asked = NULL;
 }

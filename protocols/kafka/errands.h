@@ -1,6 +1,6 @@
-/* Errands: the steps of a transaction that lead from one log to another. Each is done by
- * the leader of a partition, this node or another, and is over when what it wrote or saw is
- * committed there. Doing one twice, or late, does no harm.
+/* Errands: the steps of a transaction or a share group (share.h) that lead from one log to
+ * another. Each is done by the leader of a partition, this node or another, and is over when what
+ * it wrote or saw is committed there. Doing one twice, or late, does no harm to a transaction.
  *
  *   kafka_errands_init -> _add ... -> _start -> done -> the results are read -> _fini
  *
@@ -13,27 +13,33 @@
 
 #define ERRAND_PATIENCE_MS 2000 /* for so long an errand that was turned away is tried again */
 
-/* The first three go over the bus by these numbers. */
+/* They go over the bus by these numbers, but for the two of "this node". */
 enum errand_kind {
-    ERRAND_VERIFY,   /* the coordinator: has the open transaction this target? Gives a voucher. */
-    ERRAND_ADD,      /* the same, after adding it (KIP-890, part 2) */
-    ERRAND_MARK,     /* the target's leader: the marker */
-    ERRAND_DECIDED,  /* this node, as coordinator at the marker's epoch: the decision is committed */
-    ERRAND_COMPLETE, /* the same: all markers are */
+    ERRAND_VERIFY,      /* the coordinator: has the open transaction this target? Gives a voucher. */
+    ERRAND_ADD,         /* the same, after adding it (KIP-890, part 2) */
+    ERRAND_MARK,        /* the target's leader: the marker */
+    ERRAND_DECIDED,     /* this node, as coordinator at the marker's epoch: the decision is committed */
+    ERRAND_COMPLETE,    /* the same: all markers are */
+    ERRAND_SHARE_ENROL, /* the group's coordinator: the target's topic is about to have state */
+    ERRAND_SHARE_READ,  /* the target's leader: start offset and lag */
+    ERRAND_SHARE_SET,   /* the same: it begins anew at the offset */
+    ERRAND_SHARE_ERASE, /* the leader of our partition `target.index`: all of the topic; id 0: of all */
 };
 
 struct errand_order {
     enum errand_kind kind;
-    struct slice id; /* the transactional id */
+    struct slice id; /* the transactional id, or the share group's */
     struct txn_target target;
     struct stream_marker marker; /* of the first two, the producer only */
-    unsigned nth;                /* for the caller */
+    int64_t offset;
+    unsigned nth; /* for the caller */
 };
 
 struct errand_result {
     struct errand_order order;
     int16_t code; /* with errand_may_pass, the outcome is unknown */
     int64_t voucher;
+    int64_t offset, lag; /* -1: the share group has no state there */
 };
 
 struct kafka_errands {
@@ -62,13 +68,17 @@ void kafka_errands_serve(struct kafka_front *f); /* those of other nodes; before
 struct kafka_asked {
     struct kafka_async async;
     struct kafka_errands errands;
+    struct buf notes; /* what the request remembers until it runs again */
 };
+struct kafka_asked *kafka_asked(struct kafka_session *s); /* makes it if need be */
 void kafka_ask_add(struct kafka_session *s, const struct errand_order *order);
 int kafka_ask_start(struct kafka_session *s); /* 0: they are over. KAFKA_RETRY: hand it up. */
 void kafka_ask_drop(struct kafka_session *s);
 
 /* ---- what an errand does where it belongs: errand_steps.c ---------------------------------- */
 uint32_t errand_partition(const struct kafka_front *f, const struct errand_order *order);
+/* In the background; nobody waits for it: the errand looks again. */
+void errand_open_stream(struct kafka_front *f, const struct topo_topic *t, uint32_t index);
 /* Fills in the result, which holds once `commit` is done. `open`: a stream that is not open is to
  * be opened. */
 void errand_perform(struct kafka_front *f, struct errand_result *r, bool open, struct log_commit *commit);

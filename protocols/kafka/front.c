@@ -58,6 +58,7 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options)
     kafka_errands_serve(f);
     rand_secure(&first_session, sizeof(first_session));
     f->next_fetch_session = first_session;
+    rand_secure(&f->share_reign, sizeof(f->share_reign));
     kafka_listeners_init(f);
     kafka_quotas_init(f);
     register_metrics(f);
@@ -95,6 +96,7 @@ void kafka_front_stop(struct kafka_front *f)
 {
     if (f == NULL)
         return;
+    atomic_store(&f->stopping, true);
     kafka_cleaner_stop(f->cleaner);
     f->cleaner = NULL;
 }

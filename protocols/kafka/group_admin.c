@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/kafka/share.h"
 #include "stream/group_consumer.h"
 #include "stream/txn_offsets.h"
 
@@ -155,7 +156,7 @@ static void put_listed(struct group *g, void *arg)
 {
     struct listing *l = arg;
     const char *state = g->consumers != NULL ? consumers_state_name(g) : group_state_name(g->state);
-    const char *type = g->consumers != NULL ? "consumer" : "classic";
+    const char *type = group_is_share(g) ? "share" : g->consumers != NULL ? "consumer" : "classic";
 
     if (!passes(l->rq, &l->states, state) || !passes(l->rq, &l->types, type))
         return;
@@ -212,14 +213,17 @@ int kafka_handle_list_groups(struct kafka_session *s, struct kafka_request *rq)
 /* ---- DeleteGroups ------------------------------------------------------------------------------------- */
 
 static int16_t delete_group(struct kafka_session *s, struct partition_guard *g, uint32_t partition,
-                            struct slice id)
+                            struct slice id, unsigned nth)
 {
     struct group *group = group_as_of_now(s, g, partition, id);
+    int16_t code;
 
     if (group == NULL)
         return KAFKA_ERR_GROUP_ID_NOT_FOUND;
     if (group->state != GROUP_EMPTY)
         return KAFKA_ERR_NON_EMPTY_GROUP;
+    if (group_is_share(group) && (code = kafka_share_end_group(s, g, id, nth)) != 0)
+        return code;
     group_remove(&s->front->parts[partition].groups, group);
     group_erase(&g->kv, id);
     txn_offsets_outdate_all(&g->kv, id);
@@ -228,13 +232,16 @@ static int16_t delete_group(struct kafka_session *s, struct partition_guard *g, 
 
 int kafka_handle_delete_groups(struct kafka_session *s, struct kafka_request *rq)
 {
-    struct log_hold *hold = kafka_hold_new(s);
+    struct log_hold *hold;
     struct kafka_reply r;
     struct kin in;
     struct kout *o;
     int16_t *codes;
     int64_t n, i;
 
+    if (kafka_share_erase_groups(s, rq) != 0)
+        return KAFKA_RETRY;
+    hold = kafka_hold_new(s);
     kin_init(&in, rq->api->request, rq->version, rq->body);
     n = kin_list(&in, "GroupsNames");
     codes = mem_calloc((size_t)n + 1, sizeof(*codes));
@@ -257,7 +264,7 @@ int kafka_handle_delete_groups(struct kafka_session *s, struct kafka_request *rq
             codes[i] = kafka_coordinator_code(entered);
             continue;
         }
-        codes[i] = delete_group(s, &g, partition, id);
+        codes[i] = delete_group(s, &g, partition, id, (unsigned)i);
         if (kafka_group_leave(s->front, &g, partition, NULL) != 0)
             codes[i] = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
         else if (g.wrote)

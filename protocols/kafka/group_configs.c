@@ -1,6 +1,7 @@
 /* See group_configs.h. */
 #include "protocols/kafka/group_configs.h"
 
+#include <ctype.h>
 #include <stdio.h>
 
 #include "base/check.h"
@@ -8,15 +9,74 @@
 #include "cluster/topology/commands.h"
 #include "protocols/kafka/config_table.h"
 
-enum { GROUP_CONFIGS_LEVEL = 3, TYPE_INT = 3, SOURCE_GROUP = 8, OP_SET = 0, OP_DELETE = 1 };
-enum { HEARTBEAT, SESSION };
+enum { GROUP_CONFIGS_LEVEL = 3, TYPE_STRING = 2, TYPE_INT = 3, SOURCE_GROUP = 8, OP_SET = 0, OP_DELETE = 1 };
+enum { VALUE_MAX = 100 };
+enum { HEARTBEAT, SESSION, SHARE_HEARTBEAT, SHARE_SESSION, RESET, ISOLATION, LOCK, DELIVERIES, LOCKS };
+
+/* ISO 8601 as far as it has fixed lengths: PnDTnHnMn.nS. */
+static bool parse_duration(struct slice text, int64_t *ret_ms)
+{
+    static const struct {
+        char letter;
+        int64_t ms; /* 0: no number stands before it */
+    } units[] = {{'P', 0}, {'D', 86400000}, {'T', 0}, {'H', 3600000}, {'M', 60000}, {'S', 1000}};
+    unsigned next = 0;
+
+    *ret_ms = 0;
+    for (size_t at = 0; at < text.len; next++) {
+        size_t from = at;
+        double n = 0;
+
+        while (at < text.len && (isdigit(text.data[at]) || text.data[at] == '.'))
+            at++;
+        if (at == text.len ||
+            (at > from && (!slice_to_double(slice_of(text.data + from, at - from), &n) || n > 1e9)))
+            return false;
+        while (next < ARRAY_LEN(units) && units[next].ms != 0 && units[next].letter != toupper(text.data[at]))
+            next++;
+        if (next == ARRAY_LEN(units) || units[next].letter != toupper(text.data[at]) ||
+            (units[next].ms != 0) != (at > from))
+            return false;
+        *ret_ms += (int64_t)(n * (double)units[next].ms);
+        at++;
+    }
+    return next != 0 && units[next - 1].ms != 0;
+}
+
+static bool parse_reset(struct slice text, int64_t *ret)
+{
+    struct slice by = SLICE_LIT("by_duration:");
+
+    if (text.len > by.len && memcmp(text.data, by.data, by.len) == 0)
+        return parse_duration(slice_of(text.data + by.len, text.len - by.len), ret);
+    *ret = slice_eq(text, SLICE_LIT("earliest")) ? KAFKA_SHARE_EARLIEST : KAFKA_SHARE_LATEST;
+    return *ret == KAFKA_SHARE_EARLIEST || slice_eq(text, SLICE_LIT("latest"));
+}
+
+static bool parse_isolation(struct slice text, int64_t *ret)
+{
+    *ret = slice_eq(text, SLICE_LIT("read_committed"));
+    return *ret != 0 || slice_eq(text, SLICE_LIT("read_uncommitted"));
+}
 
 static const struct {
     const char *name;
-    int32_t least, most; /* as of the node's options */
+    int32_t least, most;                            /* of a number; times as of the node's options */
+    const char *otherwise;                          /* NULL: the node's option */
+    bool (*parse)(struct slice text, int64_t *ret); /* NULL: a number */
+    const char *words;
 } rows[] = {
-    [HEARTBEAT] = {"consumer.heartbeat.interval.ms", 10, 600000},
-    [SESSION] = {"consumer.session.timeout.ms", 300, 1800000},
+    [HEARTBEAT] = {"consumer.heartbeat.interval.ms", 10, 600000, NULL, NULL, NULL},
+    [SESSION] = {"consumer.session.timeout.ms", 300, 1800000, NULL, NULL, NULL},
+    [SHARE_HEARTBEAT] = {"share.heartbeat.interval.ms", 10, 600000, NULL, NULL, NULL},
+    [SHARE_SESSION] = {"share.session.timeout.ms", 300, 1800000, NULL, NULL, NULL},
+    [RESET] = {"share.auto.offset.reset", 0, 0, "latest", parse_reset,
+               "earliest, latest or by_duration:PnDTnHnMn.nS"},
+    [ISOLATION] = {"share.isolation.level", 0, 0, "read_uncommitted", parse_isolation,
+                   "read_committed or read_uncommitted"},
+    [LOCK] = {"share.record.lock.duration.ms", 1000, 3600000, "30000", NULL, NULL},
+    [DELIVERIES] = {"share.delivery.count.limit", 2, 100, "5", NULL, NULL},
+    [LOCKS] = {"share.partition.max.record.locks", 100, 10000, "2000", NULL, NULL},
 };
 
 static char *setting_of(struct slice group)
@@ -37,39 +97,70 @@ static struct slice pairs_of(const struct kafka_session *s, struct slice group)
     return pairs;
 }
 
-/* False: it is not set, and *value stays. */
-static bool read_setting(struct slice pairs, unsigned row, int64_t *value)
+/* Data NULL: it is not set. */
+static struct slice text_of(struct slice pairs, unsigned row)
 {
-    struct slice text =
-        pairs.len == 0 ? SLICE_NONE : kafka_config_pairs_get(pairs, slice_str(rows[row].name));
-
-    return text.data != NULL && slice_to_i64(text, value);
+    return pairs.len == 0 ? SLICE_NONE : kafka_config_pairs_get(pairs, slice_str(rows[row].name));
 }
 
-struct kafka_group_times kafka_group_times(const struct kafka_session *s, struct slice group)
+static bool parse(unsigned row, struct slice text, int64_t *ret)
+{
+    if (text.data == NULL)
+        return false;
+    if (rows[row].parse != NULL)
+        return rows[row].parse(text, ret);
+    return slice_to_i64(text, ret) && *ret >= rows[row].least && *ret <= rows[row].most;
+}
+
+static int64_t value_of(const struct kafka_session *s, struct slice pairs, unsigned row)
+{
+    int64_t value;
+
+    if (parse(row, text_of(pairs, row), &value) ||
+        (rows[row].otherwise != NULL && parse(row, slice_str(rows[row].otherwise), &value)))
+        return value;
+    if (row == SESSION || row == SHARE_SESSION)
+        return KAFKA_CONFIG(s, kafka_group_session_timeout_ms);
+    return KAFKA_CONFIG(s, kafka_group_heartbeat_interval_ms);
+}
+
+struct kafka_group_times kafka_group_times(const struct kafka_session *s, struct slice group, bool sharing)
 {
     struct slice pairs = pairs_of(s, group);
-    int64_t heartbeat_ms = KAFKA_CONFIG(s, kafka_group_heartbeat_interval_ms);
-    int64_t session_ms = KAFKA_CONFIG(s, kafka_group_session_timeout_ms);
+    int64_t heartbeat_ms = value_of(s, pairs, sharing ? SHARE_HEARTBEAT : HEARTBEAT);
+    int64_t session_ms = value_of(s, pairs, sharing ? SHARE_SESSION : SESSION);
 
-    (void)read_setting(pairs, HEARTBEAT, &heartbeat_ms);
-    (void)read_setting(pairs, SESSION, &session_ms);
     return (struct kafka_group_times){(int32_t)MIN_OF(heartbeat_ms, session_ms / 3), (int32_t)session_ms};
+}
+
+struct kafka_share_settings kafka_share_settings(const struct kafka_session *s, struct slice group)
+{
+    struct slice pairs = pairs_of(s, group);
+
+    return (struct kafka_share_settings){
+        .lock_ms = (int32_t)value_of(s, pairs, LOCK),
+        .delivery_limit = (int32_t)value_of(s, pairs, DELIVERIES),
+        .max_locks = (int32_t)value_of(s, pairs, LOCKS),
+        .reset_ago_ms = value_of(s, pairs, RESET),
+        .read_committed = value_of(s, pairs, ISOLATION) != 0,
+    };
 }
 
 void kafka_each_group_config(const struct kafka_session *s, struct slice group,
                              void (*fn)(const struct kafka_node_config *c, void *arg), void *arg)
 {
-    struct kafka_group_times times = kafka_group_times(s, group);
-
     for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
-        int64_t value = i == SESSION ? times.session_ms : times.heartbeat_ms;
-        bool set = read_setting(pairs_of(s, group), i, &value);
+        struct kafka_group_times times = kafka_group_times(s, group, i >= SHARE_HEARTBEAT);
+        struct slice value = text_of(pairs_of(s, group), i);
+        bool set = value.data != NULL;
         char text[24];
 
-        snprintf(text, sizeof(text), "%lld", (long long)value);
-        fn(&(struct kafka_node_config){rows[i].name, TYPE_INT, set ? SOURCE_GROUP : KAFKA_SOURCE_DEFAULT,
-                                       slice_str(text), true},
+        snprintf(text, sizeof(text), "%d",
+                 i == SESSION || i == SHARE_SESSION ? times.session_ms : times.heartbeat_ms);
+        if (!set)
+            value = slice_str(rows[i].otherwise != NULL ? rows[i].otherwise : text);
+        fn(&(struct kafka_node_config){rows[i].name, rows[i].parse != NULL ? TYPE_STRING : TYPE_INT,
+                                       set ? SOURCE_GROUP : KAFKA_SOURCE_DEFAULT, value, true},
            arg);
     }
 }
@@ -87,12 +178,13 @@ static void apply(struct kafka_admin_item *item, struct buf *pairs, struct slice
                          (int)MIN_OF(name.len, (size_t)100), (const char *)name.data);
     else if (op == OP_DELETE)
         kafka_config_pairs_put(pairs, name, SLICE_NONE);
-    else if (op != OP_SET || value.data == NULL || !slice_to_i64(value, &n) || n < rows[i].least ||
-             n > rows[i].most)
+    else if (op == OP_SET && value.len <= VALUE_MAX && parse(i, value, &n))
+        kafka_config_pairs_put(pairs, name, value);
+    else if (rows[i].parse != NULL)
+        kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s is set to %s", rows[i].name, rows[i].words);
+    else
         kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s is set to a number from %d to %d", rows[i].name,
                          rows[i].least, rows[i].most);
-    else
-        kafka_config_pairs_put(pairs, name, value);
 }
 
 void kafka_group_configs_alter(const struct kafka_session *s, struct slice group, struct kin *in,

@@ -1,6 +1,6 @@
-/* Settings of single groups of the consumer protocol (KIP-848), from level 3 on. A group's are one
- * setting of the topology, as pairs (config_table.h); they need no group and outlast it. On the
- * session's worker. */
+/* Settings of single groups of the consumer protocol (KIP-848) and of share groups (KIP-932), from
+ * level 3 on. A group's are one setting of the topology, as pairs (config_table.h); they need no
+ * group and outlast it. On the session's worker. */
 #ifndef GM_KAFKA_GROUP_CONFIGS_H
 #define GM_KAFKA_GROUP_CONFIGS_H
 
@@ -13,7 +13,16 @@ struct kafka_group_times {
     int32_t heartbeat_ms, session_ms;
 };
 /* As they are in force. `group` empty: the node's. */
-struct kafka_group_times kafka_group_times(const struct kafka_session *s, struct slice group);
+struct kafka_group_times kafka_group_times(const struct kafka_session *s, struct slice group, bool sharing);
+
+enum { KAFKA_SHARE_LATEST = -1, KAFKA_SHARE_EARLIEST = -2 };
+struct kafka_share_settings {
+    int32_t lock_ms, delivery_limit, max_locks;
+    int64_t reset_ago_ms; /* where a group begins in a topic partition: so long ago, or as above */
+    bool read_committed;
+};
+struct kafka_share_settings kafka_share_settings(const struct kafka_session *s, struct slice group);
+
 void kafka_each_group_config(const struct kafka_session *s, struct slice group,
                              void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);
 /* Reads the "Configs" that `in` stands before. Fails the item, or writes its command unless nothing

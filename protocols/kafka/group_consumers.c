@@ -1,8 +1,10 @@
-/* ConsumerGroupHeartbeat 0-1 and ConsumerGroupDescribe 0-1 (KIP-848) over stream/group_consumer.h.
+/* ConsumerGroupHeartbeat 0-1 and ConsumerGroupDescribe 0-1 (KIP-848), and their twins
+ * ShareGroupHeartbeat 1 and ShareGroupDescribe 1 (KIP-932), over stream/group_consumer.h.
  * An answer that gives an epoch or partitions leaves when the group's state is committed (rule 14,
  * coordinators): the next coordinator must know of every partition that a member was told of. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/group_configs.h"
+#include "protocols/kafka/share.h"
 #include "protocols/kafka/turns.h"
 
 #include <stdio.h>
@@ -124,6 +126,14 @@ static bool read_owned(const struct kafka_session *s, struct kin *in, struct hea
     return true;
 }
 
+static void parse_client(struct kafka_session *s, const struct kafka_request *rq, struct heartbeat *q)
+{
+    kafka_client_host(s, q->host, sizeof(q->host));
+    q->h.client_host = slice_str(q->host);
+    q->h.client_id = rq->client_id.data == NULL ? slice_str("") : rq->client_id;
+    q->h.topics = &q->topics;
+}
+
 static bool parse_heartbeat(struct kafka_session *s, const struct kafka_request *rq, struct heartbeat *q)
 {
     struct consumer_heartbeat *h = &q->h;
@@ -150,10 +160,7 @@ static bool parse_heartbeat(struct kafka_session *s, const struct kafka_request 
                  (unsigned long long)chance[1]);
         h->member_id = slice_str(q->new_id);
     }
-    kafka_client_host(s, q->host, sizeof(q->host));
-    h->client_host = slice_str(q->host);
-    h->client_id = rq->client_id.data == NULL ? slice_str("") : rq->client_id;
-    h->topics = &q->topics;
+    parse_client(s, rq, q);
     return read_owned(s, &in, q);
 }
 
@@ -178,12 +185,16 @@ static const char *contradiction(const struct heartbeat *q)
         return "Ids and patterns have at most 32767 bytes, and none is zero.";
     if (q->name_count > CONSUMER_NAMES_MAX || q->names.len > (size_t)CONSUMER_NAMES_MAX * 256)
         return "SubscribedTopicNames has too many names.";
-    if (h->epoch < CONSUMER_EPOCH_AWAY)
+    if (h->sharing && q->group.len > SHARE_ID_MAX)
+        return "The GroupId of a share group has at most 1024 bytes.";
+    if (h->epoch < (h->sharing ? CONSUMER_EPOCH_LEAVE : CONSUMER_EPOCH_AWAY))
         return "MemberEpoch is invalid.";
     if (h->epoch == CONSUMER_EPOCH_AWAY && h->instance.data == NULL)
         return "InstanceId can't be null.";
     if (h->epoch != CONSUMER_EPOCH_JOIN)
         return NULL;
+    if (h->sharing)
+        return q->name_count > 0 ? NULL : "SubscribedTopicNames must be set in first request.";
     if (h->rebalance_timeout_ms < 0)
         return "RebalanceTimeoutMs must be provided in first request.";
     if (q->owned_topics != 0)
@@ -216,8 +227,8 @@ static int16_t check_heartbeat(struct kafka_session *s, struct heartbeat *q)
     if (code != 0)
         return code;
     if (kafka_view(s)->level < CONSUMER_PROTOCOL_LEVEL) {
-        snprintf(q->why, sizeof(q->why),
-                 "the consumer protocol needs a newer version on all nodes of the cluster");
+        snprintf(q->why, sizeof(q->why), "%s needs a newer version on all nodes of the cluster",
+                 q->h.sharing ? "a share group" : "the consumer protocol");
         return KAFKA_ERR_UNSUPPORTED_VERSION;
     }
     if (why != NULL) {
@@ -275,6 +286,16 @@ static void encode_answer(const struct kafka_request *rq, const struct heartbeat
     kafka_frame_end(&r);
 }
 
+static const char *other_type(const struct heartbeat *q, const struct group *g)
+{
+    if (q->h.sharing)
+        return "The group is not a share group.";
+    if (group_is_share(g))
+        return "The group is not a consumer group.";
+    return "The group is a classic one whose members are no consumers, or whose assignor sends them user "
+           "data.";
+}
+
 static int beat(struct kafka_session *s, const struct kafka_request *rq, struct heartbeat *q)
 {
     uint32_t partition = kafka_group_partition(s, q->group);
@@ -284,6 +305,7 @@ static int beat(struct kafka_session *s, const struct kafka_request *rq, struct 
     struct partition_guard g;
     struct buf reply = {0};
     struct group *group;
+    const char *why;
     int left, entered = kafka_enter_coordinator(s, partition, &g);
 
     if (entered == KAFKA_RETRY)
@@ -291,7 +313,7 @@ static int beat(struct kafka_session *s, const struct kafka_request *rq, struct 
     if (entered != 0)
         return refuse_heartbeat(s, rq, kafka_coordinator_code(entered), "");
     kafka_group_topics(s, &q->topics);
-    q->times = kafka_group_times(s, q->group);
+    q->times = kafka_group_times(s, q->group, q->h.sharing);
     q->h.session_timeout_ms = q->times.session_ms;
     group = kafka_group_get(s, &g, partition, q->group);
     if (group == NULL && q->h.epoch == CONSUMER_EPOCH_JOIN)
@@ -300,6 +322,7 @@ static int beat(struct kafka_session *s, const struct kafka_request *rq, struct 
         err = consumer_heartbeat(groups, group, &q->h, kafka_now_ms(s), &answer);
     if (err == GROUP_OK)
         encode_answer(rq, q, group, &answer, &reply);
+    why = err == GROUP_ERR_OTHER_TYPE ? other_type(q, group) : "";
     left = kafka_group_leave(s->front, &g, partition, group);
     if (left == 0 && err == GROUP_OK) {
         if (g.wrote || answer.assignment != NULL)
@@ -308,11 +331,7 @@ static int beat(struct kafka_session *s, const struct kafka_request *rq, struct 
     } else if (left != 0) {
         (void)refuse_heartbeat(s, rq, kafka_coordinator_code(left), "");
     } else {
-        (void)refuse_heartbeat(s, rq, kafka_group_code(err),
-                               err == GROUP_ERR_OTHER_TYPE
-                                   ? "The group is a classic one whose members are no consumers, or whose "
-                                     "assignor sends them user data."
-                                   : "");
+        (void)refuse_heartbeat(s, rq, kafka_group_code(err), why);
     }
     buf_fini(&reply);
     return KAFKA_DONE;
@@ -333,7 +352,27 @@ int kafka_handle_consumer_group_heartbeat(struct kafka_session *s, struct kafka_
     return outcome;
 }
 
-/* ---- ConsumerGroupDescribe ---- */
+int kafka_handle_share_group_heartbeat(struct kafka_session *s, struct kafka_request *rq)
+{
+    struct heartbeat q = {.h = {.sharing = true, .rebalance_timeout_ms = -1}};
+    struct kin in;
+    int16_t code;
+    int outcome;
+
+    kin_init(&in, rq->api->request, rq->version, rq->body);
+    q.group = kin_string(&in, "GroupId");
+    q.h.member_id = kin_string(&in, "MemberId");
+    q.h.epoch = kin_i32(&in, "MemberEpoch", 0);
+    q.h.rack = kin_string(&in, "RackId");
+    read_names(&in, &q);
+    parse_client(s, rq, &q);
+    code = check_heartbeat(s, &q);
+    outcome = code != 0 ? refuse_heartbeat(s, rq, code, q.why) : beat(s, rq, &q);
+    buf_fini(&q.names);
+    return outcome;
+}
+
+/* ---- ConsumerGroupDescribe and ShareGroupDescribe ---- */
 
 static void put_member(struct kout *o, const struct group *g, const struct group_member *m)
 {
@@ -341,7 +380,8 @@ static void put_member(struct kout *o, const struct group *g, const struct group
 
     kout_item(o);
     kout_str(o, "MemberId", m->id);
-    kout_str(o, "InstanceId", m->instance);
+    if (!group_is_share(g))
+        kout_str(o, "InstanceId", m->instance);
     kout_str(o, "RackId", c->rack);
     kout_i32(o, "MemberEpoch", c->epoch);
     kout_str(o, "ClientId", m->client_id);
@@ -350,6 +390,10 @@ static void put_member(struct kout *o, const struct group *g, const struct group
     for (struct reader r = reader_of(buf_slice(&c->subscription->names)); reader_left(&r) != 0 && !r.bad;)
         kout_elem_string(o, reader_lslice(&r));
     kout_list_end(o);
+    if (group_is_share(g)) {
+        put_assignment(o, "Assignment", g->consumers, &c->assigned, true);
+        return;
+    }
     kout_str(o, "SubscribedTopicRegex", c->subscription->regex);
     put_assignment(o, "Assignment", g->consumers, &c->assigned, true);
     put_assignment(o, "TargetAssignment", g->consumers, &c->target, true);
@@ -367,7 +411,10 @@ static void put_group(struct kout *o, struct slice id, int16_t code, const char 
     kout_str(o, "GroupState", g == NULL ? "" : consumers_state_name(g));
     kout_i32(o, "GroupEpoch", g == NULL ? 0 : g->generation);
     kout_i32(o, "AssignmentEpoch", g == NULL ? 0 : g->consumers->assignment_epoch);
-    kout_str(o, "AssignorName", g == NULL ? "" : consumer_assignor_name(g->consumers->assignor));
+    kout_str(o, "AssignorName",
+             g == NULL           ? ""
+             : group_is_share(g) ? "simple"
+                                 : consumer_assignor_name(g->consumers->assignor));
     kout_array(o, "Members");
     if (g != NULL)
         LIST_FOREACH (n, &g->members)
@@ -377,14 +424,17 @@ static void put_group(struct kout *o, struct slice id, int16_t code, const char 
 }
 
 static void describe(struct kafka_session *s, struct kout *o, struct slice id, const struct group *g,
-                     bool operations)
+                     bool operations, bool sharing)
 {
     const char *why = NULL;
     int16_t code = 0;
 
-    if (g == NULL || g->consumers == NULL) { /* clients then try DescribeGroups */
+    if (g == NULL || g->consumers == NULL ||
+        g->consumers->sharing != sharing) { /* clients then try DescribeGroups */
         code = KAFKA_ERR_GROUP_ID_NOT_FOUND;
-        why = g == NULL ? kafka_error_text(code) : "The group is not a consumer group.";
+        why = g == NULL ? kafka_error_text(code)
+              : sharing ? "The group is not a share group."
+                        : "The group is not a consumer group.";
     }
     for (uint32_t i = 0; code == 0 && i < g->consumers->topic_count; i++) {
         code = kafka_refusal(s, RULE_TOPIC, MAY_DESCRIBE, slice_str(g->consumers->topics[i].name));
@@ -434,7 +484,8 @@ int kafka_handle_consumer_group_describe(struct kafka_session *s, struct kafka_r
         if (entered == KAFKA_RETRY)
             return KAFKA_RETRY;
         if (entered == 0) {
-            describe(s, &d->turns.reply.out, id, kafka_group_get(s, &g, partition, id), d->operations);
+            describe(s, &d->turns.reply.out, id, kafka_group_get(s, &g, partition, id), d->operations,
+                     rq->api->key == KAFKA_API_SHARE_GROUP_DESCRIBE);
             (void)kafka_group_leave(s->front, &g, partition, NULL);
         } else {
             put_group(&d->turns.reply.out, id, kafka_coordinator_code(entered), NULL, NULL, KAFKA_NOT_ASKED);
@@ -446,4 +497,9 @@ int kafka_handle_consumer_group_describe(struct kafka_session *s, struct kafka_r
     }
     kout_array_end(&d->turns.reply.out);
     return kafka_turns_end(&d->turns);
+}
+
+int kafka_handle_share_group_describe(struct kafka_session *s, struct kafka_request *rq)
+{
+    return kafka_handle_consumer_group_describe(s, rq);
 }

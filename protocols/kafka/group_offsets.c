@@ -371,7 +371,7 @@ bool kafka_group_subscribes(const struct group *g, struct slice topic)
 
 static int16_t delete_code(const struct group *g)
 {
-    if (g == NULL)
+    if (g == NULL || group_is_share(g))
         return KAFKA_ERR_GROUP_ID_NOT_FOUND;
     if (g->state == GROUP_EMPTY || (g->protocol_type != NULL && strcmp(g->protocol_type, "consumer") == 0))
         return 0;

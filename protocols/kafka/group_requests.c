@@ -45,6 +45,7 @@ int16_t kafka_group_code(enum group_error err)
         [GROUP_ERR_UNRELEASED_INSTANCE] = KAFKA_ERR_UNRELEASED_INSTANCE_ID,
         [GROUP_ERR_OTHER_TYPE] = KAFKA_ERR_GROUP_ID_NOT_FOUND,
         [GROUP_ERR_FULL] = KAFKA_ERR_GROUP_MAX_SIZE_REACHED,
+        [GROUP_ERR_BUSY] = KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS,
     };
 
     return codes[err];
@@ -78,17 +79,28 @@ static void kafka_groups_refresh(struct kafka_front *f, struct partition_guard *
 }
 
 /* Members that come from the store may be dead: their sessions run from here on, whoever asked. */
-struct group *kafka_group_get(struct kafka_session *s, struct partition_guard *g, uint32_t partition,
-                              struct slice id)
+static struct group *get_group(struct kafka_front *f, struct partition_guard *g, uint32_t partition, struct slice id,
+                               uint64_t now_ms)
 {
-    struct kafka_group_part *part = &s->front->parts[partition];
+    struct kafka_group_part *part = &f->parts[partition];
     struct group *group;
 
-    kafka_groups_refresh(s->front, g, partition);
-    group = group_load(&g->kv, &part->groups, id, kafka_now_ms(s));
+    kafka_groups_refresh(f, g, partition);
+    group = group_load(&g->kv, &part->groups, id, now_ms);
     if (group != NULL)
         note_deadline(part, group);
     return group;
+}
+
+struct group *kafka_group_get(struct kafka_session *s, struct partition_guard *g, uint32_t partition,
+                              struct slice id)
+{
+    return get_group(s->front, g, partition, id, kafka_now_ms(s));
+}
+
+bool kafka_has_share_group(struct kafka_front *f, struct partition_guard *g, struct slice id, uint64_t now_ms)
+{
+    return group_is_share(get_group(f, g, partition_index(g->p), id, now_ms));
 }
 
 static void note_each(struct group *g, void *part)

@@ -1,9 +1,11 @@
 /* What groups forget by themselves: offsets of topics that are gone, offsets that have expired
- * (KIP-211, KIP-496), and with its last offset a group that has no members. On a background thread. */
+ * (KIP-211, KIP-496), and with its last offset a group that has no members; likewise the state of
+ * share groups in topics that are gone. On a background thread. */
 #include "protocols/kafka/session.h"
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "stream/share_state.h"
 #include "stream/txn_offsets.h"
 
 struct sweep {
@@ -30,14 +32,20 @@ static bool has_expired(const struct sweep *x, struct slice topic, const struct 
            strcmp(g->protocol_type, "consumer") == 0 && !kafka_group_subscribes(g, topic);
 }
 
+static bool topic_is_gone(uint64_t topic_id, struct slice topic, void *sweep)
+{
+    const struct topology *v = ((struct sweep *)sweep)->view;
+    const struct topo_topic *t = topo_topic_find(v, topic);
+
+    /* A view that is older than the topic says nothing about it. */
+    return topic_id < v->next_id && (t == NULL || t->id != topic_id);
+}
+
 static void judge_offset(struct slice topic, uint32_t index, const struct group_offset *o, void *arg)
 {
     struct sweep *x = arg;
-    const struct topo_topic *t = topo_topic_find(x->view, topic);
-    /* A view that is older than the topic says nothing about it. */
-    bool gone = o->topic_id < x->view->next_id && (t == NULL || t->id != o->topic_id);
 
-    if (!gone && !has_expired(x, topic, o)) {
+    if (!topic_is_gone(o->topic_id, topic, x) && !has_expired(x, topic, o)) {
         x->kept++;
         return;
     }
@@ -58,7 +66,7 @@ static void sweep_group(struct group *g, void *arg)
     topology_unpin(x->f->options.topology);
     /* One that never had offsets stays as long as those would; one that was never joined is not stored. */
     if (g->state == GROUP_EMPTY && list_empty(&g->pending) && x->kept == 0 && !txn_offsets_any(x->kv, id) &&
-        (x->doomed.len != 0 || g->empty_since_ms <= x->expired_ms)) {
+        !share_topic_any(x->kv, id) && (x->doomed.len != 0 || g->empty_since_ms <= x->expired_ms)) {
         group_erase(x->kv, id);
         group_remove(&x->part->groups, g);
         return;
@@ -84,6 +92,9 @@ void kafka_groups_forget(struct kafka_front *f, int64_t now_ms)
             continue;
         partition_enter_background(p, KV_DB_INTERNAL, &g);
         if (partition_role(p) == PARTITION_LEADER) { /* else they are their coordinator's to forget */
+            x.view = topology_pin(f->options.topology);
+            share_forget_topics(&g.kv, topic_is_gone, &x);
+            topology_unpin(f->options.topology);
             kafka_groups_load_all(f, &g, i, clock_mono_us() / 1000);
             groups_each(&x.part->groups, sweep_group, &x);
         }

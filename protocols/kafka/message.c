@@ -319,6 +319,13 @@ int64_t kin_list(struct kin *in, const char *name)
 {
     return find_field(in, name) != NULL ? kafka_read_len(&in->r, in->flexible) : 0;
 }
+struct slice kin_list_i8(struct kin *in, const char *name)
+{
+    int64_t n = kin_list(in, name);
+
+    return n <= 0 ? SLICE_NONE : reader_slice(&in->r, (size_t)n);
+}
+
 int32_t kin_elem_i32(struct kin *in)
 {
     return (int32_t)reader_be32(&in->r);
@@ -438,6 +445,14 @@ void kout_bytes(struct kout *o, const char *name, struct slice v)
     kafka_put_len(o->b, v.data == NULL ? -1 : (int64_t)v.len, o->flexible);
     buf_put_slice(o->b, v);
 }
+void kout_records(struct kout *o, const char *name, struct slice v)
+{
+    if (next_field(o, name, KAFKA_RECORDS, KAFKA_ONE_) == NULL)
+        return;
+    kafka_put_len(o->b, (int64_t)v.len, o->flexible);
+    buf_put_slice(o->b, v);
+}
+
 void kout_uuid(struct kout *o, const char *name, const uint8_t *v)
 {
     static const uint8_t zero[16];

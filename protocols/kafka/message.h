@@ -153,6 +153,7 @@ bool kin_item(struct kin *in);
 void kin_struct(struct kin *in, const char *name);
 /* Opens an array of plain values; returns the count, -1 for null; then that many kin_elem_*. */
 int64_t kin_list(struct kin *in, const char *name);
+struct slice kin_list_i8(struct kin *in, const char *name); /* all its elements */
 int32_t kin_elem_i32(struct kin *in);
 struct slice kin_elem_string(struct kin *in);
 
@@ -195,6 +196,7 @@ void kout_f64(struct kout *o, const char *name, double v);
 void kout_string(struct kout *o, const char *name, struct slice v);
 void kout_str(struct kout *o, const char *name, const char *v); /* NULL: null */
 void kout_bytes(struct kout *o, const char *name, struct slice v);
+void kout_records(struct kout *o, const char *name, struct slice v); /* never null */
 void kout_uuid(struct kout *o, const char *name, const uint8_t *v); /* NULL: zeros */
 /* Arrays of structures: kout_array, then kout_item before each element, then kout_array_end. */
 void kout_array(struct kout *o, const char *name);

@@ -9,6 +9,10 @@ libkafka_a_SOURCES = \
 	%D%/messages/describe_topic_partitions.c %D%/messages/elect_leaders.c %D%/messages/list_config_resources.c \
 	%D%/messages/alter_client_quotas.c %D%/messages/list_partition_reassignments.c \
 	%D%/group_configs.c %D%/group_configs.h %D%/group_consumers.c %D%/group_upkeep.c %D%/messages/consumer_group_describe.c %D%/messages/consumer_group_heartbeat.c \
+	%D%/share.h %D%/share_errands.c %D%/share_offsets.c %D%/share_requests.c %D%/share_serve.c %D%/share_session.h \
+	%D%/messages/share_group_heartbeat.c %D%/messages/share_group_describe.c %D%/messages/share_fetch.c \
+	%D%/messages/share_acknowledge.c %D%/messages/describe_share_group_offsets.c \
+	%D%/messages/alter_share_group_offsets.c %D%/messages/delete_share_group_offsets.c \
 	%D%/group_admin.c %D%/group_offsets.c %D%/group_requests.c %D%/message.c %D%/message.h %D%/metadata.c %D%/offsets.c %D%/produce.c \
 	%D%/producer_ids.c %D%/remake.c %D%/remake.h %D%/sasl.c %D%/session.c %D%/session.h %D%/topic_access.c %D%/topic_configs.def %D%/topics.c %D%/turns.c %D%/turns.h %D%/upkeep.c %D%/walk.c %D%/walk.h \
 	%D%/messages/alter_configs.c %D%/messages/api_versions.c %D%/messages/create_partitions.c %D%/messages/create_topics.c \

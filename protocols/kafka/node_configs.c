@@ -97,7 +97,7 @@ static void tell_numbers(const struct kafka_session *s, struct telling *t)
     } rows[] = {
         {"broker.id", INT, kafka_node_id(s)},
         {"default.replication.factor", INT, kafka_replication_factor(s)},
-        {"group.consumer.heartbeat.interval.ms", INT, kafka_group_times(s, SLICE_NONE).heartbeat_ms},
+        {"group.consumer.heartbeat.interval.ms", INT, kafka_group_times(s, SLICE_NONE, false).heartbeat_ms},
         {"group.consumer.max.size", INT, CONSUMER_MEMBERS_MAX},
         {"group.consumer.session.timeout.ms", INT, KAFKA_CONFIG(s, kafka_group_session_timeout_ms)},
         {"group.initial.rebalance.delay.ms", INT, s->front->options.group_initial_rebalance_delay_ms},

@@ -4,6 +4,7 @@
 #include "protocols/kafka/listeners.h"
 #include "protocols/kafka/quotas.h"
 #include "protocols/kafka/remake.h"
+#include "protocols/kafka/share.h"
 #include "protocols/kafka/turns.h"
 
 #include <inttypes.h>
@@ -530,6 +531,7 @@ static void session_closed(struct conn *c, int reason)
             a->gone(a);
     }
     kafka_fetch_session_free(s->fetch_session);
+    kafka_share_session_free(s->share);
     kafka_remake_free(s->remade);
     kafka_ask_drop(s);
     kafka_access_free(s->access);

@@ -40,6 +40,7 @@ struct kafka_listener;
 struct kafka_quota;
 struct kafka_remake;
 struct kafka_turns;
+struct share_session;
 
 #define KAFKA_NOT_ASKED INT32_MIN /* instead of the authorized operations of KIP-430 */
 
@@ -67,6 +68,7 @@ struct kafka_session {
     struct conn *conn;                   /* borrowed: ends after the session */
     struct kafka_async *async;           /* what this connection waits for; NULL: nothing */
     struct fetch_session *fetch_session; /* KIP-227, owned; NULL: none */
+    struct share_session *share;         /* KIP-932, owned; NULL: none */
     struct kafka_access *access;         /* owned: decisions that are remembered (access.c); NULL: none */
     struct kafka_quota *quota;           /* owned (quotas.h); NULL: there were none at its last request */
     struct kafka_remake *remade;         /* owned: what the produce request that runs again appends instead (remake.h); NULL: nothing */
@@ -137,6 +139,8 @@ struct kafka_front {
     unsigned away_count GUARDED_BY(away_mu);
     unsigned away_heard GUARDED_BY(away_mu); /* how often one that was lost was reached again */
     _Atomic int32_t next_fetch_session;
+    uint64_t share_reign; /* tells this process from others (stream/share_state.h) */
+    _Atomic bool stopping;
     struct io_timer group_timer, upkeep_timer;
     struct bg_job upkeep_job;
     struct kafka_accounts *accounts;  /* owned: what clients have used of their quotas */
@@ -348,6 +352,8 @@ uint32_t kafka_group_partition(const struct kafka_session *s, struct slice group
 /* The group's entry, loaded; NULL when there is none. Inside kafka_enter. */
 struct group *kafka_group_get(struct kafka_session *s, struct partition_guard *g, uint32_t partition,
                               struct slice id);
+/* Inside its partition, which is left by kafka_group_leave. */
+bool kafka_has_share_group(struct kafka_front *f, struct partition_guard *g, struct slice id, uint64_t now_ms);
 /* Stores what changed, leaves, and sends the answers that became ready. 0 or the append's error, which is
  * then the answer of this request (all waits were given it, too). */
 int kafka_group_leave(struct kafka_front *f, struct partition_guard *g, uint32_t partition,

@@ -4,6 +4,7 @@
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/txn.h"
 
+#include "stream/group_consumer.h"
 #include "stream/txn_offsets.h"
 
 struct commit {
@@ -33,7 +34,7 @@ static enum group_error check_member(struct kafka_session *s, struct groups *gs,
 {
     enum group_error err;
 
-    if (c->generation < 0 && c->member.len == 0 && c->instance.data == NULL)
+    if (c->generation < 0 && c->member.len == 0 && c->instance.data == NULL && !group_is_share(group))
         return GROUP_OK;
     err = group_may_commit(gs, group, c->member, c->instance, c->generation, kafka_now_ms(s));
     if (err == GROUP_ERR_STALE_EPOCH) /* producers know only the classic protocol's word for it */

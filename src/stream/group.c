@@ -384,6 +384,8 @@ enum group_error group_leave(struct groups *gs, struct group *g, struct slice me
 
     if (g->state == GROUP_DEAD)
         return GROUP_ERR_NOT_AVAILABLE;
+    if (group_is_share(g))
+        return GROUP_ERR_UNKNOWN_MEMBER;
     if (instance.data != NULL) {
         m = group_static_member(g, instance);
         if (m == NULL)
@@ -424,6 +426,8 @@ enum group_error group_may_commit(struct groups *gs, struct group *g, struct sli
     (void)gs;
     if (g->state == GROUP_DEAD)
         return GROUP_ERR_NOT_AVAILABLE;
+    if (group_is_share(g))
+        return GROUP_ERR_OTHER_TYPE;
     if (generation < 0 &&
         g->state == GROUP_EMPTY) /* an administrator, or a consumer that only keeps its offsets here */
         return GROUP_OK;

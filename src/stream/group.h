@@ -42,8 +42,9 @@ enum group_error {
     GROUP_ERR_FENCED_EPOCH,
     GROUP_ERR_STALE_EPOCH,
     GROUP_ERR_UNRELEASED_INSTANCE,
-    GROUP_ERR_OTHER_TYPE, /* a classic group that cannot be migrated */
+    GROUP_ERR_OTHER_TYPE, /* a classic group that cannot be migrated; a share group and another */
     GROUP_ERR_FULL,
+    GROUP_ERR_BUSY, /* an administrator changes the share group */
 };
 
 struct group_protocol {

@@ -16,6 +16,17 @@ void consumers_begin(struct group *g)
     group_set_text(&g->leader, SLICE_NONE);
 }
 
+bool group_make_share(struct group *g)
+{
+    if (g->consumers == NULL && g->generation == 0 && g->empty_since_ms < 0 && g->member_count == 0 &&
+        list_empty(&g->pending)) {
+        consumers_begin(g);
+        group_set_text(&g->protocol_type, SLICE_LIT("share"));
+        g->consumers->sharing = g->changed = true;
+    }
+    return group_is_share(g);
+}
+
 static void consumer_free(struct consumer *c)
 {
     if (c == NULL)
@@ -69,7 +80,7 @@ bool consumers_hold(struct consumers *cs, uint64_t share)
 
 static void release(struct consumers *cs, struct shares *s)
 {
-    for (uint32_t i = 0; i < s->count; i++) {
+    for (uint32_t i = 0; i < s->count && !cs->sharing; i++) {
         struct consumer_topic *t = consumer_topic_find(cs, share_topic(s->keys[i]));
 
         CHECK(t != NULL && t->held[share_index(s->keys[i])]);
@@ -145,6 +156,8 @@ const char *consumers_state_name(const struct group *g)
 {
     if (g->member_count == 0)
         return "Empty";
+    if (g->consumers->sharing)
+        return "Stable";
     if (g->generation != g->consumers->assignment_epoch)
         return "Assigning";
     EACH_MEMBER (m, g)
@@ -177,7 +190,8 @@ static bool grant(struct consumers *cs, struct consumer *c)
     struct shares next = {0};
 
     for (uint32_t i = 0; i < c->target.count; i++)
-        if (shares_has(&c->assigned, c->target.keys[i]) || consumers_hold(cs, c->target.keys[i]))
+        if (cs->sharing || shares_has(&c->assigned, c->target.keys[i]) ||
+            consumers_hold(cs, c->target.keys[i]))
             shares_push(&next, c->target.keys[i]);
     return shares_replace(&c->assigned, &next);
 }
@@ -194,7 +208,8 @@ static bool reconcile(struct group *g, struct group_member *m, const struct shar
     if (is_reconciled(g, c))
         return false;
     release(cs, &c->revoking);
-    revoke(c);
+    if (!cs->sharing)
+        revoke(c);
     changed = c->revoking.count != 0;
     if (!has_given_up(c, owned)) {
         c->rebalance_deadline_ms = now_ms + MAX_OF((uint32_t)m->rebalance_timeout_ms, 1u);
@@ -256,6 +271,8 @@ static bool epoch_is_good(const struct consumer *c, const struct consumer_heartb
 {
     if (h->epoch == c->epoch)
         return true;
+    if (h->sharing)
+        return h->epoch == c->previous_epoch;
     return c->epoch > 0 && h->epoch == c->previous_epoch && h->owned != NULL &&
            shares_common(h->owned, &c->assigned) + shares_common(h->owned, &c->revoking) == h->owned->count;
 }
@@ -310,6 +327,10 @@ enum group_error consumer_heartbeat(struct groups *gs, struct group *g, const st
     struct group_member *m = NULL;
     const struct consumer *c;
 
+    if (h->sharing ? !(joins ? group_make_share(g) : group_is_share(g)) : group_is_share(g))
+        return GROUP_ERR_OTHER_TYPE;
+    if (h->sharing && joins && now_ms < g->consumers->busy_until_ms)
+        return GROUP_ERR_BUSY;
     if (g->consumers == NULL)
         err = joins ? group_upgrade(gs, g, h->topics, now_ms) : GROUP_ERR_UNKNOWN_MEMBER;
     if (err == GROUP_OK)
@@ -330,6 +351,7 @@ enum group_error consumer_heartbeat(struct groups *gs, struct group *g, const st
     tell = consumer_advance(g, m, h->topics, h->owned, now_ms);
     /* A client says everything again after an error, and is told everything again. */
     tell = tell || c->epoch != h->epoch || (h->rebalance_timeout_ms >= 0 && h->owned != NULL);
+    tell = tell || (h->sharing && h->names.data != NULL);
     *ret = (struct consumer_answer){
         .epoch = c->epoch,
         .assignment = tell ? &c->assigned : NULL,

@@ -12,6 +12,9 @@
  * A partition is held from when a member is told of it until that member has given it up or is out.
  * Only a partition that is not held is given, so no two members ever have the same one.
  *
+ * A share group (KIP-932) is such a group in which nothing is held: each member has its target at
+ * once, and several may have the same partition. It never turns into another type, nor out of one.
+ *
  * Members of the classic protocol may be in the group while an application migrates
  * (group_migrate.c). Threads and time as in group.h. */
 #ifndef GM_STREAM_GROUP_CONSUMER_H
@@ -120,6 +123,8 @@ struct consumer {
 };
 
 struct consumers {
+    bool sharing;                    /* a share group */
+    uint64_t busy_until_ms;          /* of that: nobody joins before; not stored */
     int32_t assignment_epoch;        /* of the targets */
     enum consumer_assignor assignor; /* which made them */
     struct consumer_topic *topics;   /* owned; by ascending id */
@@ -135,6 +140,12 @@ struct consumers {
 struct consumer_topic *consumer_topic_find(const struct consumers *cs, uint64_t id);
 /* "Empty", "Assigning", "Reconciling" or "Stable". */
 const char *consumers_state_name(const struct group *g);
+static inline bool group_is_share(const struct group *g)
+{
+    return g != NULL && g->consumers != NULL && g->consumers->sharing;
+}
+/* Makes a share group of one that has never been used. Returns whether it is one now. */
+bool group_make_share(struct group *g);
 bool consumers_subscribe(const struct group *g, struct slice topic);
 static inline bool consumer_is_classic(const struct group_member *m)
 {
@@ -145,6 +156,7 @@ static inline bool consumer_is_classic(const struct group_member *m)
 
 /* What has data NULL, or is NULL, -1 or ANY, is as it was at the member's last heartbeat. */
 struct consumer_heartbeat {
+    bool sharing;           /* to a share group */
     struct slice member_id; /* never empty */
     int32_t epoch;
     struct slice instance, rack, client_id, client_host;

@@ -1,7 +1,8 @@
 /* What survives of a group of the consumer protocol, from level 3 on: fields of its hash
  * (group_store.h) in place of m. A step of one member writes that member and the head, not the group.
  *
- *   C          version 1 | epoch | assignment epoch | assignor | next subscription | zigzag empty since
+ *   C          version 1, of a share group 2 | epoch | assignment epoch | assignor |
+ *              next subscription | zigzag empty since
  *   T          n x (id | uuid | lslice name | partitions)
  *   S be32 n   lslice names | text regex | lslice matches | set of topic ids
  *   M id       as a member in m | zigzag epoch and previous epoch | text rack | assignor | subscription |
@@ -14,7 +15,8 @@
 #include "base/mem.h"
 #include "kv/kv.h"
 
-enum { FORMAT = 1, HEAD = 'C', TOPICS = 'T', SUBSCRIPTION = 'S', MEMBER = 'M', CLASSIC = 'm' };
+enum { FORMAT = 1, FORMAT_SHARE = 2 };
+enum { HEAD = 'C', TOPICS = 'T', SUBSCRIPTION = 'S', MEMBER = 'M', CLASSIC = 'm' };
 
 /* ---- writing ---- */
 
@@ -80,7 +82,7 @@ static void put_shares(struct buf *out, const struct shares *s)
 
 static void put_head(struct buf *out, const struct group *g)
 {
-    buf_put_u8(out, FORMAT);
+    buf_put_u8(out, g->consumers->sharing ? FORMAT_SHARE : FORMAT);
     buf_put_uvarint(out, (uint32_t)g->generation);
     buf_put_uvarint(out, (uint32_t)g->consumers->assignment_epoch);
     buf_put_uvarint(out, g->consumers->assignor);
@@ -264,7 +266,8 @@ static void read_member(struct reader *r, struct group *g, uint64_t now_ms)
         r->bad |= t == NULL || share_index(c->target.keys[i]) >= t->partitions;
     }
     for (uint32_t i = 0; i < c->assigned.count; i++)
-        r->bad |= !consumers_hold(cs, c->assigned.keys[i]);
+        r->bad |= cs->sharing ? consumer_topic_find(cs, share_topic(c->assigned.keys[i])) == NULL
+                              : !consumers_hold(cs, c->assigned.keys[i]);
     for (uint32_t i = 0; i < c->revoking.count; i++)
         r->bad |= !consumers_hold(cs, c->revoking.keys[i]);
     if (c->revoking.count != 0)
@@ -293,14 +296,18 @@ int consumers_load(struct kv_ctx *c, struct slice key, struct group *g, uint64_t
     struct loading l = {.g = g, .now_ms = now_ms};
     struct slice head;
     struct reader r;
+    uint8_t format;
 
     if (kv_hash_get(c, key, slice_of(&(uint8_t){HEAD}, 1), &head) != 0)
         return 0;
     r = reader_of(head);
-    if (reader_u8(&r) != FORMAT)
+    format = reader_u8(&r);
+    if (format == FORMAT)
+        consumers_begin(g);
+    else if (format != FORMAT_SHARE || !group_make_share(g))
         return ERR_CORRUPT;
+    g->changed = false;
     g->generation = (int32_t)reader_uvarint(&r);
-    consumers_begin(g);
     g->consumers->assignment_epoch = (int32_t)reader_uvarint(&r);
     g->consumers->assignor = read_assignor(&r);
     g->consumers->next_subscription = (uint32_t)reader_uvarint(&r);

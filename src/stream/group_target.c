@@ -54,6 +54,30 @@ static struct assign_subscription *number_subscriptions(struct group *g, uint32_
     return all;
 }
 
+/* In a share group the members that got nothing go round the partitions of their subscription. */
+static void employ_the_idle(const struct consumers *cs, const struct assign_job *job, struct shares *targets)
+{
+    struct {
+        uint32_t topic, index;
+    } *next = mem_calloc((size_t)job->subscription_count + 1, sizeof(*next));
+
+    for (uint32_t i = 0; i < job->member_count; i++) {
+        uint32_t s = job->subscription_of[i];
+        const struct assign_subscription *subscription = &job->subscriptions[s];
+        const struct consumer_topic *t;
+
+        if (targets[i].count != 0 || subscription->topic_count == 0)
+            continue;
+        t = &cs->topics[subscription->topics[next[s].topic]];
+        shares_push(&targets[i], share_of(t->id, next[s].index));
+        if (++next[s].index < t->partitions)
+            continue;
+        next[s].index = 0;
+        next[s].topic = (next[s].topic + 1) % subscription->topic_count;
+    }
+    mem_free(next);
+}
+
 static void take_targets(struct group *g, struct group_member **members, const struct assign_job *job)
 {
     struct shares *targets = mem_calloc(job->member_count, sizeof(*targets));
@@ -63,6 +87,8 @@ static void take_targets(struct group *g, struct group_member **members, const s
             if (job->holder[p] != ASSIGN_NOBODY)
                 shares_push(&targets[job->holder[p]],
                             share_of(g->consumers->topics[t].id, p - job->first[t]));
+    if (g->consumers->sharing)
+        employ_the_idle(g->consumers, job, targets);
     for (uint32_t i = 0; i < job->member_count; i++)
         if (shares_replace(&members[i]->consumer->target, &targets[i]))
             consumer_touch(g, members[i]);

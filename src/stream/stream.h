@@ -207,6 +207,7 @@ struct stream_waiter {
     void (*notify)(struct stream_waiter *w);
 };
 void stream_wait(struct stream *s, struct stream_waiter *w);
+void stream_notify(struct stream *s); /* all who wait */
 void stream_unwait(struct stream_waiter *w); /* unregistered is fine; after it, notify does not run */
 
 #endif

@@ -36,7 +36,6 @@ struct stream {
     uint64_t bytes_since_snapshot GUARDED_BY(mu); /* appended since the producers' snapshot was written */
 };
 
-void stream_notify(struct stream *s); /* all who wait */
 bool stream_table_admits(const struct stream_table *t, uint32_t partition); /* appends; under the mutex of one of its streams */
 const char *stream_table_data_dir(const struct stream_table *t);
 /* Reads the snapshot and the batch headers behind it. */

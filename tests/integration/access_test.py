@@ -10,6 +10,7 @@ import re
 import subprocess
 from pathlib import Path
 
+import share_wire as share
 from access_wire import NULL, REFUSALS, Admin, Client, Rabbit, compact, i8, i64, pack, redis, unpack
 from cluster_form_test import Cluster
 from kafka_flexible import ask, describe_group, describe_partitions, heartbeat
@@ -67,6 +68,19 @@ def delete_offset(k, group, topic):
     return code or topics[0][1][0][1]
 
 
+def share_fetch(k, group, topic):
+    s = share.Session(k, "a", IDS[topic], group=group)
+    s.fetch()
+    return s.code
+
+
+def share_ack(k, group, topic):
+    s = share.Session(k, "a", IDS[topic], group=group)
+    s.fetch(most=0)
+    return s.ack((0, 0, share.ACCEPT))
+
+
+IDS = {}
 # For each kind: how rules name the resource, how a question does, and the requests, each behind the operations
 # that it needs. Kafka's return a code, the others raise.
 T, G = "m.topic", "m.group"
@@ -91,6 +105,14 @@ MATRIX = {
         ("describe", lambda k: heartbeat(k, "named", "a", names=[T])[0]),
         ("describe", lambda k: 0 if heartbeat(k, os.urandom(8).hex(), "a", regex=T)[2] else 29),
         ("describe", lambda k: describe_group(k, "shown")[0]),
+        ("describe", lambda k: share.beat(k, "sharing", "a", names=[T])[0]),
+        ("describe", lambda k: share.describe(k, "sharing")[0]),
+        ("describe", lambda k: share.offsets(k, "idle", [(T, [0])])[T, 0]),
+        ("describe", lambda k: 0 if share.offsets(k, "moved") else 29),
+        ("read", lambda k: share_fetch(k, "sharing", T)),
+        ("read", lambda k: share_ack(k, "sharing", T)),
+        ("read", lambda k: share.alter(k, "idle", T, {0: 0})),
+        ("read", lambda k: share.forget(k, "idle", T)),
         ("create", lambda k: create(k, "m.new")),
         ("create describe", lambda k: k.topics(["m.auto"], create=True)[0]["m.auto"][0]),
         ("delete", lambda k: k.code(21, 0, "iisiiq", [(T, [(0, i64(0))])], 5000)),
@@ -109,6 +131,13 @@ MATRIX = {
         ("read", lambda k: k.code(13, 0, "", G, "nobody")),
         ("read", lambda k: k.code(14, 0, "", G, 1, "nobody", [])),
         ("read", lambda k: heartbeat(k, G, "nobody", 1)[0]),
+        ("read", lambda k: share.beat(k, G, "nobody", 1)[0]),
+        ("read", lambda k: share_fetch(k, G, "open")),
+        ("read", lambda k: share_ack(k, G, "open")),
+        ("read", lambda k: share.alter(k, G, "open", {0: 0})),
+        ("describe", lambda k: share.describe(k, G)[0]),
+        ("describe", lambda k: share.offsets(k, G)),
+        ("delete", lambda k: share.forget(k, G, "open")),
         ("describe", lambda k: describe_group(k, G)[0]),
         ("describe", lambda k: k.code(10, 1, "i", G, i8(0))),
         ("describe", lambda k: k.code(9, 1, "isiiqs", G, [("open", [0])])),
@@ -259,6 +288,9 @@ def every_request_goes_by_the_rules():
         assert (root.create_topic(T, 1), root.create_topic("open", 1)) == (0, 0)
         assert (commit(root, "kept", T), commit(root, "open", "open"), commit(root, G, "open")) == (0, 0, 0)
         assert heartbeat(root, "shown", "a", names=[T])[0] == 0
+        assert share.beat(root, "sharing", "a", names=[T])[0] == 0
+        assert share.alter(root, "idle", T, {0: 0}) == share.alter(root, "moved", T, {0: 0}) == 0
+        IDS.update({topic: share.topic_id(root, topic) for topic in (T, "open")})
         assert root.code(22, 0, "i", "m.t", 1000) == 0
         rabbit.declare("m.q")
         rabbit.declare_exchange("m.x")

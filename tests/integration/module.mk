@@ -43,6 +43,7 @@ integration_tests = \
 	%D%/policy_test.py \
 	%D%/kafka_admin_test.py \
 	%D%/kafka_group_test.py \
+	%D%/kafka_share_test.py \
 	%D%/kafka_txn_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/compaction_test.py \
@@ -54,4 +55,4 @@ integration_tests = \
 TESTS += $(integration_tests)
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
 EXTRA_DIST += %D%/access_wire.py %D%/kafka_flexible.py
-EXTRA_DIST += %D%/txn_wire.py
+EXTRA_DIST += %D%/share_wire.py %D%/txn_wire.py

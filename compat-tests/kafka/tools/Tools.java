@@ -9,8 +9,11 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentSkipListMap;
+import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
@@ -19,6 +22,7 @@ import org.apache.kafka.common.utils.Exit;
 public class Tools {
     static final Map<TopicPartition, String> owners = new ConcurrentHashMap<>();
     static final Map<String, Member> members = new ConcurrentHashMap<>();
+    static final Map<String, String> shared = new ConcurrentSkipListMap<>(); // value: its delivery counts
     static volatile String wrong = "";
 
     static class Ended extends Error {
@@ -73,15 +77,56 @@ public class Tools {
         }
     }
 
+    // A record's value says what is done with it. Words: share, name, servers, group, acquire mode, topic.
+    static class Sharer extends Member {
+        Sharer(String[] words) {
+            super(words);
+        }
+
+        AcknowledgeType verdict(String value, String counts) {
+            if (value.startsWith("never") || value.startsWith("twice") && counts.length() == 1) {
+                return AcknowledgeType.RELEASE;
+            }
+            if (value.startsWith("slow") && counts.length() < 3) {
+                return AcknowledgeType.RENEW;
+            }
+            return value.startsWith("bad") ? AcknowledgeType.REJECT : AcknowledgeType.ACCEPT;
+        }
+
+        public void run() {
+            Map<String, Object> config = Map.of("bootstrap.servers", words[2], "group.id", words[3], "client.id", words[1],
+                    "share.acknowledgement.mode", "explicit", "share.acquire.mode", words[4], "max.poll.records", "50");
+            try (var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+                consumer.subscribe(List.of(words[5]));
+                for (int polls = 0; !stop; polls++) {
+                    for (var record : consumer.poll(Duration.ofMillis(200))) {
+                        String counts = shared.merge(record.value(), "" + record.deliveryCount().get(), String::concat);
+                        consumer.acknowledge(record, verdict(record.value(), counts));
+                    }
+                    if (polls % 2 == 0) { // else they go with the next fetch
+                        consumer.commitSync();
+                    }
+                }
+            } catch (RuntimeException e) {
+                wrong += e + "\n";
+            }
+        }
+    }
+
     static int run(String[] words) throws Exception {
         switch (words[0]) {
-            case "start" -> {
-                members.put(words[1], new Member(words));
+            case "start", "share" -> {
+                members.put(words[1], words[0].equals("share") ? new Sharer(words) : new Member(words));
                 members.get(words[1]).start();
             }
             case "stop" -> {
                 members.get(words[1]).stop = true;
                 members.remove(words[1]).join();
+            }
+            case "shared" -> {
+                System.out.print(wrong);
+                shared.forEach((value, counts) -> System.out.println(value + " " + counts));
+                return wrong.isEmpty() ? 0 : 1;
             }
             case "owners" -> {
                 System.out.println(wrong + String.join(" ", owners.values()));

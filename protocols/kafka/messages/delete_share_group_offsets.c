@@ -1,0 +1,35 @@
+/* DeleteShareGroupOffsets (API key 92): an empty share group forgets topics (KIP-932).
+ * See message.h for what a row says. */
+#include "protocols/kafka/message.h"
+
+static const struct kafka_field request_topics[] = {
+    KAFKA_FIELD("TopicName", STRING, 0, KAFKA_ALL),
+    KAFKA_END,
+};
+
+static const struct kafka_field request[] = {
+    KAFKA_FIELD("GroupId", STRING, 0, KAFKA_ALL),
+    KAFKA_ARRAY("Topics", STRUCT, 0, KAFKA_ALL, request_topics),
+    KAFKA_END,
+};
+
+static const struct kafka_field response_responses[] = {
+    KAFKA_FIELD("TopicName", STRING, 0, KAFKA_ALL),
+    KAFKA_FIELD("TopicId", UUID, 0, KAFKA_ALL),
+    KAFKA_FIELD("ErrorCode", I16, 0, KAFKA_ALL),
+    KAFKA_NULLABLE("ErrorMessage", ONE, STRING, 0, KAFKA_ALL, 0, NULL),
+    KAFKA_END,
+};
+
+static const struct kafka_field response[] = {
+    KAFKA_FIELD("ThrottleTimeMs", I32, 0, KAFKA_ALL),
+    KAFKA_FIELD("ErrorCode", I16, 0, KAFKA_ALL),
+    KAFKA_NULLABLE("ErrorMessage", ONE, STRING, 0, KAFKA_ALL, 0, NULL),
+    KAFKA_ARRAY("Responses", STRUCT, 0, KAFKA_ALL, response_responses),
+    KAFKA_END,
+};
+
+const struct kafka_message kafka_delete_share_group_offsets_request = {"DeleteShareGroupOffsetsRequest", 0,
+                                                                       request};
+const struct kafka_message kafka_delete_share_group_offsets_response = {"DeleteShareGroupOffsetsResponse", 0,
+                                                                        response};

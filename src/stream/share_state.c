@@ -1,0 +1,273 @@
+/* The runs of a share group's records. See share_state.h. */
+#include "stream/share_state.h"
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/mem.h"
+
+void share_state_init(struct share_state *s, int64_t start)
+{
+    *s = (struct share_state){.start = start, .end = start, .changed = true};
+}
+
+void share_state_fini(struct share_state *s)
+{
+    mem_free(s->runs);
+    *s = (struct share_state){0};
+}
+
+/* ---- runs ---- */
+
+static void insert(struct share_state *s, uint32_t at, struct share_run run)
+{
+    if (s->count == s->cap) {
+        s->cap = MAX_OF(2 * s->cap, 8u);
+        s->runs = mem_realloc(s->runs, s->cap * sizeof(*s->runs));
+    }
+    memmove(s->runs + at + 1, s->runs + at, (s->count - at) * sizeof(*s->runs));
+    s->runs[at] = run;
+    s->count++;
+}
+
+/* Makes a run begin at the offset, and returns its place; the count for one at or behind the end. */
+static uint32_t split(struct share_state *s, int64_t offset)
+{
+    uint32_t low = 0, high = s->count;
+
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+
+        if (s->runs[middle].end <= offset)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    if (low == s->count || s->runs[low].first >= offset)
+        return low;
+    insert(s, low, s->runs[low]);
+    s->runs[low].end = s->runs[low + 1].first = offset;
+    return low + 1;
+}
+
+static void extend(struct share_state *s, int64_t end)
+{
+    if (end <= s->end)
+        return;
+    insert(s, s->count, (struct share_run){.first = s->end, .end = end});
+    s->end = end;
+}
+
+static bool are_alike(const struct share_run *a, const struct share_run *b)
+{
+    return a->state == b->state && a->deliveries == b->deliveries && a->member == b->member &&
+           a->deadline_ms == b->deadline_ms;
+}
+
+static void set_state(struct share_state *s, struct share_run *r, enum share_run_state state)
+{
+    r->state = state;
+    r->member = r->deadline_ms = 0;
+    if (state == SHARE_DONE)
+        r->deliveries = 0;
+    s->changed = true;
+    s->freed = s->freed || state == SHARE_AVAILABLE;
+}
+
+static void release(struct share_state *s, struct share_run *r, const struct share_actor *a)
+{
+    set_state(s, r, r->deliveries >= a->delivery_limit ? SHARE_DONE : SHARE_AVAILABLE);
+}
+
+/* ---- what happens to all ---- */
+
+static int64_t first_open(const struct share_state *s)
+{
+    for (uint32_t i = 0; i < s->count; i++)
+        if (s->runs[i].state != SHARE_DONE)
+            return s->runs[i].first;
+    return s->end;
+}
+
+void share_tidy(struct share_state *s)
+{
+    uint32_t was = s->count;
+
+    s->start = first_open(s);
+    s->count = 0;
+    for (uint32_t i = 0; i < was; i++) {
+        if (s->count != 0 && are_alike(&s->runs[s->count - 1], &s->runs[i]))
+            s->runs[s->count - 1].end = s->runs[i].end;
+        else if (s->runs[i].first >= s->start)
+            s->runs[s->count++] = s->runs[i];
+    }
+}
+
+void share_expire(struct share_state *s, const struct share_actor *a)
+{
+    for (uint32_t i = 0; i < s->count; i++) {
+        struct share_run *r = &s->runs[i];
+
+        if (r->state != SHARE_HELD)
+            continue;
+        if (s->reign != a->reign) /* the server's fault never uses up a record's last delivery */
+            set_state(s, r, SHARE_AVAILABLE);
+        else if (r->deadline_ms <= a->now_ms)
+            release(s, r, a);
+    }
+    s->reign = a->reign;
+}
+
+void share_release_all(struct share_state *s, const struct share_actor *a)
+{
+    for (uint32_t i = 0; i < s->count; i++)
+        if (s->runs[i].state == SHARE_HELD && s->runs[i].member == a->member)
+            release(s, &s->runs[i], a);
+}
+
+void share_follow_log(struct share_state *s, int64_t log_start, int64_t log_end)
+{
+    if (s->end > log_end) { /* other records will get these offsets */
+        s->count = split(s, log_end);
+        s->end = log_end;
+        s->start = MIN_OF(s->start, log_end);
+        s->changed = true;
+    }
+    if (s->start >= log_start)
+        return;
+    extend(s, log_start);
+    for (uint32_t i = 0, n = split(s, log_start); i < n; i++)
+        set_state(s, &s->runs[i], SHARE_DONE);
+    share_tidy(s);
+}
+
+int64_t share_open_count(const struct share_state *s)
+{
+    int64_t n = 0;
+
+    for (uint32_t i = 0; i < s->count; i++)
+        n += s->runs[i].state == SHARE_DONE ? 0 : s->runs[i].end - s->runs[i].first;
+    return n;
+}
+
+int64_t share_next(const struct share_state *s, const struct share_actor *a)
+{
+    for (uint32_t i = 0; i < s->count; i++)
+        if (s->runs[i].state == SHARE_AVAILABLE)
+            return s->runs[i].first;
+    return share_open_count(s) < a->max_open ? s->end : -1;
+}
+
+uint64_t share_next_deadline(const struct share_state *s)
+{
+    uint64_t at = UINT64_MAX;
+
+    for (uint32_t i = 0; i < s->count; i++)
+        if (s->runs[i].state == SHARE_HELD)
+            at = MIN_OF(at, s->runs[i].deadline_ms);
+    return at;
+}
+
+int64_t share_lag(const struct share_state *s, int64_t high_watermark)
+{
+    return share_open_count(s) + MAX_OF(high_watermark - s->end, (int64_t)0);
+}
+
+/* ---- deliveries ---- */
+
+void share_skip(struct share_state *s, int64_t first, int64_t end)
+{
+    uint32_t i, n;
+
+    if (first > s->end || first >= end)
+        return;
+    if (first == s->end && s->count != 0 && s->runs[s->count - 1].state == SHARE_DONE) {
+        s->end = s->runs[s->count - 1].end = end;
+        s->changed = true;
+        return;
+    }
+    extend(s, end);
+    i = split(s, first);
+    for (n = split(s, end); i < n; i++)
+        if (s->runs[i].state == SHARE_AVAILABLE)
+            set_state(s, &s->runs[i], SHARE_DONE);
+}
+
+static int64_t hold(struct share_state *s, struct share_run *r, const struct share_actor *a,
+                    struct buf *taken)
+{
+    struct share_run *last =
+        taken->len == 0 ? NULL : (struct share_run *)(void *)(taken->data + taken->len) - 1;
+
+    set_state(s, r, SHARE_HELD);
+    r->deliveries += r->deliveries < INT16_MAX;
+    r->member = a->member;
+    r->deadline_ms = a->now_ms + (uint64_t)a->lock_ms;
+    if (last != NULL && last->end == r->first && last->deliveries == r->deliveries)
+        last->end = r->end;
+    else
+        buf_put(taken, r, sizeof(*r));
+    return r->end - r->first;
+}
+
+int64_t share_acquire(struct share_state *s, const struct share_actor *a, int64_t first, int64_t end,
+                      int64_t most, struct buf *taken)
+{
+    int64_t got = 0, room;
+
+    if (first > s->end)
+        return 0;
+    for (uint32_t i = split(s, first); i < s->count && s->runs[i].first < end && got < most; i++) {
+        if (s->runs[i].state != SHARE_AVAILABLE)
+            continue;
+        (void)split(s, MIN_OF(MIN_OF(end, s->runs[i].end), s->runs[i].first + (most - got)));
+        got += hold(s, &s->runs[i], a, taken);
+    }
+    if (got == most || end <= s->end || (room = a->max_open - share_open_count(s)) <= 0)
+        return got;
+    extend(s, MIN_OF(end, s->end + MIN_OF(most - got, room + SHARE_BATCH_SLACK)));
+    got += hold(s, &s->runs[s->count - 1], a, taken);
+    if (s->count > 1 && are_alike(&s->runs[s->count - 2], &s->runs[s->count - 1]))
+        s->runs[--s->count - 1].end = s->end;
+    return got;
+}
+
+/* ---- acknowledgements ---- */
+
+static int judge(struct share_state *s, const struct share_actor *a, int64_t first, int64_t end,
+                 uint8_t verdict)
+{
+    uint32_t i = split(s, first);
+
+    for (uint32_t n = split(s, end); i < n; i++) {
+        struct share_run *r = &s->runs[i];
+
+        if (r->state != SHARE_HELD || r->member != a->member)
+            return ERR_MISMATCH;
+        if (verdict == SHARE_RELEASE)
+            release(s, r, a);
+        else if (verdict == SHARE_RENEW)
+            r->deadline_ms = a->now_ms + (uint64_t)a->lock_ms;
+        else
+            set_state(s, r, SHARE_DONE);
+        s->changed = true;
+    }
+    return 0;
+}
+
+int share_acknowledge(struct share_state *s, const struct share_actor *a, const struct share_ack *ack)
+{
+    const uint8_t *verdicts = ack->verdicts.data;
+    int64_t at = MAX_OF(ack->first, s->start);
+    int err = ack->last >= s->end ? ERR_OFFSET_RANGE : 0;
+
+    while (err == 0 && at <= ack->last) {
+        uint8_t verdict = verdicts[ack->verdicts.len == 1 ? 0 : at - ack->first];
+        int64_t end = ack->verdicts.len == 1 ? ack->last + 1 : at + 1;
+
+        while (end <= ack->last && verdicts[end - ack->first] == verdict)
+            end++;
+        err = judge(s, a, at, end, verdict);
+        at = end;
+    }
+    return err;
+}

@@ -1,0 +1,259 @@
+#!/usr/bin/env python3
+"""Kafka's share groups: members, locks, acknowledgements, administration, kill -9 and failover."""
+
+import select
+import signal
+import time
+
+from access_wire import Client, i64
+from cluster_kafka_test import KafkaCluster
+from compaction_test import EAGER, QUICK, create, keyed, read
+from kafka_flexible import describe_group, describe_partitions, heartbeat, list_groups
+from kafka_group_test import SMALL, commit
+from node import Node, eventually, run_tests
+from share_wire import ACCEPT, GAP, REJECT, RELEASE, RENEW, Session
+from share_wire import alter, beat, configure, delete, describe, forget, offsets, topic_id
+from txn_wire import Brokers, Producer
+from wire import batch
+
+UNKNOWN, NOT_LEADER, UNKNOWN_MEMBER, INVALID, NON_EMPTY, NOT_FOUND, FENCED = 3, 6, 25, 42, 68, 69, 110
+NOT_HELD, NO_SESSION, BAD_EPOCH = 121, 122, 123
+LONG = 600000  # a fetch that waits so long is woken, or the test fails
+
+
+def fill(k, *sizes, topic="t", index=0, **how):
+    for n in sizes:
+        assert k.produce(topic, index, batch([b"%d" % i for i in range(n)], **how))[0] == 0
+
+
+def sessions(node, *names, group="g", topic="t", **settings):
+    k = Client(node)
+    assert configure(k, group, **{"auto_offset_reset": "earliest", **settings}) == 0
+    assert beat(k, group, "a", names=[topic])[0] == 0
+    return [Session(Client(node), name, topic_id(k, topic), group=group) for name in names]
+
+
+def members_share_partitions_and_keep_their_type():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 2)
+        assert beat(k, "g", "a", names=["t"]) == (0, 1, {0, 1})
+        assert [beat(k, "g", m, names=["t"])[:2] for m in "bcd"] == [(0, 2), (0, 3), (0, 4)]
+        node.kill()
+        k = Client(node.start())
+        told = [beat(k, "g", m, epoch)[2] for epoch, m in enumerate("abcd", 1)]
+        assert told[3] is None and beat(k, "g", "a", 1)[1:] == (4, told[0]), "an answer that was lost is given again"
+        code, state, members = describe(k, "g")
+        assert (code, state, sorted(i for m in members.values() for _, i in m)) == (0, "Stable", [0, 0, 1, 1])
+        assert [beat(k, "g", *who)[0] for who in [("a", 9), ("x", 4), ("a", -2), ("x", 0), ("", 0, ["t"])]] == [
+            FENCED, UNKNOWN_MEMBER, INVALID, INVALID, INVALID,
+        ]  # fmt: skip
+        assert beat(k, "x" * 1025, "a", names=["t"])[0] == INVALID
+        assert (heartbeat(k, "new", "a", names=["t"])[0], commit(k, "old")) == (0, 0)
+        assert list_groups(k, types=["Share"]) == {"g": ("Stable", "share")}
+        for other in "new", "old":
+            assert (beat(k, other, "a", names=["t"])[0], describe(k, other)[0]) == (NOT_FOUND, NOT_FOUND)
+            assert (alter(k, other, "t", {0: 0}), forget(k, other, "t")) == (NOT_FOUND, NOT_FOUND)
+        assert k.code(13, 0, "", "g", "a") == UNKNOWN_MEMBER
+        assert configure(k, "g", session_timeout_ms=300) == 0
+        assert [beat(k, "g", m, -1)[0] for m in "abc"] + [beat(k, "g", "d", 4)[::2]] == [0, 0, 0, (0, {0, 1})]
+        eventually(lambda: describe(k, "g") == (0, "Empty", {}))
+        assert {heartbeat(k, "g", "a", names=["t"])[0], describe_group(k, "g")[0], commit(k, "g")} == {NOT_FOUND}
+        assert k.code(11, 1, "", "g", 30000, 500, "", "consumer", [("range", 0)]) == 23
+        assert (delete(k, "g"), commit(k, "g")) == (0, 0)
+
+
+def records_are_held_by_one_member_until_it_says_what_became_of_them():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        fill(k, 4, 4, 4)
+        a, b, c = sessions(node, "a", "b", "c", delivery_count_limit=3)
+        c.version = 1
+        assert (a.fetch(most=1), a.values) == ([(0, 3, 1)], {0: b"0", 1: b"1", 2: b"2", 3: b"3"})
+        assert (b.fetch(most=3, exact=True), c.fetch(max_bytes=1)) == ([(4, 6, 1)], [(7, 7, 1)])
+        assert a.ack((0, 0, ACCEPT), (4, 4, ACCEPT)) == a.ack((8, 8, ACCEPT)) == NOT_HELD
+        assert offsets(k, "g") == {("t", 0): (0, 12)}, "nothing of a refused acknowledgement counts"
+        assert a.ack((0, 3, ACCEPT, RELEASE, REJECT, RELEASE)) == 0
+        assert (a.ack((2, 2, ACCEPT)), offsets(k, "g")) == (NOT_HELD, {("t", 0): (1, 10)})
+        assert (b.fetch((4, 6, ACCEPT)), b.ack_code) == ([(1, 1, 2), (3, 3, 2), (8, 11, 1)], 0)
+        a.ask_for(wait=LONG)
+        assert b.ack((1, 1, RELEASE), (3, 3, GAP)) == 0
+        assert a.acquired() == [(1, 1, 3)]
+        assert a.fetch((1, 1, RELEASE)) == [], "that was its last delivery"
+        a.ask_for(wait=LONG)
+        assert c.ack(epoch=-1) == 0
+        assert (a.acquired(), c.ack()) == ([(7, 7, 2)], NO_SESSION)
+        a.ask_for(wait=LONG)
+        b.k.close()
+        assert a.acquired() == [(8, 11, 2)]
+        a.ask_for((7, 11, ACCEPT), wait=LONG)
+        fill(k, 2)
+        assert a.acquired() == [(12, 13, 1)]
+        node.kill()
+        k = Client(node.start())
+        (a,) = sessions(node, "a")
+        assert (a.ack(), a.ack(epoch=1)) == (BAD_EPOCH, NO_SESSION)
+        assert (a.fetch(), offsets(k, "g")) == ([(12, 13, 2)], {("t", 0): (12, 2)})
+        for count in 3, 4:  # a restart uses up no record's last delivery
+            node.restart()
+            (a,) = sessions(node, "a")
+            assert a.fetch() == [(12, 13, count)]
+
+
+def bad_requests_are_refused():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        fill(k, 5)
+        (a,) = sessions(node, "a")
+        assert (a.fetch((0, 0, ACCEPT)), a.code, a.fetch()) == ([], INVALID, [(0, 4, 1)])
+        assert (a.fetch(epoch=7), a.code, a.ack(epoch=-2)) == ([], BAD_EPOCH, BAD_EPOCH)
+        for acks in [(1, 0, 1)], [(0, 0)], [(0, 2, 1, 1)], [(0, 0, 5)], [(-1, 0, 1)], [(2, 3, 1), (0, 1, 1)]:
+            assert a.ack(*acks) == INVALID, acks
+        assert a.ack((0, 2**63 - 1, ACCEPT)) == NOT_HELD
+        assert (a.fetch((0, 0, RENEW)), a.code) == ([], INVALID)
+        fill(k, 1)
+        assert (a.fetch((0, 4, ACCEPT), forgets=True, wait=LONG), a.ack_code, a.fetch()) == ([], 0, [(5, 5, 1)])
+        for code, how in (
+            (100, ("a", bytes(16))), (UNKNOWN, ("a", a.topic, 1)), (UNKNOWN, ("a", a.topic, -1)),
+            (-1, ("a", a.topic, 0, "none")), (24, ("a", a.topic, 0, None)), (INVALID, (None, a.topic)),
+        ):  # fmt: skip
+            s = Session(k, *how)
+            assert (s.fetch(), s.code) == ([], code), how
+        for bad in "none", "by_duration:", "by_duration:PT", "by_duration:P1H", "by_duration:-P1D", "by_duration:PT1S1H":
+            assert configure(k, "g", auto_offset_reset=bad) == 40, bad
+        assert configure(k, "g", isolation_level="x") == configure(k, "g", record_lock_duration_ms=999) == 40
+
+
+def locks_end_unless_they_are_renewed_and_are_bounded():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        fill(k, 60, 60, 3000)
+        a, b = sessions(node, "a", "b", partition_max_record_locks=100, record_lock_duration_ms=60000)
+        assert (a.fetch(), b.fetch()) == ([(0, 119, 1)], [])
+        assert configure(k, "g", record_lock_duration_ms=1000) == a.ack((5, 6, RENEW)) == 0
+        assert b.fetch(wait=LONG) == [(5, 6, 2)], "the renewal has set the shorter time"
+        assert (a.ack((5, 5, ACCEPT)), configure(k, "g", record_lock_duration_ms=60000)) == (NOT_HELD, 0)
+        b.ask_for((5, 6, ACCEPT), wait=LONG)
+        eventually(lambda: offsets(k, "g") == {("t", 0): (0, 3118)})
+        assert (a.ack((7, 119, ACCEPT)), b.acquired()) == (0, [(120, 120 + 95 + 2000 - 1, 1)])
+
+
+def a_group_begins_where_it_is_told_and_passes_over_what_is_no_record():
+    with Node(*SMALL, QUICK).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        fill(k, 3, timestamp=int(time.time() * 1000) - 7200000)
+        fill(k, 2)
+        (late,) = sessions(node, "a", group="late", auto_offset_reset="latest")
+        (hour,) = sessions(node, "a", group="hour", auto_offset_reset="by_duration:P0DT59M60.5S")
+        (clean,) = sessions(node, "a", group="clean", auto_offset_reset="latest", isolation_level="read_committed")
+        assert (late.fetch(), hour.fetch(), clean.fetch()) == ([], [(3, 4, 1)], [])
+        producer = Producer(Brokers([node.ports["kafka"]]), "tx")
+        producer.init()
+        for value in "aborted", "committed", "open":
+            assert producer.send("t", 0, value) == 0
+            assert value == "open" or producer.end(value == "committed") == 0
+        assert late.fetch() == [(5, 5, 1), (7, 7, 1), (9, 9, 1)]
+        assert (clean.fetch(), clean.values) == ([(7, 7, 1)], {7: b"committed"})
+        assert (clean.ack((7, 7, ACCEPT)), offsets(k, "clean")) == (0, {("t", 0): (9, 1)})
+        clean.ask_for(wait=LONG)
+        assert (producer.end(True), clean.acquired()) == (0, [(9, 9, 1)])
+        assert late.ack((5, 5, RELEASE), (7, 7, RELEASE)) == k.code(21, 0, "iisiiq", [("t", [(0, i64(7))])], 5000) == 0
+        assert (offsets(k, "late"), late.fetch()) == ({("t", 0): (7, 3)}, [(7, 7, 2)])
+        create(k, "c", EAGER)
+        for pairs in [(b"a", b"0")], [(b"b", b"1"), (b"a", b"2"), (b"c", b"3")], [(b"a", b"4")]:
+            assert k.produce("c", 0, keyed(pairs))[0] == 0
+        eventually(lambda: len(read(k, "c")) == 3)
+        (a,) = sessions(node, "a", topic="c")
+        assert (a.fetch(), a.values) == ([(1, 4, 1)], {1: b"1", 3: b"3", 4: b"4"})
+        assert (a.ack((1, 4, ACCEPT, GAP, ACCEPT, ACCEPT)), offsets(k, "g")) == (0, {("c", 0): (5, 0)})
+
+
+def administrators_move_and_delete_empty_groups():
+    with Node(*SMALL, "--kafka.offsets_retention=1s").start() as node:
+        k = Client(node)
+        k.create_topic("t", 3)
+        k.create_topic("u", 1)
+        assert alter(k, "doomed", "u", {0: 0}) == alter(k, "kept", "t", {0: 0}) == k.code(20, 1, "iis", ["u"], 5000) == 0
+        fill(k, 9)
+        (a,) = sessions(node, "a")
+        assert (a.fetch(), a.ack((0, 8, ACCEPT))) == ([(0, 8, 1)], 0)
+        assert {alter(k, "g", "t", {0: 0}), forget(k, "g", "t"), delete(k, "g")} == {NON_EMPTY}
+        assert beat(k, "g", "a", -1)[0] == alter(k, "g", "t", {0: 4, 1: 0}) == 0
+        assert (alter(k, "g", "t", {3: 0}), alter(k, "g", "t", {0: -1})) == (UNKNOWN, INVALID)
+        assert offsets(k, "g") == {("t", 0): (4, 5), ("t", 1): (0, 0), ("t", 2): (-1, -1)}
+        assert offsets(k, "g", [("t", [0]), ("x", [0])]) == {("t", 0): (4, 5), ("x", 0): (-1, -1)}
+        for step, first in (lambda: 0, 4), (lambda: forget(k, "g", "t"), 0), (lambda: delete(k, "g"), 0):
+            assert step() == 0
+            (a,) = sessions(node, "a")
+            assert (a.fetch(), a.ack((first, 8, ACCEPT)), beat(k, "g", "a", -1)[0]) == ([(first, 8, 1)], 0, 0)
+        assert (forget(k, "g", "t"), forget(k, "g", "t"), offsets(k, "g")) == (0, UNKNOWN, {})
+        eventually(lambda: list(list_groups(k)) == ["kept"], 20, 0.2)
+
+
+def what_was_acknowledged_stays_so_through_failover_and_handover():
+    with KafkaCluster() as c:
+        k = Client(c.members[0])
+        k.create_topic("t", 6)
+        topic, coordinator = topic_id(k, "t"), c.member(c.coordinator("g"))
+
+        def leaders():
+            return [p[1] for p in describe_partitions(Client(coordinator), ["t"])[0][0][2]]
+
+        def resume():
+            """(session, what it got first) at whoever leads now."""
+            for m in c.members:
+                if m.alive() and (got := (s := Session(Client(m), "a", topic, index)).fetch()):
+                    found[:] = m, s, got
+                    return True
+            return False
+
+        eventually(lambda: len(set(leaders()) - {-1}) > 1)
+        index = next(i for i, n in enumerate(leaders()) if n > 0 and c.member(n) is not coordinator)
+        former, k, found = c.member(leaders()[index]), Client(coordinator), []
+        eventually(lambda: Client(former).produce("t", index, batch([b"x"] * 10))[0] == 0)
+        eventually(lambda: alter(k, "g", "t", {index: 1}) == 0)
+        wrong = Session(Client(coordinator), "a", topic, index)
+        assert (wrong.fetch(), wrong.code, c.member(wrong.leader)) == ([], NOT_LEADER, former)
+        eventually(resume)
+        _, a, got = found
+        assert got == [(1, 9, 1)]
+        others = [m for m in c.members if m is not former]
+        for m in others:
+            m.signal(signal.SIGSTOP)
+        a.send_acks((1, 2, ACCEPT), (5, 6, REJECT, ACCEPT))
+        early = select.select([a.k.sock], [], [], 0.1)[0]
+        for m in others:
+            m.signal(signal.SIGCONT)
+        assert not early, "it was answered before another node had it"
+        assert a.acknowledged() == 0
+        former.kill()
+        eventually(resume, 20, 0.1)
+        second, a, got = found
+        assert (got, a.ack((3, 3, ACCEPT), (8, 8, ACCEPT))) == ([(3, 4, 2), (7, 9, 2)], 0)
+        former.begin()
+        former.ready()
+        c.learn()
+        eventually(lambda: len(describe_partitions(Client(second), ["t"])[0][0][2][index][3]) == 3, 20, 0.1)
+        second.stop()
+        eventually(resume, 20, 0.1)
+        assert found[2] == [(4, 4, 3), (7, 7, 3), (9, 9, 3)]
+        k = Client(c.member(c.coordinator("g")))
+        eventually(lambda: offsets(k, "g", [("t", [index])]) == {("t", index): (4, 3)})
+        eventually(lambda: delete(k, "g") == 0)
+        assert offsets(k, "g", [("t", [index])]) == {("t", index): (-1, -1)}
+
+
+if __name__ == "__main__":
+    run_tests([
+        members_share_partitions_and_keep_their_type,
+        records_are_held_by_one_member_until_it_says_what_became_of_them,
+        bad_requests_are_refused,
+        locks_end_unless_they_are_renewed_and_are_bounded,
+        a_group_begins_where_it_is_told_and_passes_over_what_is_no_record,
+        administrators_move_and_delete_empty_groups,
+        what_was_acknowledged_stays_so_through_failover_and_handover,
+    ])  # fmt: skip
