@@ -76,7 +76,7 @@ static const struct {
                    "read_committed or read_uncommitted"},
     [LOCK] = {"share.record.lock.duration.ms", 1000, 3600000, "30000", NULL, NULL},
     [DELIVERIES] = {"share.delivery.count.limit", 2, 100, "5", NULL, NULL},
-    [LOCKS] = {"share.partition.max.record.locks", 100, 10000, "2000", NULL, NULL},
+    [LOCKS] = {"share.partition.max.record.locks", 100, 4000, "2000", NULL, NULL},
 };
 
 static char *setting_of(struct slice group)

@@ -14,7 +14,8 @@
 
 enum {
     ERRANDS_MAX = 20000, /* of a request */
-    BUSY_MS = 30000,     /* nobody joins for so long, unless all errands are known to be over */
+    REQUEST_BYTES_MAX = 1 << 20,
+    BUSY_MS = 30000, /* nobody joins for so long, unless all errands are known to be over */
 };
 
 /* ---- notes and results ---- */
@@ -209,7 +210,9 @@ static bool ask_of_group(struct kafka_session *s, struct kin *in)
     if (!enter(s, MAY_DESCRIBE, x.order.id, &e))
         return false;
     x.order.nth = note(s, e.code);
-    if (e.code == 0 && all)
+    if (e.code == 0 && all && !has_room(s, 1))
+        amend(s, x.order.nth, KAFKA_ERR_INVALID_REQUEST);
+    else if (e.code == 0 && all)
         share_topic_each(&e.g.kv, x.order.id, ask_of_topic, &x);
     if (e.code == 0 && (e.code = leave(s, &e)) != 0)
         amend(s, x.order.nth, e.code);
@@ -300,7 +303,7 @@ int kafka_handle_describe_share_group_offsets(struct kafka_session *s, struct ka
 
     if (s->asked == NULL) {
         kin_init(&in, rq->api->request, rq->version, rq->body);
-        if (kin_array(&in, "Groups") > KAFKA_ADMIN_ITEMS_MAX)
+        if (kin_array(&in, "Groups") > KAFKA_ADMIN_ITEMS_MAX || rq->body.len > REQUEST_BYTES_MAX)
             return ERR_TOO_LARGE;
         while (kin_item(&in))
             if (!ask_of_group(s, &in)) {
@@ -367,6 +370,8 @@ int kafka_handle_alter_share_group_offsets(struct kafka_session *s, struct kafka
     struct slice id = group_of(rq, &in);
     bool first = true;
 
+    if (rq->body.len > REQUEST_BYTES_MAX)
+        return ERR_TOO_LARGE;
     if (s->asked == NULL && ask_to_set(s, rq) != 0)
         return KAFKA_RETRY;
     if (noted(s, 0) == 0) {

@@ -412,14 +412,15 @@ static struct kafka_open *streams_to_open(struct kafka_session *s, const struct 
     return open;
 }
 
-/* A member that opens its session again keeps its locks; they end by their time at the latest. */
+/* A member that opens its session again keeps its locks. */
 static void open_session(struct kafka_session *s, const struct request *q)
 {
     struct share_session *ss = s->share != NULL ? s->share : (s->share = share_session_new(s));
 
     if (!is_its_session(ss, q))
         share_session_close(ss);
-    ss->count = 0;
+    for (uint32_t i = 0; i < ss->count; i++)
+        ss->parts[i].wanted = false;
     ss->epoch = 0;
     ss->actor.member = q->member;
     buf_clear(&ss->group);

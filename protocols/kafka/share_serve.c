@@ -9,8 +9,9 @@
 enum {
     READ_BYTES_MIN = 32 << 10,
     READ_BYTES_MAX = 2 << 20,
-    ROUNDS_MAX = 4,     /* reads of a part that bring nothing, before others have their turn */
-    BUSY_MAX_MS = 5000, /* a request waits so long for a partition that is held or handed over */
+    ROUNDS_MAX = 4,          /* reads of a part that bring nothing, before others have their turn */
+    BUSY_MAX_MS = 5000,      /* a request waits so long for a partition that is held or handed over */
+    BUSY_WITH_LOCKS_MS = 20, /* the same, when the time of its locks is running */
 };
 
 enum progress { NEXT_PART, SAME_PART, PAUSED };
@@ -87,7 +88,7 @@ static int16_t code_of(int err)
         return 0;
     if (err == ERR_NOT_LEADER || err == ERR_NO_LEASE || err == ERR_BUSY || err == ERR_AGAIN)
         return KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
-    return KAFKA_ERR_KAFKA_STORAGE_ERROR;
+    return err == ERR_NO_REPLICAS ? KAFKA_ERR_OFFSET_NOT_AVAILABLE : KAFKA_ERR_KAFKA_STORAGE_ERROR;
 }
 
 static enum progress put_off(struct share_session *ss, int err, int16_t *code)
@@ -97,6 +98,8 @@ static enum progress put_off(struct share_session *ss, int err, int16_t *code)
     if (err == ERR_BUSY || err == ERR_AGAIN) {
         if (ss->busy_since_ms == 0)
             ss->busy_since_ms = now_ms;
+        if (ss->got && now_ms - ss->busy_since_ms >= BUSY_WITH_LOCKS_MS)
+            return NEXT_PART;
         if (now_ms - ss->busy_since_ms < BUSY_MAX_MS) {
             io_timer_start(ss->worker, &ss->timer, 1, 0);
             return PAUSED;
@@ -117,6 +120,10 @@ static enum progress acknowledge(struct share_session *ss, struct share_part *p)
     if (p->w.ack_count == 0 || p->w.ack_code != 0)
         return NEXT_PART;
     err = visit_begin(&v, ss, p->w.stream, p->w.topic_id, p->index);
+    if (err == ERR_NO_REPLICAS) {
+        p->w.ack_code = KAFKA_ERR_NOT_ENOUGH_REPLICAS;
+        return NEXT_PART;
+    }
     if (err != 0)
         return put_off(ss, err, &p->w.ack_code);
     err = v.found ? 0 : ERR_MISMATCH;
@@ -266,17 +273,22 @@ static enum progress look(struct share_session *ss, struct share_part *p)
     return ss->records_left > 0 && ss->bytes_left > 0 ? read_batches(ss, p, from) : NEXT_PART;
 }
 
-static bool has_nothing_to_deliver(const struct batch_header *h, const struct buf *aborted)
+/* Batches are asked about in order; *next is the first transaction that had not ended at the last. */
+static bool has_nothing_to_deliver(const struct batch_header *h, const struct buf *aborted, size_t *next)
 {
     const struct stream_txn *txns = (const struct stream_txn *)(void *)aborted->data;
+    size_t count = aborted->len / sizeof(*txns);
 
     if (h->record_count == 0 || (h->attributes & BATCH_ATTR_CONTROL) != 0)
         return true;
-    for (size_t i = 0; (h->attributes & BATCH_ATTR_TRANSACTIONAL) != 0 && i < aborted->len / sizeof(*txns);
-         i++)
-        if (txns[i].producer_id == h->producer_id && txns[i].first <= h->base_offset &&
-            h->base_offset < txns[i].marker)
+    while (*next < count && txns[*next].marker < h->base_offset)
+        ++*next;
+    for (size_t i = *next; (h->attributes & BATCH_ATTR_TRANSACTIONAL) != 0 && i < count; i++) {
+        if (txns[i].producer_id == h->producer_id && txns[i].first <= h->base_offset)
             return true;
+        if (txns[i].stable > h->base_offset)
+            break;
+    }
     return false;
 }
 
@@ -285,7 +297,7 @@ static ssize_t take_batches(struct share_session *ss, struct share_part *p, stru
 {
     const struct share_read *r = &ss->read;
     int64_t offset = r->from;
-    size_t at = 0;
+    size_t at = 0, next_txn = 0;
 
     while (at < r->bytes.len && ss->records_left > 0) {
         struct batch_header h;
@@ -294,9 +306,9 @@ static ssize_t take_batches(struct share_session *ss, struct share_part *p, stru
         if (batch_header_read(r->bytes.data + at, r->bytes.len - at, &h) != 0 || h.length > r->bytes.len - at)
             return ERR_CORRUPT;
         end = h.base_offset + h.last_offset_delta + 1;
-        if (h.base_offset > offset) /* offsets follow each other, also in a compacted log */
-            return ERR_CORRUPT;
-        if (has_nothing_to_deliver(&h, &r->aborted))
+        share_skip(state, offset, h.base_offset); /* a hole */
+        offset = MAX_OF(offset, h.base_offset);
+        if (has_nothing_to_deliver(&h, &r->aborted, &next_txn))
             share_skip(state, offset, end);
         else
             got = share_acquire(state, &ss->actor, offset, end, ss->exact ? ss->records_left : INT32_MAX,
@@ -453,7 +465,7 @@ static enum progress enrol(struct share_session *ss)
 
 /* ---- the request as a whole ---- */
 
-/* The coordinator's refusals wait like an empty answer, or clients would ask without a pause. */
+/* What no other node would serve either waits like an empty answer, or clients would not pause. */
 static bool is_urgent(int16_t code)
 {
     return code != 0 && code != KAFKA_ERR_OFFSET_NOT_AVAILABLE && code != KAFKA_ERR_UNKNOWN_SERVER_ERROR;
@@ -477,6 +489,7 @@ static bool waits_for_news(struct share_session *ss)
     }
     if (!any)
         return false;
+    buf_fini(&ss->read.bytes);
     ss->waits = true;
     ss->visited = 0;
     io_timer_start(ss->worker, &ss->timer, at > now_ms ? at - now_ms + 1 : 0, 0);

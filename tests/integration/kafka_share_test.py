@@ -8,7 +8,7 @@ import time
 from access_wire import Client, i64
 from cluster_kafka_test import KafkaCluster
 from compaction_test import EAGER, QUICK, create, keyed, read
-from kafka_flexible import describe_group, describe_partitions, heartbeat, list_groups
+from kafka_flexible import describe_group, describe_partitions, heartbeat, list_groups, pack
 from kafka_group_test import SMALL, commit
 from node import Node, eventually, run_tests
 from share_wire import ACCEPT, GAP, REJECT, RELEASE, RENEW, Session
@@ -121,6 +121,8 @@ def bad_requests_are_refused():
         ):  # fmt: skip
             s = Session(k, *how)
             assert (s.fetch(), s.code) == ([], code), how
+        a.k.request(78, 2, b"\0" + pack(("g", "a", 0, 0, 0, 1, 1, 1, b"\0\0", [(a.topic, [(0, [])] * 10001)], [])))
+        assert (a.acquired(), a.code) == ([], INVALID)
         for bad in "none", "by_duration:", "by_duration:PT", "by_duration:P1H", "by_duration:-P1D", "by_duration:PT1S1H":
             assert configure(k, "g", auto_offset_reset=bad) == 40, bad
         assert configure(k, "g", isolation_level="x") == configure(k, "g", record_lock_duration_ms=999) == 40
@@ -170,6 +172,10 @@ def a_group_begins_where_it_is_told_and_passes_over_what_is_no_record():
         (a,) = sessions(node, "a", topic="c")
         assert (a.fetch(), a.values) == ([(1, 4, 1)], {1: b"1", 3: b"3", 4: b"4"})
         assert (a.ack((1, 4, ACCEPT, GAP, ACCEPT, ACCEPT)), offsets(k, "g")) == (0, {("c", 0): (5, 0)})
+        create(k, "big", {"max.message.bytes": "3000000"})
+        assert k.produce("big", 0, batch([bytes(2100000)]))[0] == 0
+        (a,) = sessions(node, "a", topic="big")
+        assert (a.fetch(max_bytes=100), a.values) == ([(0, 0, 1)], {0: bytes(2100000)})
 
 
 def administrators_move_and_delete_empty_groups():
@@ -215,6 +221,14 @@ def what_was_acknowledged_stays_so_through_failover_and_handover():
         index = next(i for i, n in enumerate(leaders()) if n > 0 and c.member(n) is not coordinator)
         former, k, found = c.member(leaders()[index]), Client(coordinator), []
         eventually(lambda: Client(former).produce("t", index, batch([b"x"] * 10))[0] == 0)
+        eventually(lambda: offsets(k, "g") == {})
+        former.signal(signal.SIGSTOP)
+        k.request(91, 0, b"\0" + pack(("g", [("t", [(index, i64(1))])])))
+        other = Client(coordinator)
+        eventually(lambda: describe(other, "g")[0] == 0)
+        assert beat(other, "g", "a", names=["t"])[0] == 14, "nobody joins while the offsets are being set"
+        former.signal(signal.SIGCONT)
+        k.response()
         eventually(lambda: alter(k, "g", "t", {index: 1}) == 0)
         wrong = Session(Client(coordinator), "a", topic, index)
         assert (wrong.fetch(), wrong.code, c.member(wrong.leader)) == ([], NOT_LEADER, former)
