@@ -370,7 +370,7 @@ static int16_t parse(struct kafka_session *s, const struct kafka_request *rq, st
 
 static bool is_its_session(const struct share_session *ss, const struct request *q)
 {
-    return ss != NULL && ss->epoch != 0 && ss->actor.member == q->member &&
+    return ss != NULL && ss->epoch != 0 && ss->actor.member == q->member + ss->salt &&
            slice_eq(buf_slice(&ss->group), q->group);
 }
 
@@ -422,7 +422,7 @@ static void open_session(struct kafka_session *s, const struct request *q)
     for (uint32_t i = 0; i < ss->count; i++)
         ss->parts[i].wanted = false;
     ss->epoch = 0;
-    ss->actor.member = q->member;
+    ss->actor.member = q->member + ss->salt;
     buf_clear(&ss->group);
     buf_put_slice(&ss->group, q->group);
 }

@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/rand.h"
 #include "log/clean.h"
 #include "protocols/kafka/access.h"
 
@@ -597,6 +598,7 @@ struct share_session *share_session_new(struct kafka_session *s)
 
     ss->owner = s;
     ss->worker = s->conn->worker;
+    rand_secure(&ss->salt, sizeof(ss->salt));
     ss->read_bytes = READ_BYTES_MIN;
     ss->read.job = (struct bg_job){.reply_to = ss->worker, .run = read_run, .done = read_done};
     ss->mail.deliver = news_came;

@@ -95,10 +95,14 @@ def records_are_held_by_one_member_until_it_says_what_became_of_them():
         (a,) = sessions(node, "a")
         assert (a.ack(), a.ack(epoch=1)) == (BAD_EPOCH, NO_SESSION)
         assert (a.fetch(), offsets(k, "g")) == ([(12, 13, 2)], {("t", 0): (12, 2)})
-        for count in 3, 4:  # a restart uses up no record's last delivery
-            node.restart()
-            (a,) = sessions(node, "a")
+        for count, end in (3, node.kill), (4, node.kill), (5, node.stop):  # none uses up a last delivery
+            end()
+            (a,) = sessions(node.start(), "a")
             assert a.fetch() == [(12, 13, count)]
+        fill(Client(node), 1)
+        (again,) = sessions(node, "a")
+        assert (again.fetch(), a.ack(epoch=-1)) == ([(14, 14, 1)], 0)
+        assert again.ack((14, 14, ACCEPT)) == 0, "the end of its earlier session has not released it"
 
 
 def bad_requests_are_refused():
