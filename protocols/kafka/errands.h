@@ -15,15 +15,15 @@
 
 /* They go over the bus by these numbers, but for the two of "this node". */
 enum errand_kind {
-    ERRAND_VERIFY,      /* the coordinator: has the open transaction this target? Gives a voucher. */
+    ERRAND_VERIFY,      /* the coordinator: has the transaction this target? Gives a voucher. */
     ERRAND_ADD,         /* the same, after adding it (KIP-890, part 2) */
     ERRAND_MARK,        /* the target's leader: the marker */
-    ERRAND_DECIDED,     /* this node, as coordinator at the marker's epoch: the decision is committed */
+    ERRAND_DECIDED,     /* this node, coordinator at the marker's epoch: its decision is committed */
     ERRAND_COMPLETE,    /* the same: all markers are */
     ERRAND_SHARE_ENROL, /* the group's coordinator: the target's topic is about to have state */
     ERRAND_SHARE_READ,  /* the target's leader: start offset and lag */
     ERRAND_SHARE_SET,   /* the same: it begins anew at the offset */
-    ERRAND_SHARE_ERASE, /* the leader of our partition `target.index`: all of the topic; id 0: of all */
+    ERRAND_SHARE_ERASE, /* the leader of our partition `target.index`: the topic; id 0: all */
 };
 
 struct errand_order {

@@ -61,7 +61,7 @@ static bool parse_isolation(struct slice text, int64_t *ret)
 
 static const struct {
     const char *name;
-    int32_t least, most;                            /* of a number; times as of the node's options */
+    int32_t least, most;                            /* of a number */
     const char *otherwise;                          /* NULL: the node's option */
     bool (*parse)(struct slice text, int64_t *ret); /* NULL: a number */
     const char *words;

@@ -519,7 +519,7 @@ static int16_t erase_group(struct kafka_session *s, struct entry *e, struct erra
     x.has_state = mem_calloc(s->front->partition_count, sizeof(bool));
     share_topic_each(&e->g.kv, order.id, mark_owners, &x);
     if (!has_room(s, x.count))
-        code = KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS; /* clients ask again for those that are left */
+        code = KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS; /* clients ask again for the rest */
     for (uint32_t i = 0; code == 0 && i < s->front->partition_count; i++)
         if (x.has_state[i])
             ask(s, order, NULL, i);

@@ -11,7 +11,7 @@ enum {
     READ_BYTES_MIN = 32 << 10,
     READ_BYTES_MAX = 2 << 20,
     ROUNDS_MAX = 4,          /* reads of a part that bring nothing, before others have their turn */
-    BUSY_MAX_MS = 5000,      /* a request waits so long for a partition that is held or handed over */
+    BUSY_MAX_MS = 5000,      /* a request waits so long for a partition that is busy */
     BUSY_WITH_LOCKS_MS = 20, /* the same, when the time of its locks is running */
 };
 
@@ -274,7 +274,7 @@ static enum progress look(struct share_session *ss, struct share_part *p)
     return ss->records_left > 0 && ss->bytes_left > 0 ? read_batches(ss, p, from) : NEXT_PART;
 }
 
-/* Batches are asked about in order; *next is the first transaction that had not ended at the last. */
+/* Batches are asked about in order; *next is the first transaction that may reach so far. */
 static bool has_nothing_to_deliver(const struct batch_header *h, const struct buf *aborted, size_t *next)
 {
     const struct stream_txn *txns = (const struct stream_txn *)(void *)aborted->data;

@@ -50,7 +50,8 @@ struct share_read { /* of the part in hand */
 struct share_session {
     struct kafka_session *owner; /* NULL: gone; freed when no mail or job is under way */
     struct buf group;
-    uint64_t salt; /* in actor.member: a connection that ends late must not release the next one's locks */
+    /* In actor.member: a connection that ends late must not release the next one's locks. */
+    uint64_t salt;
     struct share_actor actor;
     int32_t epoch;            /* that the next request must have; 0: no session is open */
     struct share_part *parts; /* owned; by topic and index; they do not move during a request */

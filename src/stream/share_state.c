@@ -29,7 +29,7 @@ static void insert(struct share_state *s, uint32_t at, struct share_run run)
     s->count++;
 }
 
-/* Makes a run begin at the offset, and returns its place; the count for one at or behind the end. */
+/* Makes a run begin at the offset, and returns its place; from the end on, the count. */
 static uint32_t split(struct share_state *s, int64_t offset)
 {
     uint32_t low = 0, high = s->count;
@@ -140,7 +140,7 @@ void share_follow_log(struct share_state *s, int64_t log_start, int64_t log_end)
     share_tidy(s);
 }
 
-int64_t share_open_count(const struct share_state *s)
+static int64_t open_count(const struct share_state *s)
 {
     int64_t n = 0;
 
@@ -154,7 +154,7 @@ int64_t share_next(const struct share_state *s, const struct share_actor *a)
     for (uint32_t i = 0; i < s->count; i++)
         if (s->runs[i].state == SHARE_AVAILABLE)
             return s->runs[i].first;
-    return share_open_count(s) < a->max_open ? s->end : -1;
+    return open_count(s) < a->max_open ? s->end : -1;
 }
 
 uint64_t share_next_deadline(const struct share_state *s)
@@ -169,7 +169,7 @@ uint64_t share_next_deadline(const struct share_state *s)
 
 int64_t share_lag(const struct share_state *s, int64_t high_watermark)
 {
-    return share_open_count(s) + MAX_OF(high_watermark - s->end, (int64_t)0);
+    return open_count(s) + MAX_OF(high_watermark - s->end, (int64_t)0);
 }
 
 /* ---- deliveries ---- */
@@ -222,7 +222,7 @@ int64_t share_acquire(struct share_state *s, const struct share_actor *a, int64_
         (void)split(s, MIN_OF(MIN_OF(end, s->runs[i].end), s->runs[i].first + (most - got)));
         got += hold(s, &s->runs[i], a, taken);
     }
-    if (got == most || end <= s->end || (room = a->max_open - share_open_count(s)) <= 0)
+    if (got == most || end <= s->end || (room = a->max_open - open_count(s)) <= 0)
         return got;
     extend(s, MIN_OF(end, s->end + MIN_OF(most - got, room + SHARE_BATCH_SLACK)));
     got += hold(s, &s->runs[s->count - 1], a, taken);

@@ -7,13 +7,13 @@
  * delivery until that member acknowledges it or the lock's time is up. It is done when it was
  * accepted, rejected or delivered too often, and when it is nothing to deliver.
  *
- * The state lives in the internal database of the partition that owns the topic partition, so it has
- * the same leader and replicas as the records, and is replicated and snapshotted as keys are. It is
+ * The state lives in the internal database of the partition that owns the topic partition, so it
+ * has the records' leader and replicas, and is replicated and snapshotted as keys are. It is
  * read, changed and written whole under that partition's lock: nothing else is kept in memory, and
  * a change that is not saved never happened. A hash "share:<group>" has a field for each:
  *
- *   be64 topic id, be32 index, topic    version 1 | be64 reign | start | runs: length, state, count,
- *                                       and of one that is held be64 member, deadline (uvarints)
+ *   be64 topic id, be32 index, topic    version 1 | be64 reign | start | runs: length, state,
+ *                                       deliveries; if held, be64 member, deadline (uvarints)
  *
  * Locks hold for one reign: one leadership of one process, by whose monotonic clock they end. */
 #ifndef GM_STREAM_SHARE_STATE_H
@@ -65,7 +65,6 @@ void share_expire(struct share_state *s, const struct share_actor *a);
 void share_release_all(struct share_state *s, const struct share_actor *a);
 /* Forgets what the log no longer has, at either end. */
 void share_follow_log(struct share_state *s, int64_t log_start, int64_t log_end);
-int64_t share_open_count(const struct share_state *s);
 /* The first offset that may be delivered; -1 while too many records are held. */
 int64_t share_next(const struct share_state *s, const struct share_actor *a);
 uint64_t share_next_deadline(const struct share_state *s); /* UINT64_MAX: no lock */
@@ -96,7 +95,7 @@ void share_state_save(struct kv_ctx *c, const struct share_key *k, struct share_
 void share_state_erase(struct kv_ctx *c, struct slice group, uint64_t topic_id);
 
 /* A group's coordinator knows the topics of which there may be state, from before there is any
- * until it is erased: a hash "shared:<group>" with a field be64 topic id, be32 0, topic for each. */
+ * until it is erased: a hash "shared:<group>" with fields be64 topic id, be32 0, topic. */
 void share_topic_add(struct kv_ctx *c, struct slice group, uint64_t topic_id, struct slice topic);
 bool share_topic_is_known(struct kv_ctx *c, struct slice group, uint64_t topic_id, struct slice topic);
 void share_topic_remove(struct kv_ctx *c, struct slice group, uint64_t topic_id); /* 0: all */

@@ -11,8 +11,22 @@ from compaction_test import EAGER, QUICK, create, keyed, read
 from kafka_flexible import describe_group, describe_partitions, heartbeat, list_groups, pack
 from kafka_group_test import SMALL, commit
 from node import Node, eventually, run_tests
-from share_wire import ACCEPT, GAP, REJECT, RELEASE, RENEW, Session
-from share_wire import alter, beat, configure, delete, describe, forget, offsets, topic_id
+from share_wire import (
+    ACCEPT,
+    GAP,
+    REJECT,
+    RELEASE,
+    RENEW,
+    Session,
+    alter,
+    beat,
+    configure,
+    delete,
+    describe,
+    forget,
+    offsets,
+    topic_id,
+)
 from txn_wire import Brokers, Producer
 from wire import batch
 
@@ -127,7 +141,7 @@ def bad_requests_are_refused():
             assert (s.fetch(), s.code) == ([], code), how
         a.k.request(78, 2, b"\0" + pack(("g", "a", 0, 0, 0, 1, 1, 1, b"\0\0", [(a.topic, [(0, [])] * 10001)], [])))
         assert (a.acquired(), a.code) == ([], INVALID)
-        for bad in "none", "by_duration:", "by_duration:PT", "by_duration:P1H", "by_duration:-P1D", "by_duration:PT1S1H":
+        for bad in "none", *(f"by_duration:{d}" for d in ("", "PT", "P1H", "-P1D", "PT1S1H")):
             assert configure(k, "g", auto_offset_reset=bad) == 40, bad
         assert configure(k, "g", isolation_level="x") == configure(k, "g", record_lock_duration_ms=999) == 40
 
@@ -187,7 +201,8 @@ def administrators_move_and_delete_empty_groups():
         k = Client(node)
         k.create_topic("t", 3)
         k.create_topic("u", 1)
-        assert alter(k, "doomed", "u", {0: 0}) == alter(k, "kept", "t", {0: 0}) == k.code(20, 1, "iis", ["u"], 5000) == 0
+        assert alter(k, "doomed", "u", {0: 0}) == alter(k, "kept", "t", {0: 0}) == 0
+        assert k.code(20, 1, "iis", ["u"], 5000) == 0
         fill(k, 9)
         (a,) = sessions(node, "a")
         assert (a.fetch(), a.ack((0, 8, ACCEPT))) == ([(0, 8, 1)], 0)

@@ -3,8 +3,8 @@
 
 #include "base/err.h"
 #include "base/hash.h"
-#include "fixture.h"
 #include "stream/share_state.h"
+#include "tests/unit/kv/fixture.h"
 
 enum { RECORDS = 300, LIMIT = 3 };
 
