@@ -226,7 +226,7 @@ static int16_t check_heartbeat(struct kafka_session *s, struct heartbeat *q)
         code = kafka_refusal(s, RULE_TOPIC, MAY_DESCRIBE, reader_lslice(&r));
     if (code != 0)
         return code;
-    if (kafka_view(s)->level < CONSUMER_PROTOCOL_LEVEL) {
+    if (log_store_level(s->front->options.logs) < CONSUMER_PROTOCOL_LEVEL) {
         snprintf(q->why, sizeof(q->why), "%s needs a newer version on all nodes of the cluster",
                  q->h.sharing ? "a share group" : "the consumer protocol");
         return KAFKA_ERR_UNSUPPORTED_VERSION;
