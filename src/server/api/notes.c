@@ -1,7 +1,5 @@
 /* The past of this node's counters and of the queues that it leads (protocols/amqp/past.h). The
  * reports thread makes the notes; any thread reads them. A note has only queues that are open. */
-#include <stdlib.h>
-
 #include "base/clock.h"
 #include "protocols/amqp/past.h"
 #include "server/api/reports.h"
@@ -11,9 +9,11 @@ enum { REST_FACTOR = 500, REST_MAX_US = 60000000 };
 
 struct note {
     uint64_t at_us;
-    uint64_t next_id;  /* queues from this one on were declared later */
-    struct buf queues; /* struct api_noted, by id */
-    struct buf flows;  /* of amqp_front_flows */
+    uint64_t next_id;                /* queues from this one on were declared later */
+    struct buf queues;               /* struct api_noted */
+    const struct api_noted **places; /* owned: a hash table of these, by id */
+    size_t mask;
+    struct buf flows; /* of amqp_front_flows */
 };
 
 struct api_notes {
@@ -25,6 +25,7 @@ struct api_notes {
 static void note_fini(struct note *note)
 {
     buf_fini(&note->queues);
+    mem_free(note->places);
     buf_fini(&note->flows);
 }
 
@@ -47,11 +48,26 @@ void api_notes_free(struct api_notes *n)
     mem_free(n);
 }
 
-static int compare_ids(const void *left, const void *right)
+static const struct api_noted **place_of(const struct note *note, uint64_t id)
 {
-    const struct api_noted *a = left, *b = right;
+    size_t at = (size_t)(id * 0x9e3779b97f4a7c15u >> 32) & note->mask;
 
-    return (a->id > b->id) - (a->id < b->id);
+    while (note->places[at] != NULL && note->places[at]->id != id)
+        at = (at + 1) & note->mask;
+    return &note->places[at];
+}
+
+static void place_queues(struct note *note)
+{
+    const struct api_noted *queues = (const struct api_noted *)(void *)note->queues.data;
+    size_t count = note->queues.len / sizeof(*queues), places = 2;
+
+    while (places <= 2 * count)
+        places *= 2;
+    note->places = mem_calloc(places, sizeof(*note->places));
+    note->mask = places - 1;
+    for (size_t i = 0; i < count; i++)
+        *place_of(note, queues[i].id) = &queues[i];
 }
 
 uint64_t api_notes_take(struct api_notes *n, struct server *s)
@@ -62,9 +78,7 @@ uint64_t api_notes_take(struct api_notes *n, struct server *s)
     amqp_front_events(s->amqp, events);
     amqp_front_flows(s->amqp, &note.flows);
     note.next_id = api_counts_note(s, &note.queues);
-    if (note.queues.len != 0)
-        qsort(note.queues.data, note.queues.len / sizeof(struct api_noted), sizeof(struct api_noted),
-              compare_ids);
+    place_queues(&note);
     mutex_lock(&n->lock);
     amqp_past_note(&n->node, note.at_us, events, AMQP_EVENTS);
     oldest = n->of[1];
@@ -79,9 +93,7 @@ uint64_t api_notes_take(struct api_notes *n, struct server *s)
 /* A queue that was opened again has begun to count again. One that is new began at nothing. */
 static bool find_in(const struct note *note, const struct api_noted *now, struct api_levels *ret)
 {
-    size_t count = note->queues.len / sizeof(*now);
-    const struct api_noted *then =
-        count == 0 ? NULL : bsearch(now, note->queues.data, count, sizeof(*now), compare_ids);
+    const struct api_noted *then = *place_of(note, now->id);
 
     if (then != NULL ? then->opened != now->opened : now->id < note->next_id)
         return false;
