@@ -89,7 +89,7 @@ static int scan_batches(struct stream *s, struct slice bytes, int64_t *offset, s
         int err;
 
         if (batch_header_read(data, bytes.len - at, &h) != 0 || h.length > bytes.len - at ||
-            !batch_crc_ok(data, &h))
+            !batch_crc_ok(data, &h) || (at != 0 && h.base_offset != *offset))
             return ERR_CORRUPT;
         err = is_for_consumers(s, &h) ? scan_batch(data, &h, offset, filter, may_wait, out) : 0;
         if (err != 0)

@@ -39,6 +39,20 @@ bool batch_crc_ok(const uint8_t *data, const struct batch_header *h)
     return crc32c(0, data + CRC_FROM, h->length - CRC_FROM) == h->crc;
 }
 
+bool batches_are_sound(struct slice bytes)
+{
+    struct batch_header h;
+    int64_t next = -1;
+
+    for (size_t at = 0; at < bytes.len; at += h.length) {
+        if (batch_header_read(bytes.data + at, bytes.len - at, &h) != 0 || h.length > bytes.len - at || !batch_crc_ok(bytes.data + at, &h) ||
+            (at != 0 && h.base_offset != next))
+            return false;
+        next = h.base_offset + h.last_offset_delta + 1;
+    }
+    return true;
+}
+
 void batch_assign(uint8_t *data, int64_t base_offset, int32_t leader_epoch)
 {
     be64_put(data, (uint64_t)base_offset);

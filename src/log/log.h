@@ -206,8 +206,9 @@ struct log_span {
 struct log_place {
     int64_t segment; /* its base; -1: unknown */
     uint64_t pos;
+    int64_t offset; /* that the batch must begin at: no CRC covers what it says itself */
 };
-#define LOG_NOWHERE ((struct log_place){-1, 0})
+#define LOG_NOWHERE ((struct log_place){-1, 0, -1})
 /* The batches from the one holding `offset` up to `max_bytes` (at least one whole batch, whatever its size, unless `strict`). ERR_OFFSET_RANGE below log_start or above
  * log_end; 0 with len 0 at log_end. `end` bounds it (a high watermark); pass log_end(). */
 int log_read(struct log *l, int64_t offset, int64_t end, size_t max_bytes, bool strict, struct log_span *ret);

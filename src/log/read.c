@@ -182,19 +182,17 @@ static int locate(struct log *l, struct view *v, int64_t offset, struct log_plac
 
     if (hint.segment == v->base && hint.pos < v->bytes && !v->rewritten) {
         /* Here, or a few batches on: whoever reads as it is written leaves off before batches that it has no use for. */
-        int64_t expected = -1;
-
         walk_init(&w, v, hint.pos);
+        w.next = hint.offset;
         for (unsigned n = 0; n < HINT_BATCHES; n++) {
             rc = header_walk_at(&w, ret);
             if (rc == ERR_AGAIN) {
                 *ret_pos = w.pos;
                 return rc;
             }
-            if (rc != 1 || ret->base_offset > offset || ret->base_offset < v->base || (expected >= 0 && ret->base_offset != expected))
+            if (rc != 1 || ret->base_offset > offset || ret->base_offset < v->base)
                 break;
-            expected = ret->base_offset + ret->last_offset_delta + 1;
-            if (expected > offset) {
+            if (ret->base_offset + ret->last_offset_delta >= offset) {
                 *ret_pos = w.pos;
                 return 0;
             }
@@ -546,7 +544,7 @@ static int refill(struct log_cursor *c)
     if (err != 0 || c->span.len == 0)
         return err;
     err = log_span_copy(&c->span, &c->bytes);
-    c->hint = (struct log_place){c->span.segment, c->span.pos + c->span.len};
+    c->hint = (struct log_place){c->span.segment, c->span.pos + c->span.len, c->span.next};
     return err != 0 ? err : 1;
 }
 
@@ -582,7 +580,7 @@ int log_cursor_next(struct log_cursor *c, struct batch_header *ret_header, struc
             log_fail(c->log, ERR_CORRUPT, "a batch is damaged", c->offset);
             return ERR_CORRUPT;
         }
-        c->place = (struct log_place){c->span.segment, c->span.pos + c->at};
+        c->place = (struct log_place){c->span.segment, c->span.pos + c->at, ret_header->base_offset};
         c->at += ret_header->length;
         c->follows = ret_header->base_offset + ret_header->last_offset_delta + 1;
         if (ret_header->base_offset + ret_header->last_offset_delta < c->offset)

@@ -8,19 +8,6 @@ struct queue_copy {
     struct buf bytes;
 };
 
-/* Who reads them from the log itself finds out what is wrong with them. */
-static bool is_sound(struct slice bytes)
-{
-    struct batch_header h;
-
-    for (size_t at = 0; at < bytes.len; at += h.length) {
-        if (batch_header_read(bytes.data + at, bytes.len - at, &h) != 0 || h.length > bytes.len - at ||
-            !batch_crc_ok(bytes.data + at, &h))
-            return false;
-    }
-    return true;
-}
-
 struct queue_copy *queue_copy_new(const struct log_span *span)
 {
     struct queue_copy *c;
@@ -29,7 +16,8 @@ struct queue_copy *queue_copy_new(const struct log_span *span)
     if (span->len < QUEUE_LONG || !budget_claim(span->len))
         return NULL;
     buf_reserve(&bytes, span->len);
-    if (log_span_copy(span, &bytes) != 0 || (span->data == NULL && !is_sound(buf_slice(&bytes)))) {
+    /* Who reads them from the log itself finds out what is wrong with them. */
+    if (log_span_copy(span, &bytes) != 0 || (span->data == NULL && !batches_are_sound(buf_slice(&bytes)))) {
         buf_fini(&bytes);
         return NULL;
     }

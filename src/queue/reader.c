@@ -86,6 +86,7 @@ static int open_span(struct queue_reader *r, struct queue *q, int64_t offset, si
 /* Steps to the next batch of the span. 0, ERR_MORE at its end, ERR_CORRUPT. */
 static int next_batch(struct queue_reader *r, struct queue *q)
 {
+    int64_t follows = r->at == 0 ? r->span.base : r->header.base_offset + r->header.last_offset_delta + 1;
     int err;
 
     r->in_batch = false;
@@ -96,6 +97,8 @@ static int next_batch(struct queue_reader *r, struct queue *q)
         return ERR_MORE;
     if (err != 0)
         return damaged(q, r->next, "a malformed batch");
+    if (r->header.base_offset != follows)
+        return damaged(q, follows, "a batch with another offset than the next");
     if (r->header.length > r->len - r->at)
         return ERR_MORE;
     if (r->data != r->span.data && !r->copied && !batch_crc_ok(r->data + r->at, &r->header))
@@ -166,10 +169,12 @@ void queue_reader_save(struct queue_reader *r, struct queue *q)
 
     if (!r->in_batch || r->next < q->head) /* read nothing, or messages that came back last */
         return;
-    q->cursor_place = (struct log_place){r->span.segment, r->span.pos + r->at};
+    q->cursor_place = (struct log_place){r->span.segment, r->span.pos + r->at,
+                                         r->header.base_offset + r->header.last_offset_delta + 1};
     if (r->records.left == 0)
         return;
     q->cursor_place.pos -= r->header.length;
+    q->cursor_place.offset = r->header.base_offset;
     start = r->data + r->at - r->header.length + BATCH_HEADER_SIZE;
     q->cursor_batch = r->header.base_offset;
     q->cursor_pos = (uint32_t)(r->records.r.p - start);

@@ -4,6 +4,7 @@
 import select
 import signal
 import time
+from pathlib import Path
 
 from access_wire import Client, i64
 from cluster_kafka_test import KafkaCluster
@@ -31,7 +32,7 @@ from txn_wire import Brokers, Producer
 from wire import batch
 
 UNKNOWN, NOT_LEADER, UNKNOWN_MEMBER, INVALID, NON_EMPTY, NOT_FOUND, FENCED = 3, 6, 25, 42, 68, 69, 110
-NOT_HELD, NO_SESSION, BAD_EPOCH = 121, 122, 123
+NOT_HELD, NO_SESSION, BAD_EPOCH, STORAGE = 121, 122, 123, 56
 LONG = 600000  # a fetch that waits so long is woken, or the test fails
 
 
@@ -117,6 +118,24 @@ def records_are_held_by_one_member_until_it_says_what_became_of_them():
         (again,) = sessions(node, "a")
         assert (again.fetch(), a.ack(epoch=-1)) == ([(14, 14, 1)], 0)
         assert again.ack((14, 14, ACCEPT)) == 0, "the end of its earlier session has not released it"
+
+
+def a_damaged_header_hides_no_record():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        fill(k, 4, 4, 4)
+        (path,) = Path(node.data).glob("p-*/topic/t-0/*.log")
+        (a,) = sessions(node, "a")
+        for at, byte in (7, b"\6"), (22, b"\x20"):  # the second batch's offset; it is a marker
+            sound = path.read_bytes()
+            with path.open("r+b", buffering=0) as f:
+                f.seek(len(sound) // 3 + at)
+                f.write(byte)
+                assert (a.fetch(), a.code) == ([], STORAGE)
+                f.seek(0)
+                f.write(sound)
+        assert a.fetch() == [(0, 11, 1)]
 
 
 def bad_requests_are_refused():
@@ -284,6 +303,7 @@ if __name__ == "__main__":
     run_tests([
         members_share_partitions_and_keep_their_type,
         records_are_held_by_one_member_until_it_says_what_became_of_them,
+        a_damaged_header_hides_no_record,
         bad_requests_are_refused,
         locks_end_unless_they_are_renewed_and_are_bounded,
         a_group_begins_where_it_is_told_and_passes_over_what_is_no_record,

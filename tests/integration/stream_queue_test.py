@@ -156,6 +156,20 @@ def a_batch_that_cannot_be_read_ends_the_channel():
         assert "cannot be read at offset 1 of partition 0" in refusal(c.delivery)
 
 
+def so_does_one_that_says_another_offset():
+    with Node() as n:
+        c = Amqp(n.start().ports["amqp"])
+        c.declare("s", arguments=STREAM)
+        k = Kafka(n.ports["kafka"])
+        assert [k.produce("s", 0, batch([b"%d" % i])) for i in range(3)] == [(0, 0), (0, 1), (0, 2)]
+        (path,) = Path(n.data).glob("p-*/topic/s-0/*.log")
+        with path.open("r+b") as f:
+            f.seek(path.stat().st_size // 3 + 7)
+            f.write(b"\0")
+        assert take(consume(c, "s"), 1) == [b"0"]
+        assert "cannot be read at offset 1 of partition 0" in refusal(c.delivery)
+
+
 def a_policy_ages_a_stream_but_not_a_topic_that_kafka_made():
     with Node() as n:
         c = Amqp(n.start().ports["amqp"])
@@ -301,6 +315,7 @@ if __name__ == "__main__":
             a_compacted_topic_is_read_over_its_gaps_and_needs_keys,
             confirmed_messages_survive_a_kill_and_are_read_from_disk,
             a_batch_that_cannot_be_read_ends_the_channel,
+            so_does_one_that_says_another_offset,
             nothing_is_lost_or_doubled_through_kills_and_handovers,
         ]
     )
