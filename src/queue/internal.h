@@ -82,6 +82,7 @@ struct queue {
     bool bytes_inexact; /* ready_bytes cannot be trusted */
     bool wrote;         /* appended since the last queue_table_flush */
     bool wait_cold;     /* waiter waits for a cold read, not for a reservation */
+    bool tick_cold;     /* what the expiry tick wants was warmed */
     bool apart;         /* opened in the background, or followed: not in the table, and nobody holds the lock for it */
     bool followed;      /* ... the latter */
     _Atomic bool stop;  /* ... give up */
@@ -118,13 +119,12 @@ struct queue {
 
     int64_t reserve_committed, reserve_logged; /* M that may be delivered below; M last written */
     int64_t reserve_end; /* log end that commits reserve_logged; 0: nothing outstanding */
-    uint32_t reserve_ahead;
     int64_t got_end;         /* log end that commits what basic.get took without acknowledgement */
     int64_t redeliver_below; /* may have been delivered before the last start */
 
     struct list consumers, turn;
     uint32_t consumer_count;
-    bool tick_cold; /* what the expiry tick wants was warmed */
+    uint32_t reserve_ahead; /* of the reservations above; here it fills a hole */
     uint64_t granted;
     struct queue_consumer *active; /* of a single-active queue */
     struct queue_consumer *successor; /* ... who is next as soon as that one holds nothing; NULL: it stays */
