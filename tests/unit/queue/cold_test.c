@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "fixture.h"
+#include "tests/unit/log/warm_files.h"
 
 static struct fixture f;
 static struct taster a, b;
@@ -59,6 +60,7 @@ Test(queue_cold, a_cold_backlog_is_read_in_the_background_and_delivered_in_order
         queue_table_flush(f.table, NULL);
     }
     fixture_close(&f);
+    files_get_cold = true;
     cold = chill(1);
     fixture_open(&f);
     q = fixture_queue(&f, 1, true);
