@@ -1,5 +1,6 @@
 /* Three stores in one process, each with its own workers and bus, over loopback: what the integration tests do with processes, here under a debugger's and a sanitizer's eyes. */
 #include <criterion/criterion.h>
+#include <netinet/in.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -100,26 +101,19 @@ static void node_close(unsigned i)
     n->topology = NULL;
 }
 
-/* Ports that were free a moment ago. */
+/* Each port stays bound, without listening, until the test's process ends: no other program is given it. */
 static void pick_addresses(void)
 {
-    struct workers_options wo = {.count = 1, .extra = 2};
-    struct workers *w;
-    struct bus *b[NODES + 1];
-
-    cr_assert_eq(workers_new(&wo, &w), 0);
     for (unsigned i = 0; i <= NODES; i++) {
-        struct bus_options bo = {.workers = w, .control = workers_extra(w, 0), .data = workers_extra(w, 1), .listen = "127.0.0.1:0", .secret = "", .total_partitions = 8, .level_min = 1, .level_max = EFFECT_LEVEL_MAX};
+        struct sockaddr_in a = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+        socklen_t len = sizeof(a);
+        int fd = socket(AF_INET, SOCK_STREAM, 0), one = 1;
 
-        bo.node_uuid[0] = (uint8_t)(i + 1);
-        cr_assert_eq(bus_open(&bo, &b[i]), 0);
-        snprintf(addresses[i], sizeof(addresses[i]), "127.0.0.1:%u", bus_port(b[i]));
+        cr_assert_eq(bind(fd, (struct sockaddr *)&a, len), 0);
+        cr_assert_eq(setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)), 0);
+        cr_assert_eq(getsockname(fd, (struct sockaddr *)&a, &len), 0);
+        snprintf(addresses[i], sizeof(addresses[i]), "127.0.0.1:%u", ntohs(a.sin_port));
     }
-    cr_assert_eq(workers_start(w), 0);
-    for (unsigned i = 0; i <= NODES; i++)
-        bus_close(b[i]);
-    workers_stop(w);
-    workers_free(w);
 }
 
 static void setup(void)
@@ -548,6 +542,9 @@ static void leave_out_who_lags(struct worker *w, void *arg)
 
     (void)w;
     for (unsigned i = 0; i < NODES; i++) {
+        /* Who asks for the first time has all sent to again. These nodes advertise nothing: each takes a caller's port for its own. */
+        t->askers[i].node.id = i + 1;
+        snprintf(t->askers[i].address, sizeof(t->askers[i].address), "%s", t->o.listen);
         if (i != lagging && nodes[i].topology != t)
             targets[n++] = (struct bus_target){.address = addresses[i], .node_id = i + 1};
     }
@@ -892,10 +889,10 @@ Test(group, an_old_copy_of_a_disk_has_no_say_in_a_moment_either, .init = setup, 
 {
     struct raft_message vote = {.type = RAFT_MSG_VOTE, .transfer = true, .index = 1000};
     struct forged f = {.from = {.address = "a copy"}};
-    struct buf join = {0};
     struct identity id;
     unsigned l, copied;
     uint64_t term;
+    int err;
 
     form();
     l = leader();
@@ -918,12 +915,17 @@ Test(group, an_old_copy_of_a_disk_has_no_say_in_a_moment_either, .init = setup, 
     eventually(topology_term(f.t) > term); /* from the disk as it is, it counts */
     buf_fini(&f.message);
 
-    l = leader();
-    buf_put(&join, id.node_uuid, 16);
-    buf_put_lslice(&join, slice_str(addresses[copied]));
-    buf_put_lslice(&join, slice_str("copy"));
-    buf_put_be32(&join, 8);
-    cr_assert_eq(ask((l + 1) % NODES, l, BUS_JOIN, &join), ERR_FENCED);
+    do { /* that vote began an election */
+        struct buf join = {0};
+
+        l = leader();
+        buf_put(&join, id.node_uuid, 16);
+        buf_put_lslice(&join, slice_str(addresses[copied]));
+        buf_put_lslice(&join, slice_str("copy"));
+        buf_put_be32(&join, 8);
+        err = ask((l + 1) % NODES, l, BUS_JOIN, &join);
+    } while (err == ERR_NO_LEADER);
+    cr_assert_eq(err, ERR_FENCED, "%s", err_name(err));
 }
 
 /* On a leader that nobody hears: a new member stands in the log, uncommitted, when the log is long enough for a snapshot. */
