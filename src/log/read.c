@@ -250,6 +250,7 @@ static int extend(struct log *l, const struct view *v, uint64_t pos, const struc
     }
     e = index_near(l, v, end - 1, pos + max_bytes);
     walk_init(&w, v, e.pos > pos ? e.pos : pos);
+    w.next = e.pos > pos ? v->base + e.rel : first->base_offset;
     while ((rc = header_walk_at(&w, &h)) == 1) {
         ret->len = (size_t)(w.pos - pos);
         ret->next = h.base_offset;
@@ -460,6 +461,7 @@ static int search_segment(struct log *l, int64_t base, int64_t ts, int64_t *ret_
         e = index_before_time(seg_at(l, (uint32_t)i), ts);
     mutex_unlock(log_stripe(l));
     header_walk_init(&w, v.file, e.pos, v.bytes);
+    w.next = v.base + e.rel;
     while ((rc = header_walk_at(&w, &h)) == 1) {
         if (h.max_timestamp >= ts && h.base_offset + h.last_offset_delta >= ALOAD(&l->start)) {
             rc = search_batch(v.file, w.pos, &h, ALOAD(&l->start), ts, ret_offset, ret_ts);

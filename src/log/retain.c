@@ -197,13 +197,19 @@ static int find_cut(struct log *l, uint32_t i, int64_t end, int64_t *ret_end, ui
     from = index_before(seg, end - 1, UINT64_MAX);
     header_walk_init(&w, f, from.pos, bytes);
     *ret_max_ts = from.max_ts;
-    *ret_end = seg->base + from.rel;
+    *ret_end = w.next = seg->base + from.rel;
     while ((rc = header_walk_at(&w, &h)) == 1 && h.base_offset + h.last_offset_delta < end) {
         *ret_max_ts = MAX_OF(*ret_max_ts, h.max_timestamp);
         *ret_end = h.base_offset + h.last_offset_delta + 1;
         header_walk_skip(&w, &h);
     }
     *ret_pos = w.pos;
+    if (rc == 1 && h.base_offset < end) { /* it takes offsets below `end` along: what follows has to confirm its header */
+        header_walk_skip(&w, &h);
+        rc = header_walk_at(&w, &h);
+        if (rc == 0 && w.next != (seg->flags & SEG_SEALED ? seg->next : l->end))
+            rc = ERR_CORRUPT;
+    }
     segfile_unref(f);
     return rc < 0 ? rc : 0;
 }
