@@ -3,6 +3,7 @@ command over several partitions."""
 import glob
 import os
 import random
+import struct
 import subprocess
 import sys
 import time
@@ -22,7 +23,6 @@ def segments(node, kind):
 
 def tail_of(path):
     """Where the written batches of a segment end: what follows is zeros or the end of the file."""
-    import struct
     with open(path, "rb") as f:
         data = f.read()
     at = 0
@@ -343,7 +343,26 @@ def what_a_refused_push_brought_is_given_to_nobody() -> None:
                 assert isinstance(answer, RespError), answer
 
 
+def an_old_fetch_gives_damage_no_new_checksum() -> None:
+    """Below version 4 a fetch gets messages with sums that the node makes, so the node has to check."""
+    with Node().start() as node:
+        k = Kafka(node.ports["kafka"])
+        k.create_topic("t", 1)
+        assert k.produce("t", 0, batch([b"pay 100"])) == (0, 0)
+
+        def fetch() -> tuple[int, bytes]:
+            k.request(1, 2, struct.pack(">iiii", -1, 1, 1, 1) + k.string("t") + struct.pack(">iiqi", 1, 0, 0, 1 << 20))
+            answer = k.response()
+            return struct.unpack(">h", answer[19:21])[0], answer[33:][-7:]
+
+        assert fetch() == (0, b"pay 100")
+        with open(segments(node, "topic")[0], "r+b") as f:
+            f.seek(f.read().index(b"pay 100"))
+            f.write(b"pay 900")
+        assert (got := fetch()) == (56, b""), got
+
+
 if __name__ == "__main__":
     run_tests([kills_between_appends_of_one_command, a_torn_tail_is_cut, foreign_batches_behind_the_tail_are_not_taken,
                a_flip_below_the_mark_stops_that_partition_only, a_flip_above_the_mark_is_a_torn_tail, snapshots_at_random_moments_agree_with_replay,
-               a_full_disk_refuses_growth_and_serves_the_rest, what_a_refused_push_brought_is_given_to_nobody])
+               a_full_disk_refuses_growth_and_serves_the_rest, what_a_refused_push_brought_is_given_to_nobody, an_old_fetch_gives_damage_no_new_checksum])
