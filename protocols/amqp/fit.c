@@ -30,14 +30,25 @@ static bool is_named(const struct field *f, const char *name)
     return slice_eq(f->name, slice_str(name));
 }
 
+static bool is_summary(const struct field *f)
+{
+    static const char *const names[] = {"x-first-death-exchange", "x-first-death-queue",
+                                        "x-first-death-reason",   "x-last-death-exchange",
+                                        "x-last-death-queue",     "x-last-death-reason"};
+
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        if (is_named(f, names[i]))
+            return true;
+    return false;
+}
+
 static void drop_summaries(struct slice headers, struct buf *out)
 {
     struct amqp_table_iter it;
     struct field f;
 
     for (amqp_table_iter_init(&it, headers); next_field(&it, &f);)
-        if (!slice_glob(SLICE_LIT("x-first-death-*"), f.name, false) &&
-            !slice_glob(SLICE_LIT("x-last-death-*"), f.name, false))
+        if (!is_summary(&f))
             buf_put_slice(out, f.whole);
 }
 

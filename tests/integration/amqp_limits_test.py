@@ -74,6 +74,9 @@ def what_the_publisher_wrote_is_never_cut():
         assert eventually(lambda: small.get("q", no_ack=True))
         assert small.headers.items() >= sent.items() and "x-last-death-queue" in small.headers
 
+        assert not publish(large, [2], "", "q", lambda _: table(**{"x-last-death-note": "y" * 5000}))
+        assert small.get("q", no_ack=True) and "x-last-death-note" in small.headers
+
         assert not publish(large, [3], "", "dies", lambda _: table(a="x" * 130_950))
         (whole,) = eventually(lambda: Api(node.ports["http"], "guest", "guest").take("%2F", "q"))
         assert len(whole["properties"]["headers"]["a"]) == 130_950 and "x-last-death-queue" in str(whole)
