@@ -327,6 +327,17 @@ static int64_t last_hole(struct rlog *l, struct slice data)
     return hole;
 }
 
+/* No CRC covers it, so any of the batches may have it. */
+static int32_t latest_epoch(struct slice data)
+{
+    struct batch_header h;
+    int32_t latest = -1;
+
+    for (size_t at = 0; at < data.len && batch_header_read(data.data + at, data.len - at, &h) == 0; at += h.length)
+        latest = MAX_OF(latest, h.leader_epoch);
+    return latest;
+}
+
 /* What it holds is followed up to the high watermark, so that this node can lead it at once, and what is dead of it goes. */
 static void queue_grew(struct rlog *l, size_t bytes)
 {
@@ -360,7 +371,7 @@ static bool continues(struct rlog *l, struct slice data)
         fetcher_report(l, true); /* R12: it does not begin where this log ends */
         return false;
     }
-    if (h.leader_epoch > l->part->epoch) {
+    if (latest_epoch(data) > l->part->epoch) {
         fetcher_report(l, true); /* R12: a late answer of a later epoch */
         return false;
     }

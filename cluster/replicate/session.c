@@ -127,18 +127,19 @@ static void note_main(struct rlog *l, struct follower *f)
 /* The follower did not take what it was sent, and asks for it again. Perhaps it has no room; perhaps what lies here is damaged, which nobody saw yet: a log that was closed cleanly is not scanned, and what is shipped is
  * not looked at. Reading it checks it, and fails the log;
  * what no CRC covers is looked at here, as recovery does (rule 4). */
-static void doubt(struct rlog *l, int64_t from)
+static void doubt(struct rlog *l, int64_t from, int32_t its_epoch)
 {
     struct log_cursor c;
     struct batch_header h;
     struct slice batch;
     size_t seen = 0;
     int64_t next = -1, segment = -1;
-    int32_t epoch = -1;
+    int32_t epoch = MIN_OF(its_epoch, log_epoch_at(l->log, from));
 
     log_cursor_init(&c, l->log, from, FETCH_LOG_BYTES);
     while (seen < FETCH_BYTES && log_cursor_next(&c, &h, &batch) == 1) {
-        if (h.base_offset < next || (h.base_offset != next && c.place.segment == segment && next >= 0) || h.leader_epoch < epoch) {
+        if (h.base_offset < next || (h.base_offset != next && c.place.segment == segment && next >= 0) || h.leader_epoch < epoch ||
+            h.leader_epoch > log_epoch_at(l->log, INT64_MAX)) {
             log_damaged(l->log, "offsets or epochs of its batches do not follow each other");
             break;
         }
@@ -179,7 +180,7 @@ static void take_position(struct rlog *l, struct follower *f, struct rpos *pos, 
     int64_t leo = log_end(l->log);
 
     if (pos->sent_data && pos->known && p->end == pos->end)
-        doubt(l, p->end);
+        doubt(l, p->end, p->epoch);
     pos->inflight = pos->sent_data = false;
     pos->ask_end = p->end;
     pos->ask_epoch = p->epoch;

@@ -270,6 +270,33 @@ def a_leaders_damage_is_found_by_whoever_copies_it():
         check(c)
 
 
+def so_is_an_epoch_that_no_sum_covers():
+    """Lower in the first batch that a follower lacks, which it refuses; higher in the last, which it must not take."""
+    for first, epoch in ((True, 0), (False, 1 << 20)):
+        with DamageCluster(3, *ARGS) as c:
+            def produce():
+                on_some(c, lambda m: True if Kafka(m.ports["kafka"]).produce("t", 0, batch([b"r"]))[0] == 0 else None)
+            on_some(c, lambda m: True if Kafka(m.ports["kafka"]).create_topic("t", 1, factor=-1) in (0, 36) else None)
+            produce()
+            whole(c)
+            eventually(lambda: all(files(m, "topic") and written(files(m, "topic")[0]) for m in c.members))
+            leader = leader_of(c, partition_of(files(c.members[0], "topic")[0]))
+            copier = next(m for m in c.members if m is not leader)
+            copier.stop()
+            had = len(written(files(copier, "topic")[0]))
+            produce()
+            produce()
+            (path,) = files(leader, "topic")
+            sound = written(path)
+            with open(path, "r+b") as f:
+                f.seek((had if first else tail_of(path)[0]) + 12)
+                f.write(struct.pack(">i", epoch))
+            copier.begin()
+            eventually(lambda: leader.metric("gomsg_replica_repaired_total") > 0, timeout=40)
+            whole(c)
+            eventually(lambda: all([written(p) for p in files(m, "topic")] == [sound] for m in c.members), timeout=20)
+
+
 def what_a_disk_changed_is_found_before_anybody_reads_it():
     """Sealed segments are read again in the background (log.scrub_interval). A follower's copy is fetched anew; a leader hands over first and refuses nobody."""
     with DamageCluster(3, "--log.segment_bytes=1MiB", "--log.scrub_interval=200ms", "--log.scrub_rate=1GiB", *ARGS) as c:
@@ -438,4 +465,4 @@ def a_power_cut_is_not_forgotten_before_the_cluster_knows():
 
 
 if __name__ == "__main__":
-    run_tests([a_damaged_copy_is_fetched_anew, a_damaged_snapshot_is_fetched_anew, a_leaders_damage_is_found_by_whoever_copies_it, what_a_disk_changed_is_found_before_anybody_reads_it, a_queue_that_cannot_be_read_back_is_led_elsewhere, damage_found_when_all_come_back, the_last_copies_wait_for_people, a_power_cut_is_not_forgotten_before_the_cluster_knows])
+    run_tests([a_damaged_copy_is_fetched_anew, a_damaged_snapshot_is_fetched_anew, a_leaders_damage_is_found_by_whoever_copies_it, so_is_an_epoch_that_no_sum_covers, what_a_disk_changed_is_found_before_anybody_reads_it, a_queue_that_cannot_be_read_back_is_led_elsewhere, damage_found_when_all_come_back, the_last_copies_wait_for_people, a_power_cut_is_not_forgotten_before_the_cluster_knows])
