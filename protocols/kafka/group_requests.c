@@ -98,9 +98,9 @@ struct group *kafka_group_get(struct kafka_session *s, struct partition_guard *g
     return get_group(s->front, g, partition, id, kafka_now_ms(s));
 }
 
-bool kafka_has_share_group(struct kafka_front *f, struct partition_guard *g, struct slice id, uint64_t now_ms)
+struct group *kafka_group_at(struct kafka_front *f, struct partition_guard *g, struct slice id, uint64_t now_ms)
 {
-    return group_is_share(get_group(f, g, partition_index(g->p), id, now_ms));
+    return get_group(f, g, partition_index(g->p), id, now_ms);
 }
 
 static void note_each(struct group *g, void *part)

@@ -353,7 +353,7 @@ uint32_t kafka_group_partition(const struct kafka_session *s, struct slice group
 struct group *kafka_group_get(struct kafka_session *s, struct partition_guard *g, uint32_t partition,
                               struct slice id);
 /* Inside its partition, which is left by kafka_group_leave. */
-bool kafka_has_share_group(struct kafka_front *f, struct partition_guard *g, struct slice id, uint64_t now_ms);
+struct group *kafka_group_at(struct kafka_front *f, struct partition_guard *g, struct slice id, uint64_t now_ms);
 /* Stores what changed, leaves, and sends the answers that became ready. 0 or the append's error, which is
  * then the answer of this request (all waits were given it, too). */
 int kafka_group_leave(struct kafka_front *f, struct partition_guard *g, uint32_t partition,

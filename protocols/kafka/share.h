@@ -4,13 +4,14 @@
  *
  *   - Before a leader makes state, the coordinator has noted the topic (ERRAND_SHARE_ENROL).
  *   - The coordinator reads, sets and erases state for administrators (share_offsets.c), and lets
- *     nobody join meanwhile.
+ *     nobody join or enrol meanwhile.
  *
  * On the session's worker. */
 #ifndef GM_KAFKA_SHARE_H
 #define GM_KAFKA_SHARE_H
 
 #include "protocols/kafka/errands.h"
+#include "stream/share_state.h"
 
 enum {
     SHARE_LEVEL = 3,
@@ -27,6 +28,9 @@ int kafka_share_erase_groups(struct kafka_session *s, const struct kafka_request
 /* Behind that, in the partition of its nth group: 0 when the group may go. */
 int16_t kafka_share_end_group(struct kafka_session *s, struct partition_guard *g, struct slice id,
                               unsigned nth);
+
+/* Fits the state to the log as it is now. Before each use, inside the partition. */
+void share_follow_stream(struct share_state *state, struct stream *st);
 
 /* The step of an errand of theirs, inside its partition: share_errands.c. Returns its code. */
 int16_t share_errand_step(struct kafka_front *f, struct partition_guard *g, struct errand_result *r,

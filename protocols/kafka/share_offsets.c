@@ -14,6 +14,7 @@
 
 enum {
     ERRANDS_MAX = 20000, /* of a request */
+    STEPS_MAX = 200000,  /* through groups' topics; behind them a request begins no further group */
     REQUEST_BYTES_MAX = 1 << 20,
     BUSY_MS = 30000, /* nobody joins for so long, unless all errands are known to be over */
 };
@@ -183,6 +184,7 @@ static int leave_and_ask(struct kafka_session *s, struct entry *e)
 struct survey {
     struct kafka_session *s;
     struct errand_order order;
+    size_t *steps;
 };
 
 static bool ask_of_topic(uint64_t topic_id, struct slice name, void *arg)
@@ -190,6 +192,7 @@ static bool ask_of_topic(uint64_t topic_id, struct slice name, void *arg)
     struct survey *x = arg;
     const struct topo_topic *t = topo_topic_find(kafka_view(x->s), name);
 
+    ++*x->steps;
     if (t == NULL || t->id != topic_id || !kafka_allows(x->s, RULE_TOPIC, MAY_DESCRIBE, name))
         return false;
     if (!has_room(x->s, t->partitions))
@@ -200,9 +203,9 @@ static bool ask_of_topic(uint64_t topic_id, struct slice name, void *arg)
 }
 
 /* A note for each group, and for each partition that is named. False: parked. */
-static bool ask_of_group(struct kafka_session *s, struct kin *in)
+static bool ask_of_group(struct kafka_session *s, struct kin *in, size_t *steps)
 {
-    struct survey x = {s, {.kind = ERRAND_SHARE_READ, .id = kin_string(in, "GroupId")}};
+    struct survey x = {s, {.kind = ERRAND_SHARE_READ, .id = kin_string(in, "GroupId")}, steps};
     struct kafka_walk w;
     struct entry e;
     bool all = kafka_walk_begin(&w, in, kafka_view(s), NULL) < 0;
@@ -210,7 +213,7 @@ static bool ask_of_group(struct kafka_session *s, struct kin *in)
     if (!enter(s, MAY_DESCRIBE, x.order.id, &e))
         return false;
     x.order.nth = note(s, e.code);
-    if (e.code == 0 && all && !has_room(s, 1))
+    if (e.code == 0 && all && (!has_room(s, 1) || *steps > STEPS_MAX))
         amend(s, x.order.nth, KAFKA_ERR_INVALID_REQUEST);
     else if (e.code == 0 && all)
         share_topic_each(&e.g.kv, x.order.id, ask_of_topic, &x);
@@ -302,11 +305,13 @@ int kafka_handle_describe_share_group_offsets(struct kafka_session *s, struct ka
     struct kin in;
 
     if (s->asked == NULL) {
+        size_t steps = 0;
+
         kin_init(&in, rq->api->request, rq->version, rq->body);
         if (kin_array(&in, "Groups") > KAFKA_ADMIN_ITEMS_MAX || rq->body.len > REQUEST_BYTES_MAX)
             return ERR_TOO_LARGE;
         while (kin_item(&in))
-            if (!ask_of_group(s, &in)) {
+            if (!ask_of_group(s, &in, &steps)) {
                 kafka_ask_drop(s);
                 return KAFKA_RETRY;
             }
@@ -493,6 +498,7 @@ struct owners {
     struct kafka_session *s;
     bool *has_state; /* of each partition */
     uint32_t count;
+    size_t steps;
 };
 
 static bool mark_owners(uint64_t topic_id, struct slice name, void *arg)
@@ -500,6 +506,7 @@ static bool mark_owners(uint64_t topic_id, struct slice name, void *arg)
     struct owners *x = arg;
     const struct topo_topic *t = topo_topic_find(kafka_view(x->s), name);
 
+    x->steps += t == NULL ? 1 : owner_count(x->s, t);
     for (uint32_t i = 0; t != NULL && t->id == topic_id && i < owner_count(x->s, t); i++) {
         bool *has = &x->has_state[placement_of_topic(name, i, x->s->front->partition_count)];
 
@@ -509,7 +516,7 @@ static bool mark_owners(uint64_t topic_id, struct slice name, void *arg)
     return false;
 }
 
-static int16_t erase_group(struct kafka_session *s, struct entry *e, struct errand_order order)
+static int16_t erase_group(struct kafka_session *s, struct entry *e, struct errand_order order, size_t *steps)
 {
     struct owners x = {.s = s};
     int16_t code = claim(s, e);
@@ -518,6 +525,7 @@ static int16_t erase_group(struct kafka_session *s, struct entry *e, struct erra
         return code;
     x.has_state = mem_calloc(s->front->partition_count, sizeof(bool));
     share_topic_each(&e->g.kv, order.id, mark_owners, &x);
+    *steps += x.steps + s->front->partition_count;
     if (!has_room(s, x.count))
         code = KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS; /* clients ask again for the rest */
     for (uint32_t i = 0; code == 0 && i < s->front->partition_count; i++)
@@ -529,6 +537,7 @@ static int16_t erase_group(struct kafka_session *s, struct entry *e, struct erra
 
 int kafka_share_erase_groups(struct kafka_session *s, const struct kafka_request *rq)
 {
+    size_t steps = 0;
     struct kin in;
 
     if (s->asked != NULL)
@@ -539,7 +548,7 @@ int kafka_share_erase_groups(struct kafka_session *s, const struct kafka_request
         struct entry e;
 
         order.nth = note(s, KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS);
-        if (!kafka_allows(s, RULE_GROUP, MAY_DELETE, order.id))
+        if (steps > STEPS_MAX || !kafka_allows(s, RULE_GROUP, MAY_DELETE, order.id))
             continue;
         if (!enter(s, MAY_DELETE, order.id, &e)) {
             kafka_ask_drop(s);
@@ -547,7 +556,7 @@ int kafka_share_erase_groups(struct kafka_session *s, const struct kafka_request
         }
         if (e.code != 0)
             continue;
-        if (group_is_share(e.group) && erase_group(s, &e, order) == 0)
+        if (group_is_share(e.group) && erase_group(s, &e, order, &steps) == 0)
             amend(s, order.nth, 0);
         (void)leave(s, &e);
     }

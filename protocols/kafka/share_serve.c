@@ -60,7 +60,7 @@ static int visit_begin(struct visit *v, struct share_session *ss, struct stream 
     v->was_full = share_next(&v->state, &ss->actor) < 0;
     if (v->found) {
         share_expire(&v->state, &ss->actor);
-        share_follow_log(&v->state, stream_start(st), log_end(stream_log(st)));
+        share_follow_stream(&v->state, st);
     }
     return 0;
 }
@@ -262,8 +262,10 @@ static enum progress look(struct share_session *ss, struct share_part *p)
     if (err != 0)
         return put_off(ss, err, &p->w.code);
     makes = !v.found && p->w.enrolled;
-    if (makes)
-        share_state_init(&v.state, MAX_OF(p->w.begin, stream_start(p->w.stream)));
+    if (makes) {
+        share_state_init(&v.state, p->w.begin);
+        share_follow_stream(&v.state, p->w.stream);
+    }
     v.found = v.found || makes;
     from = share_next(&v.state, &ss->actor);
     p->w.look_ms = share_next_deadline(&v.state);
@@ -427,8 +429,8 @@ static void take_enrolments(struct share_session *ss)
             if (!lacks_state(p))
                 continue;
             if (r->code != 0)
-                p->w.code = errand_may_pass(r->code) ? KAFKA_ERR_OFFSET_NOT_AVAILABLE
-                                                     : KAFKA_ERR_UNKNOWN_SERVER_ERROR;
+                p->w.code = r->code == KAFKA_ERR_GROUP_ID_NOT_FOUND ? KAFKA_ERR_UNKNOWN_SERVER_ERROR
+                                                                    : KAFKA_ERR_OFFSET_NOT_AVAILABLE;
             p->w.enrolled = r->code == 0;
             atomic_store(&p->w.news, true);
         }

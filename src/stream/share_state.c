@@ -7,7 +7,7 @@
 
 void share_state_init(struct share_state *s, int64_t start)
 {
-    *s = (struct share_state){.start = start, .end = start, .changed = true};
+    *s = (struct share_state){.start = start, .end = start, .epoch = -1, .changed = true};
 }
 
 void share_state_fini(struct share_state *s)
@@ -29,8 +29,8 @@ static void insert(struct share_state *s, uint32_t at, struct share_run run)
     s->count++;
 }
 
-/* Makes a run begin at the offset, and returns its place; from the end on, the count. */
-static uint32_t split(struct share_state *s, int64_t offset)
+/* The place of the run that has the offset; from the end on, the count. */
+static uint32_t find(const struct share_state *s, int64_t offset)
 {
     uint32_t low = 0, high = s->count;
 
@@ -42,11 +42,28 @@ static uint32_t split(struct share_state *s, int64_t offset)
         else
             high = middle;
     }
-    if (low == s->count || s->runs[low].first >= offset)
-        return low;
-    insert(s, low, s->runs[low]);
-    s->runs[low].end = s->runs[low + 1].first = offset;
-    return low + 1;
+    return low;
+}
+
+/* Makes a run begin at the offset, and returns its place. */
+static uint32_t split(struct share_state *s, int64_t offset)
+{
+    uint32_t i = find(s, offset);
+
+    if (i == s->count || s->runs[i].first >= offset)
+        return i;
+    insert(s, i, s->runs[i]);
+    s->runs[i].end = s->runs[i + 1].first = offset;
+    return i + 1;
+}
+
+/* Other runs stay whole: one that is done may span any number of batches, and a split moves all
+ * runs behind it. */
+static uint32_t split_available(struct share_state *s, int64_t offset)
+{
+    uint32_t i = find(s, offset);
+
+    return i < s->count && s->runs[i].state == SHARE_AVAILABLE ? split(s, offset) : i;
 }
 
 static void extend(struct share_state *s, int64_t end)
@@ -176,7 +193,7 @@ int64_t share_lag(const struct share_state *s, int64_t high_watermark)
 
 void share_skip(struct share_state *s, int64_t first, int64_t end)
 {
-    uint32_t i, n;
+    uint32_t i;
 
     if (first > s->end || first >= end)
         return;
@@ -186,8 +203,9 @@ void share_skip(struct share_state *s, int64_t first, int64_t end)
         return;
     }
     extend(s, end);
-    i = split(s, first);
-    for (n = split(s, end); i < n; i++)
+    i = split_available(s, first);
+    (void)split_available(s, end);
+    for (; i < s->count && s->runs[i].first < end; i++)
         if (s->runs[i].state == SHARE_AVAILABLE)
             set_state(s, &s->runs[i], SHARE_DONE);
 }
@@ -216,7 +234,7 @@ int64_t share_acquire(struct share_state *s, const struct share_actor *a, int64_
 
     if (first > s->end)
         return 0;
-    for (uint32_t i = split(s, first); i < s->count && s->runs[i].first < end && got < most; i++) {
+    for (uint32_t i = split_available(s, first); i < s->count && s->runs[i].first < end && got < most; i++) {
         if (s->runs[i].state != SHARE_AVAILABLE)
             continue;
         (void)split(s, MIN_OF(MIN_OF(end, s->runs[i].end), s->runs[i].first + (most - got)));

@@ -12,8 +12,10 @@
  * read, changed and written whole under that partition's lock: nothing else is kept in memory, and
  * a change that is not saved never happened. A hash "share:<group>" has a field for each:
  *
- *   be64 topic id, be32 index, topic    version 1 | be64 reign | start | runs: length, state,
+ *   be64 topic id, be32 index, topic    version 2 | be64 reign | epoch | start | runs: length, state,
  *                                       deliveries; if held, be64 member, deadline (uvarints)
+ *
+ * Version 1 has no epoch.
  *
  * Locks hold for one reign: one leadership of one process, by whose monotonic clock they end. */
 #ifndef GM_STREAM_SHARE_STATE_H
@@ -50,8 +52,9 @@ struct share_state {
     struct share_run *runs; /* owned: they cover [start, end) */
     uint32_t count, cap;
     uint64_t reign;
-    bool changed; /* it must be saved */
-    bool freed;   /* a record has become available */
+    int32_t epoch; /* the offsets are those of the log in this leader epoch; -1: unknown */
+    bool changed;  /* it must be saved */
+    bool freed;    /* a record has become available */
 };
 
 /* ---- the records: share_state.c; pure ---- */

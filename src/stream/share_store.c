@@ -6,7 +6,7 @@
 
 #define STATE_PREFIX "share:"
 #define TOPICS_PREFIX "shared:"
-enum { FORMAT = 1, FIELD_HEAD = 12 };
+enum { FORMAT_NO_EPOCH = 1, FORMAT = 2, FIELD_HEAD = 12 };
 
 struct place {
     struct buf bytes;
@@ -71,14 +71,17 @@ int share_state_load(struct kv_ctx *c, const struct share_key *k, struct share_s
 {
     struct slice value;
     struct reader r;
+    uint8_t format;
 
     *ret = (struct share_state){0};
     if (!get(c, STATE_PREFIX, k, &value))
         return ERR_NOT_FOUND;
     r = reader_of(value);
-    if (reader_u8(&r) != FORMAT)
+    format = reader_u8(&r);
+    if (format != FORMAT && format != FORMAT_NO_EPOCH)
         return ERR_CORRUPT;
     ret->reign = reader_be64(&r);
+    ret->epoch = format == FORMAT ? (int32_t)reader_uvarint(&r) : -1;
     ret->start = ret->end = (int64_t)reader_uvarint(&r);
     r.bad |= ret->start < 0;
     ret->cap = (uint32_t)(value.len / 3); /* no run is shorter */
@@ -97,6 +100,7 @@ void share_state_save(struct kv_ctx *c, const struct share_key *k, struct share_
     share_tidy(s);
     buf_put_u8(&value, FORMAT);
     buf_put_be64(&value, s->reign);
+    buf_put_uvarint(&value, (uint32_t)s->epoch);
     buf_put_uvarint(&value, (uint64_t)s->start);
     for (uint32_t i = 0; i < s->count; i++) {
         const struct share_run *r = &s->runs[i];

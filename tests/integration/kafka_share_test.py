@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Kafka's share groups: members, locks, acknowledgements, administration, kill -9 and failover."""
 
+import os
 import select
 import signal
 import time
@@ -9,6 +10,7 @@ from pathlib import Path
 from access_wire import Client, i64
 from cluster_kafka_test import KafkaCluster
 from compaction_test import EAGER, QUICK, create, keyed, read
+from kafka_flexible import ask as ask_flexible
 from kafka_flexible import describe_group, describe_partitions, heartbeat, list_groups, pack
 from kafka_group_test import SMALL, commit
 from node import Node, eventually, run_tests
@@ -28,11 +30,11 @@ from share_wire import (
     offsets,
     topic_id,
 )
-from txn_wire import Brokers, Producer
+from txn_wire import Brokers, Producer, ask, encode
 from wire import batch
 
 UNKNOWN, NOT_LEADER, UNKNOWN_MEMBER, INVALID, NON_EMPTY, NOT_FOUND, FENCED = 3, 6, 25, 42, 68, 69, 110
-NOT_HELD, NO_SESSION, BAD_EPOCH, STORAGE = 121, 122, 123, 56
+NOT_HELD, NO_SESSION, BAD_EPOCH, STORAGE, LOADING = 121, 122, 123, 56, 14
 LONG = 600000  # a fetch that waits so long is woken, or the test fails
 
 
@@ -238,6 +240,86 @@ def administrators_move_and_delete_empty_groups():
         eventually(lambda: list(list_groups(k)) == ["kept"], 20, 0.2)
 
 
+def an_offset_behind_the_end_becomes_the_end_of_that_moment():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        fill(k, 4)
+        assert alter(k, "g", "t", {0: 1000}) == 0
+        fill(k, 3)
+        (a,) = sessions(node, "a")
+        assert (offsets(k, "g"), a.fetch()) == ({("t", 0): (4, 3)}, [(4, 6, 1)])
+
+
+def a_former_member_leaves_no_state_to_a_deleted_group():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        fill(k, 4)
+        for group in (f"g{i}" for i in range(20)):
+            (a,) = sessions(node, "a", group=group)
+            assert (a.fetch(), beat(k, group, "a", -1)[0]) == ([(0, 3, 1)], 0)
+            k.request(42, 2, b"\0" + encode("{s}", [[group]], True))
+            a.fetch()  # mostly between the erasure of the state and the end of the group
+            k.response()
+            assert (describe(k, group)[0], offsets(k, group, [("t", [0])])) == (NOT_FOUND, {("t", 0): (-1, -1)})
+
+
+def the_work_for_repeated_groups_is_bounded():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        for i in range(50):
+            k.create_topic(f"t{i}", 401)
+            assert alter(k, "g", f"t{i}", {0: 0}) == 0
+        k.create_topic("u", 1)
+        assert alter(k, "h", "u", {0: 0}) == 0
+        names = ["g"] * 5000 + ["h"]
+        told = ask_flexible(k, 90, 1, ["i", ["s", ["su", ["iqiqhs"]], "hs"]], [(name, None) for name in names])[1]
+        assert (told[-1][2], offsets(k, "h")) == (INVALID, {("u", 0): (0, 0)})
+        codes = [code for _, code in ask(k, 42, 2, "{s}", [names], "i[sh]")[1]]
+        assert (codes[0], set(codes[1:-1]), codes[-1], delete(k, "h")) == (0, {NOT_FOUND}, LOADING, 0)
+
+
+def records_in_the_place_of_lost_ones_are_delivered():
+    """All nodes lose power, and the state has reached their disks before the last records."""
+    with KafkaCluster(3, "--log.fsync_interval=1h") as c:
+        k = Client(c.members[0])
+        k.create_topic("t", 1)
+        topic, found = topic_id(k, "t"), []
+
+        def put(n):
+            return any(Client(m).produce("t", 0, batch([b"x"] * n))[0] == 0 for m in c.members)
+
+        def resume():
+            for m in c.members:
+                if got := (s := Session(Client(m), "a", topic)).fetch():
+                    found[:] = s, got
+                    return True
+            return False
+
+        def files():
+            return {p: p.stat().st_size for m in c.members for p in Path(m.data).glob("p-*/topic/t-0/*.log")}
+
+        eventually(lambda: put(4), 20)
+        eventually(lambda: alter(Client(c.member(c.coordinator("g"))), "g", "t", {0: 0}) == 0, 20)
+        eventually(lambda: len(files()) == 3 and len(set(files().values())) == 1, 20)
+        sizes = files()
+        assert put(4)
+        eventually(resume, 20)
+        assert (found[1], found[0].ack((0, 7, ACCEPT))) == ([(0, 7, 1)], 0)
+        for m in c.members:
+            m.kill()
+        for path, size in sizes.items():
+            os.truncate(path, size)
+        for m in c.members:
+            m.begin()
+        for m in c.members:
+            m.ready()
+        eventually(lambda: put(6), 20, 0.1)
+        eventually(resume, 20, 0.1)
+        assert found[1][0][0] == 4, found[1]
+
+
 def what_was_acknowledged_stays_so_through_failover_and_handover():
     with KafkaCluster() as c:
         k = Client(c.members[0])
@@ -308,5 +390,9 @@ if __name__ == "__main__":
         locks_end_unless_they_are_renewed_and_are_bounded,
         a_group_begins_where_it_is_told_and_passes_over_what_is_no_record,
         administrators_move_and_delete_empty_groups,
+        an_offset_behind_the_end_becomes_the_end_of_that_moment,
+        a_former_member_leaves_no_state_to_a_deleted_group,
+        the_work_for_repeated_groups_is_bounded,
+        records_in_the_place_of_lost_ones_are_delivered,
         what_was_acknowledged_stays_so_through_failover_and_handover,
     ])  # fmt: skip

@@ -207,3 +207,22 @@ Test(share, a_topic_that_is_gone_takes_its_state_along)
     cr_assert(share_state_load(&f.c, &other, &s) == 0 && s.start == 2);
     share_state_fini(&s);
 }
+
+Test(share, batches_that_are_done_make_no_runs)
+{
+    struct share_actor a = {.member = 1, .lock_ms = 40, .delivery_limit = LIMIT, .max_open = 100};
+    struct buf taken = {0};
+    struct share_state s;
+
+    share_state_init(&s, 0);
+    cr_assert_eq(share_acquire(&s, &a, 0, 1, 1, &taken), 1);
+    share_skip(&s, 1, 1000);
+    cr_assert_eq(share_acquire(&s, &a, 1000, 1001, 1, &taken), 1);
+    for (int64_t i = 1; i < 999; i += 2) {
+        cr_assert_eq(share_acquire(&s, &a, i, i + 1, 1, &taken), 0);
+        share_skip(&s, i + 1, i + 2);
+    }
+    cr_assert_eq(s.count, 3);
+    buf_fini(&taken);
+    share_state_fini(&s);
+}
