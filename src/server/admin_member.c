@@ -21,7 +21,7 @@ struct health {
     const struct server *s;
     json_t *reasons;
     unsigned nodes, active, partitions, led, whole, quorum; /* quorum: enough are in sync for writes of level quorum */
-    unsigned adding;
+    unsigned adding, voters;
     unsigned unfit; /* nodes that cannot take their share now */
     unsigned damaged, out; /* what this node had the only copy of and lost to its disk; of these, partitions */
     bool majority; /* else what is counted here is what was so when this node heard of the others last */
@@ -77,8 +77,12 @@ static void add_damage(void *arg, const char *what)
 static struct health health_of(struct server *s, const struct topology *v)
 {
     struct health h = {.s = s, .reasons = json_array(), .majority = server_has_majority(s)};
+    struct topology_group g;
 
     topo_each_node(v, count_node, &h);
+    topology_group_get(s->topology, &g);
+    for (unsigned i = 0; i < MIN_OF(g.count, (unsigned)ARRAY_LEN(g.members)); i++)
+        h.voters += g.members[i].voter;
     for (uint32_t i = 0; i < v->total_partitions; i++) {
         const struct topo_partition *p = topo_partition_at(v, i);
         struct topo_replica_set insync;
@@ -102,9 +106,15 @@ static struct health health_of(struct server *s, const struct topology *v)
     return h;
 }
 
+/* A node that has joined has its copies before its vote. Until three vote, the topology survives no loss. */
+static bool votes_lack(const struct health *h)
+{
+    return h->nodes > 1 && h->voters < MIN_OF(h->nodes, 3u);
+}
+
 static bool is_healthy(const struct health *h)
 {
-    return h->majority && h->partitions != 0 && h->whole == h->partitions && h->active == h->nodes && h->unfit == 0 && h->damaged == 0 && log_store_health(h->s->logs) == 0;
+    return h->majority && !votes_lack(h) && h->partitions != 0 && h->whole == h->partitions && h->active == h->nodes && h->unfit == 0 && h->damaged == 0 && log_store_health(h->s->logs) == 0;
 }
 
 /* Nodes that are gone with the majority are not fenced: nobody is left to do it. */
@@ -146,6 +156,8 @@ static json_t *health_json(const struct topology *v, struct health *h)
         add_phase(h, v);
     if (!h->majority && h->partitions != 0)
         add_no_majority(h);
+    if (votes_lack(h) && h->partitions != 0)
+        add_reason(h, "only %u of %u nodes vote so far: keep those running", h->voters, h->nodes);
     if (h->damaged > DAMAGE_NAMED_MAX)
         add_reason(h, "%u more are out of service", h->damaged - DAMAGE_NAMED_MAX);
     if (h->led + h->out < h->partitions)

@@ -2,7 +2,6 @@
 import contextlib
 import json
 import os
-import random
 import re
 import select
 import shutil
@@ -11,25 +10,10 @@ import socket
 import threading
 import time
 
-from node import Node, StartError, eventually, run_tests
+from node import Node, StartError, eventually, free_port, run_tests
 from wire import Amqp, Resp, RespError
 
 TIMERS = []  # the defaults
-
-
-def free_ports(n):
-    """Ports nobody has at the moment, outside of those the system gives to whoever asks for any."""
-    ports = []
-    while len(ports) < n:
-        port = random.randrange(20000, 32000)
-        with socket.socket() as s:
-            try:
-                s.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-        if port not in ports:
-            ports.append(port)
-    return ports
 
 
 class Member(Node):
@@ -72,7 +56,7 @@ class Member(Node):
 
 class Cluster:
     def __init__(self, n=3, *args, start=True):
-        ports = free_ports(n + 2)
+        ports = [free_port() for _ in range(n + 2)]
         self.seeds = ["127.0.0.1:%d" % p for p in ports[:n]]
         self.spare = ports[n:]
         self.members = [Member(self, "n%d" % (i + 1), ports[i], *args) for i in range(n)]
@@ -190,6 +174,24 @@ def a_seed_that_names_only_itself_is_a_cluster_of_one():
         eventually(other.is_ready, timeout=15)
         assert other.status()["node_id"] == 2
         assert len(c.cluster_ids()) == 1
+
+
+def a_cluster_that_grows_is_healthy_only_once_three_vote():
+    one_copy = ("--cluster.replication_factor=1", "--cluster.min_insync=1")  # nothing else to wait for
+    with Cluster(1, *one_copy) as c:
+        first = c.members[0]
+        for m in [c.add(name, *one_copy) for name in ("n2", "n3")]:
+            m.begin()
+        until = time.monotonic() + 60
+        while True:
+            health = first.gomsg("cluster", "health")
+            if health["healthy"]:
+                assert sum(m["voter"] for m in first.status()["members"]) >= health["nodes"], health
+                if health["nodes"] == 3:
+                    break
+            assert health["healthy"] or health["reasons"], health
+            assert time.monotonic() < until, health
+            time.sleep(0.005)
 
 
 def kept_in(member):
@@ -606,7 +608,8 @@ def a_non_loopback_bus_needs_a_secret_or_the_word():
 
 if __name__ == "__main__":
     run_tests([three_start_in_any_order_and_form_one_cluster, one_missing_is_waited_for_by_name, an_administrator_may_leave_one_out_and_it_joins_later,
-               a_seed_that_names_only_itself_is_a_cluster_of_one, a_node_that_was_alone_becomes_a_cluster_with_what_it_has, each_restarts_and_comes_back_with_what_it_knew,
+               a_seed_that_names_only_itself_is_a_cluster_of_one, a_cluster_that_grows_is_healthy_only_once_three_vote,
+               a_node_that_was_alone_becomes_a_cluster_with_what_it_has, each_restarts_and_comes_back_with_what_it_knew,
                a_killed_controller_is_replaced_within_two_seconds, a_controller_that_stops_hands_over_first,
                without_a_majority_a_change_is_refused_in_bounded_time, a_fourth_joins_and_learns, a_node_that_was_away_answers_a_controller_that_came_since,
                an_empty_disk_at_the_address_of_a_member_is_a_new_node, another_number_of_partitions_is_refused, a_wrong_or_missing_secret_is_refused,

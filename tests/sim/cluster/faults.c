@@ -257,8 +257,9 @@ static void die_in_disk(struct machine *m)
     disk_die_at(m->disk, 1 + sched_below(200));
 }
 
-/* A disk that was lost keeps its vote for cluster.replace_after, though its copies are made again at once. */
-static bool all_voters_live(void)
+/* Three must vote, and all of them live. A disk that was lost keeps its vote for cluster.replace_after,
+ * though its copies are made again at once; a node that has just joined has copies before it has a vote. */
+static bool a_vote_may_go(void)
 {
     json_t *groups = json_array(), *group, *member, *other;
     size_t i, k, o;
@@ -272,14 +273,18 @@ static bool all_voters_live(void)
     }
     json_array_foreach(groups, i, group)
     {
+        unsigned voters = 0;
+
         json_array_foreach(json_object_get(group, "members"), k, member)
         {
             bool found = !json_is_true(json_object_get(member, "voter"));
 
+            voters += !found;
             json_array_foreach(groups, o, other) found =
                 found || number(other, "node_id") == number(member, "node_id");
             live = live && found;
         }
+        live = live && voters >= 3;
     }
     json_decref(groups);
     return live;
@@ -287,11 +292,8 @@ static bool all_voters_live(void)
 
 static void lose_disk(struct machine *m)
 {
-    static bool lost_before;
-
-    if (world.machines < 3 || !all_whole() || (lost_before && !all_voters_live()))
+    if (world.machines < 3 || !all_whole() || !a_vote_may_go())
         return;
-    lost_before = true;
     disks_lost++;
     machine_kill(m);
     is_old[m->host] = m->old != NULL && sched_below(2) == 0;
