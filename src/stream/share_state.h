@@ -15,8 +15,6 @@
  *   be64 topic id, be32 index, topic    version 2 | be64 reign | epoch | start | runs: length, state,
  *                                       deliveries; if held, be64 member, deadline (uvarints)
  *
- * Version 1 has no epoch.
- *
  * Locks hold for one reign: one leadership of one process, by whose monotonic clock they end. */
 #ifndef GM_STREAM_SHARE_STATE_H
 #define GM_STREAM_SHARE_STATE_H

@@ -6,7 +6,7 @@
 
 #define STATE_PREFIX "share:"
 #define TOPICS_PREFIX "shared:"
-enum { FORMAT_NO_EPOCH = 1, FORMAT = 2, FIELD_HEAD = 12 };
+enum { FORMAT = 2, FIELD_HEAD = 12 };
 
 struct place {
     struct buf bytes;
@@ -71,17 +71,15 @@ int share_state_load(struct kv_ctx *c, const struct share_key *k, struct share_s
 {
     struct slice value;
     struct reader r;
-    uint8_t format;
 
     *ret = (struct share_state){0};
     if (!get(c, STATE_PREFIX, k, &value))
         return ERR_NOT_FOUND;
     r = reader_of(value);
-    format = reader_u8(&r);
-    if (format != FORMAT && format != FORMAT_NO_EPOCH)
+    if (reader_u8(&r) != FORMAT)
         return ERR_CORRUPT;
     ret->reign = reader_be64(&r);
-    ret->epoch = format == FORMAT ? (int32_t)reader_uvarint(&r) : -1;
+    ret->epoch = (int32_t)reader_uvarint(&r);
     ret->start = ret->end = (int64_t)reader_uvarint(&r);
     r.bad |= ret->start < 0;
     ret->cap = (uint32_t)(value.len / 3); /* no run is shorter */
