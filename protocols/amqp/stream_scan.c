@@ -89,8 +89,10 @@ static int scan_batches(struct stream *s, struct slice bytes, int64_t *offset, s
         int err;
 
         if (batch_header_read(data, bytes.len - at, &h) != 0 || h.length > bytes.len - at ||
-            !batch_crc_ok(data, &h) || (at != 0 && h.base_offset != *offset))
+            !batch_crc_ok(data, &h) || (at != 0 && h.base_offset != *offset)) {
+            log_doubt(stream_log(s), *offset);
             return ERR_CORRUPT;
+        }
         err = is_for_consumers(s, &h) ? scan_batch(data, &h, offset, filter, may_wait, out) : 0;
         if (err != 0)
             return err;

@@ -434,8 +434,10 @@ static void make_set(struct fetch_part *p, int version)
 
     p->set = mem_zalloc(sizeof(*p->set));
     p->set_err = log_span_copy(&p->span, &batches);
-    if (p->set_err == 0 && !batches_are_sound(buf_slice(&batches))) /* the client gets new sums, and cannot tell */
+    if (p->set_err == 0 && !batches_are_sound(buf_slice(&batches))) { /* the client gets new sums, and cannot tell */
+        log_doubt(stream_log(p->stream), p->span.base);
         p->set_err = ERR_CORRUPT;
+    }
     if (p->set_err == 0)
         p->set_err = message_set_write(buf_slice(&batches), p->offset, version >= 2, OLD_BATCH_MAX, p->set);
     buf_fini(&batches);

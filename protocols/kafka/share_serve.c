@@ -185,8 +185,10 @@ static void read_run(struct bg_job *job)
     buf_clear(&r->bytes);
     r->err = log_span_copy(&r->span, &r->bytes);
     /* By its header a batch may be passed over for good, where no client would see the damage. */
-    if (r->err == 0 && !batches_are_sound(buf_slice(&r->bytes)))
+    if (r->err == 0 && !batches_are_sound(buf_slice(&r->bytes))) {
+        log_doubt(stream_log(p->w.stream), r->span.base);
         r->err = ERR_CORRUPT;
+    }
     log_span_release(&r->span);
 }
 

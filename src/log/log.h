@@ -158,7 +158,7 @@ void log_set_epoch(struct log *l, int32_t epoch);
 void log_raise_epoch(struct log *l, int32_t epoch); /* the same, unless it has a later one */
 int64_t log_last_timestamp(const struct log *l); /* max timestamp appended, -1 when empty: rule 10's "last effect's time" */
 int log_failed(const struct log *l);      /* 0 or the error that stopped it */
-bool log_suspect(const struct log *l);    /* a sealed segment was found to differ from its checksum; it goes on serving */
+bool log_suspect(const struct log *l);    /* a segment or a batch was found to differ from its checksum; it goes on serving */
 const char *log_dir(const struct log *l);
 
 /* ---- appending: by the owner ------------------------------------------------------------------------------------ */
@@ -328,6 +328,8 @@ int log_restart_at(struct log *l, int64_t start);
 int log_begin_anew(struct log *l, bool whole_too);
 /* Its owner found that this log, or what it keeps beside it, cannot be what was written: it has failed with ERR_CORRUPT from here on. Any thread. */
 void log_damaged(struct log *l, const char *why);
+/* A reader found that what it read from `offset` on is not what was written. The log is suspect, until the scrubber's next pass finds nothing. Any thread. */
+void log_doubt(struct log *l, int64_t offset);
 /* The same for another directory of this data directory, named relative to it. */
 void log_store_put_aside(struct log_store *s, const char *dir);
 /* The epochs of a log: (epoch, first offset) pairs, ascending in both; kept with the log, rebuilt by recovery (R1 to R5, rule 11). */

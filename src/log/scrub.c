@@ -136,6 +136,21 @@ static bool is_still(struct log *l, const struct segment *seg)
     return still && !ALOAD(&l->deleted) && log_failed(l) == 0;
 }
 
+/* False: it was already. */
+static bool become_suspect(struct log *l)
+{
+    if (__atomic_exchange_n(&l->suspect, true, __ATOMIC_ACQ_REL))
+        return false;
+    __atomic_add_fetch(&l->store->suspects, 1, __ATOMIC_ACQ_REL);
+    return true;
+}
+
+void log_doubt(struct log *l, int64_t offset)
+{
+    if (become_suspect(l))
+        diag_error("a reader met a damaged batch. A copy elsewhere replaces the log where there is one; it goes on serving till then", "log=\"%s\" from_offset=%lld", l->dir, (long long)offset);
+}
+
 static int scrub_segment(struct scrub *c, struct log *l, const struct segment *seg)
 {
     char path[512];
@@ -154,8 +169,7 @@ static int scrub_segment(struct scrub *c, struct log *l, const struct segment *s
     if (!is_still(l, seg) || !is_bad(c, path, seg, &err) || !is_still(l, seg))
         return err == ERR_CANCELLED ? err : 0;
     c->bad++;
-    if (!__atomic_exchange_n(&l->suspect, true, __ATOMIC_ACQ_REL))
-        __atomic_add_fetch(&l->store->suspects, 1, __ATOMIC_ACQ_REL);
+    become_suspect(l);
     diag_error("a sealed segment differs from its checksum: its disk lost or changed it. A copy elsewhere replaces it where there is one; the log goes on serving till then", "path=\"%s\" first_offset=%lld next_offset=%lld bytes=%llu",
                path, (long long)seg->base, (long long)seg->next, (unsigned long long)seg->bytes);
     return 0;

@@ -11,6 +11,7 @@ from cluster_form_test import Cluster
 from cluster_replicate_test import UNKNOWN, Client, equal
 from damage_test import tail_of
 from node import eventually, run_tests
+from stream_queue_test import STREAM, consume, take
 from wire import Amqp, AmqpClosed, Kafka, RespError, batch, crc32c
 
 
@@ -297,6 +298,23 @@ def so_is_an_epoch_that_no_sum_covers():
             eventually(lambda: all([written(p) for p in files(m, "topic")] == [sound] for m in c.members), timeout=20)
 
 
+def so_is_what_a_stream_queue_cannot_read():
+    with DamageCluster(3, *ARGS) as c:
+        def send(m):
+            a = Amqp(m.ports["amqp"])
+            a.declare("s", arguments=STREAM)
+            a.publish("s", b"pay 100")
+            return True
+        on_some(c, send)
+        eventually(lambda: all(any(b"pay 100" in written(p) for p in files(m, "topic")) for m in c.members), timeout=20)
+        whole(c)
+        leader = leader_of(c, partition_of(files(c.members[0], "topic")[0]))
+        (path,) = files(leader, "topic")
+        flip(path, written(path).index(b"pay 100"))
+        assert on_some(c, lambda m: take(consume(Amqp(m.ports["amqp"]), "s"), 1)) == [b"pay 100"]
+        eventually(lambda: leader.metric("gomsg_replica_repaired_total") > 0, timeout=60)
+
+
 def what_a_disk_changed_is_found_before_anybody_reads_it():
     """Sealed segments are read again in the background (log.scrub_interval). A follower's copy is fetched anew; a leader hands over first and refuses nobody."""
     with DamageCluster(3, "--log.segment_bytes=1MiB", "--log.scrub_interval=200ms", "--log.scrub_rate=1GiB", *ARGS) as c:
@@ -465,4 +483,4 @@ def a_power_cut_is_not_forgotten_before_the_cluster_knows():
 
 
 if __name__ == "__main__":
-    run_tests([a_damaged_copy_is_fetched_anew, a_damaged_snapshot_is_fetched_anew, a_leaders_damage_is_found_by_whoever_copies_it, so_is_an_epoch_that_no_sum_covers, what_a_disk_changed_is_found_before_anybody_reads_it, a_queue_that_cannot_be_read_back_is_led_elsewhere, damage_found_when_all_come_back, the_last_copies_wait_for_people, a_power_cut_is_not_forgotten_before_the_cluster_knows])
+    run_tests([a_damaged_copy_is_fetched_anew, a_damaged_snapshot_is_fetched_anew, a_leaders_damage_is_found_by_whoever_copies_it, so_is_an_epoch_that_no_sum_covers, so_is_what_a_stream_queue_cannot_read, what_a_disk_changed_is_found_before_anybody_reads_it, a_queue_that_cannot_be_read_back_is_led_elsewhere, damage_found_when_all_come_back, the_last_copies_wait_for_people, a_power_cut_is_not_forgotten_before_the_cluster_knows])

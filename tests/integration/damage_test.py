@@ -360,6 +360,7 @@ def an_old_fetch_gives_damage_no_new_checksum() -> None:
             f.seek(f.read().index(b"pay 100"))
             f.write(b"pay 900")
         assert (got := fetch()) == (56, b""), got
+        assert node.metric("gomsg_logs_suspect") == 1
 
 
 if __name__ == "__main__":

@@ -138,6 +138,7 @@ def a_damaged_header_hides_no_record():
                 f.seek(0)
                 f.write(sound)
         assert a.fetch() == [(0, 11, 1)]
+        assert node.metric("gomsg_logs_suspect") == 1
 
 
 def bad_requests_are_refused():
