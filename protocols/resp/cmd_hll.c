@@ -58,6 +58,10 @@ static void save(struct exec *x, struct slice key, struct slice old, const struc
             to[n++] = end;
         }
     }
+    if (n == 0) { /* a merge that changes nothing is a write still, for WATCH and for who tracks the key */
+        from[n] = 0;
+        to[n++] = 1;
+    }
     if (cost >= h->len)
         kv_string_set(kv, key, hll_slice(h), KV_EXPIRE_KEEP);
     for (size_t i = 0; i < n && cost < h->len; i++)
