@@ -19,8 +19,7 @@ enum {
     ORDER_AGAIN_US = 2000000,
     HANDOVER_AGAIN_US = 3000000,
     PLACE_WAIT_US = 5000000, /* for founders that are late */
-    SLOW_MS = 2000,          /* rule 25 */
-    NOT_SLOW_MS = 1000,
+    SLOW_MS = 2000,          /* rule 25: at least; it is quick again below half of that */
     BUILDING = 200000, /* records that memory lacks: up to a second of replay */
     BUILT = 20000,
     CLOCK_WARN_MS = 500,     /* rule 26 */
@@ -145,7 +144,7 @@ void controller_heartbeat(struct member *m, const struct heartbeat *h, uint64_t 
     p->heard_us = now_us;
     p->refuse_count = h->refuse_count;
     memcpy(p->refuses, h->refuses, h->refuse_count * sizeof(h->refuses[0]));
-    slow = h->condition.sync_age_ms > (p->slow ? NOT_SLOW_MS : SLOW_MS) || h->condition.replication_age_ms > (p->slow ? NOT_SLOW_MS : SLOW_MS);
+    slow = MAX_OF(h->condition.sync_age_ms, h->condition.replication_age_ms) > MAX_OF(m->timing.replica_lag_max_ms, (uint32_t)SLOW_MS) / (p->slow ? 2 : 1);
     building = h->condition.unapplied > (p->building ? BUILT : BUILDING);
     m->dirty |= slow != p->slow || building != p->building || h->condition.disk_full != p->condition.disk_full;
     p->condition = h->condition;

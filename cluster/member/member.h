@@ -28,7 +28,7 @@ struct member_condition {
 
 /* 0: the default. */
 struct member_timing {
-    uint32_t lease_ms, failure_timeout_ms, replace_after_ms;
+    uint32_t lease_ms, failure_timeout_ms, replace_after_ms, replica_lag_max_ms;
 };
 
 struct member_options {

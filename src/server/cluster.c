@@ -368,7 +368,8 @@ static void timing(void *arg, struct member_timing *ret)
 {
     const struct config *c = ((struct server *)arg)->config;
 
-    *ret = (struct member_timing){(uint32_t)CONFIG_GET(c, cluster_lease_ms), (uint32_t)CONFIG_GET(c, cluster_failure_timeout_ms), (uint32_t)CONFIG_GET(c, cluster_replace_after_ms)};
+    *ret = (struct member_timing){(uint32_t)CONFIG_GET(c, cluster_lease_ms), (uint32_t)CONFIG_GET(c, cluster_failure_timeout_ms), (uint32_t)CONFIG_GET(c, cluster_replace_after_ms),
+                                  (uint32_t)CONFIG_GET(c, cluster_replica_lag_max_ms)};
 }
 
 void server_set_timing(struct server *s)

@@ -88,7 +88,7 @@ def gets_purges_and_large_messages_through_another_node():
 
 
 def a_message_longer_than_a_connections_usual_output_gets_through():
-    with formed() as cluster:
+    with formed(cluster_replica_lag_max="30s") as cluster:  # a sanitizer takes seconds for each copy of it
         q, leader, (a, b) = roles(cluster)
         c = amqp(a)
         c.declare(q)

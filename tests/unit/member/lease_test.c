@@ -336,3 +336,24 @@ Test(events, what_happens_to_partitions_one_by_one_is_one_event, .init = control
     cr_assert_eq(left, 2, "of node 2 and of node 3");
     cr_assert_not_null(strstr(all[n - 1].text, "left the in-sync set"));
 }
+
+static bool is_slow_at(uint32_t age_ms)
+{
+    struct heartbeat h = {.node_id = 2, .node_epoch = controller_peer(m, 2)->epoch};
+
+    h.condition.replication_age_ms = age_ms;
+    controller_heartbeat(m, &h, member_now_us());
+    return controller_peer(m, 2)->slow;
+}
+
+/* Else a long message on a slow machine chases its leadership from node to node. */
+Test(lease, a_node_may_stand_still_for_as_long_as_a_replica_may_lag, .init = controller, .fini = end)
+{
+    m->o.timing_now = tell_timing;
+    timing = (struct member_timing){.replica_lag_max_ms = 100};
+    member_topology_changed(m);
+    cr_assert(!is_slow_at(2000) && is_slow_at(2001) && is_slow_at(1001) && !is_slow_at(1000));
+    timing.replica_lag_max_ms = 30000;
+    member_topology_changed(m);
+    cr_assert(!is_slow_at(30000) && is_slow_at(30001));
+}
