@@ -525,6 +525,8 @@ int log_recover_files(struct log *l)
         l->tail_from = l->tail_next < 0 ? -1 : l->tail_from;
         forgotten = forgotten < 0 ? mark : MIN_OF(forgotten, mark);
     }
+    if (sc.cut && l->mark_seg < 0) /* it began anew at its mark, and the next recovery looks for it there; no file will take back a start that has moved on */
+        l->start = MIN_OF(l->start, mark);
     err = check_listed(l);
     if (err != 0)
         goto out;

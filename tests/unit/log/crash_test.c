@@ -611,6 +611,44 @@ Test(crash, a_hole_that_a_power_cut_took_does_not_swallow_what_grows_in_its_plac
     rig_fini(&r);
 }
 
+static void begun_anew_and_start_moved(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_QUEUE, queue, 1), *other = rig_log(r, LOG_QUEUE, "p-0001/queue/other", 2);
+
+    appended(r, l, 10);
+    appended(r, other, 10);
+    synced(r);
+    cr_assert_eq(log_restart_at(l, 100), 0);
+    appended(r, l, 5);
+    cr_assert_eq(log_advance_start(l, 3 + log_start(l)), 0);
+    cr_assert_eq(log_truncate(other, 5), 0); /* writes what waits for the ledger, too */
+}
+
+static void grown_again(struct rig *r)
+{
+    appended(r, rig_log(r, LOG_QUEUE, queue, 1), 5);
+}
+
+Test(crash, a_start_that_outlived_a_power_cut_does_not_hide_the_next_records_from_a_kill)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.boot_id = boots[0];
+    rig_crash(&r, begun_anew_and_start_moved);
+    r.opt.boot_id = boots[1];
+    rig_crash(&r, grown_again);
+    rig_open(&r);
+    l = rig_log(&r, LOG_QUEUE, queue, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(log_end(l) - log_start(l), 5);
+    cr_assert_eq(rig_check(l, 100, 105), 5);
+    log_close(l);
+    rig_fini(&r);
+}
+
 static void dropped_around_the_mark(struct rig *r)
 {
     struct log *l = rig_log(r, LOG_QUEUE, queue, 1), *other = rig_log(r, LOG_QUEUE, "p-0001/queue/other", 2);
