@@ -23,6 +23,8 @@ struct logs {
     uint64_t next_id, next_record;
     /* one batch in many, drawn once a seed */
     unsigned big, burst;
+    uint32_t
+        kinds; /* a bit for each action that this seed has, all equally often; 0: all, by their weights */
 };
 
 /* Of this life. */
@@ -384,6 +386,11 @@ static const struct {
     {"reopen", 3, do_reopen},     {"arrive", 3, do_arrive},
 };
 
+static unsigned weight(const struct logs *s, size_t action)
+{
+    return s->kinds == 0 ? actions[action].weight : s->kinds >> action & 1;
+}
+
 static void act(struct run *r, struct logs *s)
 {
     unsigned all = 0, i = (unsigned)draw(r, s->n), k = 0;
@@ -393,10 +400,10 @@ static void act(struct run *r, struct logs *s)
         return;
 
     for (size_t a = 0; a < ARRAY_LEN(actions); a++)
-        all += actions[a].weight;
+        all += weight(s, a);
     at = draw(r, all);
-    while (at >= actions[k].weight)
-        at -= actions[k++].weight;
+    while (at >= weight(s, k))
+        at -= weight(s, k++);
     note(r, "%s %s [%lld, %lld)", actions[k].name, s->log[i].dir, (long long)log_start(open_logs[i]),
          (long long)log_end(open_logs[i]));
     actions[k].fn(r, s, i);
@@ -405,7 +412,7 @@ static void act(struct run *r, struct logs *s)
 static void live(struct run *r)
 {
     struct logs *s = r->model;
-    unsigned steps = 5 + (unsigned)draw(r, 60);
+    unsigned steps = s->kinds == 0 ? 5 + (unsigned)draw(r, 60) : 1 + (unsigned)draw(r, 14);
     bool all = chance(r, 80);
     int err;
 
@@ -429,6 +436,8 @@ static void live(struct run *r)
     r->opened = true;
     while (steps-- > 0)
         act(r, s);
+    if (s->kinds != 0 && chance(r, 85)) /* so short a life seldom reaches the call at which it was to die */
+        _exit(DISK_DIED);
     for (unsigned i = 0; i < s->n; i++) {
         if (open_logs[i] != NULL)
             log_close(open_logs[i]);
@@ -438,3 +447,19 @@ static void live(struct run *r)
 
 const struct subject log_subject = {
     .name = "log", .model_bytes = sizeof(struct logs), .begin = begin, .live = live};
+
+/* Swarm testing (Groce et al., 2012): a few kinds of actions and short lives, so that rare ones meet
+ * before a round has cleared up behind them. */
+static void begin_swarm(struct run *r)
+{
+    struct logs *s = r->model;
+
+    begin(r);
+    for (size_t a = 0; a < ARRAY_LEN(actions); a++) {
+        if (actions[a].fn == do_append || chance(r, actions[a].fn == do_burst ? 5 : 45))
+            s->kinds |= 1u << a;
+    }
+}
+
+const struct subject swarm_subject = {
+    .name = "swarm", .model_bytes = sizeof(struct logs), .begin = begin_swarm, .live = live};

@@ -15,3 +15,4 @@ check-storage: storage_sim
 	./storage_sim --list $(srcdir)/%D%/regressions
 	./storage_sim --seeds $(SEEDS)
 	./storage_sim --only clean --seeds $$(($(SEEDS) / 5))
+	./storage_sim --only swarm --seeds $$(($(SEEDS) / 5))
