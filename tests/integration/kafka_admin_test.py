@@ -5,6 +5,7 @@ import os
 import select
 import struct
 import subprocess
+from pathlib import Path
 
 from access_wire import NULL, Client, i8, i64, pack
 from cluster_kafka_test import KafkaCluster
@@ -197,11 +198,9 @@ def replicas_move_as_wished_and_leaders_are_elected():
         eventually(lambda: ("t", 0) not in sizes(Client(node_of[first])), 20, 0.1)
 
         # A transfer by hand changes the wish's first choice too, so the controller does not take it back.
+        (home,) = (d.parts[-3].removeprefix("p-") for d in Path(node_of[third].data).glob("p-*/topic/t-0"))
         for to, other in (second, third), (third, second):
-            control = Resp(node_of[to].control)
-            for row in node_of[to].gomsg("cluster", "partitions"):
-                if row["replicas"] == f"{other},{to}":
-                    control.call("GOMSG", "cluster", "transfer-leader", row["partition"], to)
+            Resp(node_of[to].control).call("GOMSG", "cluster", "transfer-leader", int(home), to)
             assert placement(k)[:2] == (to, [to, other]) and 0 not in moves(k)
 
         # The follower falls behind, the leader dies: only an unclean election brings the partition back.

@@ -414,6 +414,24 @@ Test(leaders, that_an_administrator_chose_stay, .init = three, .fini = world_fre
     cr_assert_eq(plan_choose(&world.s.v, 0, world_at(0)->leader, &c), true);
 }
 
+Test(leaders, that_are_chosen_amid_a_move_keep_their_copy, .init = three, .fini = world_free)
+{
+    uint32_t to = world_at(0)->members[1], added = world_enter(0, "", false);
+    struct topo_partition_change c;
+    struct buf b = {0};
+
+    world_state(added, TOPO_NODE_ACTIVE);
+    cr_assert(plan_choose(&world.s.v, 0, to, &c));
+    topo_set_add(&c.adding, added);
+    topo_cmd_partition_change(&b, 1, &c, 1);
+    cr_assert_eq(world_apply(&b), 0);
+    world_catch_up();
+    cr_assert_eq(world_at(0)->replica_count, 4);
+    world_step();
+    cr_assert_eq(world_at(0)->replica_count, 3);
+    cr_assert(topo_is_replica(world_at(0), to));
+}
+
 Test(leaders, of_a_partition_are_handed_over_only_to_members_that_are_in_sync, .init = three, .fini = world_free)
 {
     struct plan_input in = world_input();
