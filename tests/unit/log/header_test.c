@@ -65,9 +65,11 @@ Test(header, a_time_is_not_found_at_another_offset)
 
 Test(header, a_cut_takes_nothing_that_was_to_stay)
 {
-    open_with_a_flip(0, OFFSET);
-    cr_assert_eq(log_truncate(l, EACH), ERR_CORRUPT, "cut at %lld", (long long)log_end(l));
-    finish();
+    for (unsigned byte = OFFSET - 1; byte <= OFFSET; byte++) { /* it seems to lie behind the cut; across it */
+        open_with_a_flip(0, byte);
+        cr_assert_eq(log_truncate(l, EACH), ERR_CORRUPT, "cut at %lld", (long long)log_end(l));
+        finish();
+    }
 }
 
 Test(header, nor_where_a_batch_seems_to_reach_over_it)
