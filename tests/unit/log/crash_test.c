@@ -611,6 +611,47 @@ Test(crash, a_hole_that_a_power_cut_took_does_not_swallow_what_grows_in_its_plac
     rig_fini(&r);
 }
 
+static void sealed_above_the_mark_before_a_hole(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_QUEUE, queue, 1), *other = rig_log(r, LOG_QUEUE, "p-0001/queue/other", 2);
+
+    appended(r, l, 10);
+    appended(r, other, 10);
+    synced(r);
+    for (unsigned i = 0; i < 2; i++) {
+        appended(r, l, 5);
+        cr_assert_eq(log_seal(l), 0);
+    }
+    appended(r, l, 5);
+    cr_assert_eq(log_drop_segment(l, 15), 0);
+    cr_assert_eq(log_truncate(other, 5), 0); /* writes what waits for the ledger, too */
+}
+
+static void grown_beyond_its_seal(struct rig *r)
+{
+    appended(r, rig_log(r, LOG_QUEUE, queue, 1), 20);
+    synced(r);
+}
+
+Test(crash, a_segment_that_a_power_cut_shortened_is_not_sealed_any_more)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.boot_id = boots[0];
+    rig_crash(&r, sealed_above_the_mark_before_a_hole);
+    r.opt.boot_id = boots[1];
+    rig_crash(&r, grown_beyond_its_seal);
+    rig_open(&r);
+    l = rig_log(&r, LOG_QUEUE, queue, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(rig_check(l, 0, 30), 30);
+    log_close(l);
+    rig_fini(&r);
+}
+
 static void begun_anew_and_start_moved(struct rig *r)
 {
     struct log *l = rig_log(r, LOG_QUEUE, queue, 1), *other = rig_log(r, LOG_QUEUE, "p-0001/queue/other", 2);
