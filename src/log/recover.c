@@ -496,6 +496,12 @@ static int64_t end_at_most(const struct log *l, int64_t base, int64_t next)
     return l->tail_from > base ? MIN_OF(l->tail_from, next) : next;
 }
 
+/* Whether file i is the one that a start lies in which has moved on since the mark. The ledger may not know the hole that leads there: a first segment is listed without it. */
+static bool holds_later_start(const struct log *l, const int64_t *bases, size_t n, size_t i)
+{
+    return l->start > l->mark_off && bases[i] <= l->start && (i + 1 == n || bases[i + 1] > l->start);
+}
+
 /* Readers and appenders wait in log_touch; nobody else looks at the list yet, which is why the stripe is not taken. */
 int log_recover_files(struct log *l)
 {
@@ -565,7 +571,7 @@ int log_recover_files(struct log *l)
             err = remove_file(l, bases[i]); /* what is missing up to the mark was dropped, and this is behind it */
             continue;
         }
-        if (l->seg_count == 0 && l->mark_off >= 0 && l->mark_seg < 0 && bases[i] != l->mark_off && bases[i] != l->tail_next) {
+        if (l->seg_count == 0 && l->mark_off >= 0 && l->mark_seg < 0 && bases[i] != l->mark_off && bases[i] != l->tail_next && !holds_later_start(l, bases, n, i)) {
             err = remove_file(l, bases[i]); /* the log began anew there, and this is from before */
             continue;
         }

@@ -690,6 +690,53 @@ Test(crash, a_start_that_outlived_a_power_cut_does_not_hide_the_next_records_fro
     rig_fini(&r);
 }
 
+static void begun_anew_and_first_dropped(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_QUEUE, queue, 1), *other = rig_log(r, LOG_QUEUE, "p-0001/queue/other", 2);
+
+    appended(r, l, 10);
+    appended(r, other, 10);
+    synced(r);
+    cr_assert_eq(log_restart_at(l, 100), 0);
+    appended(r, l, 5);
+    cr_assert_eq(log_seal(l), 0);
+    appended(r, l, 5);
+    cr_assert_eq(log_drop_segment(l, 100), 0);
+    cr_assert_eq(log_truncate(other, 5), 0); /* writes what waits for the ledger, too */
+}
+
+static void second_dropped_and_third_listed(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_QUEUE, queue, 1), *other = rig_log(r, LOG_QUEUE, "p-0001/queue/other", 2);
+
+    for (unsigned i = 0; i < 3; i++) {
+        cr_assert_eq(log_seal(l), 0);
+        appended(r, l, 5);
+        if (i == 0)
+            cr_assert_eq(log_drop_segment(l, 105), 0);
+    }
+    cr_assert_eq(log_drop_segment(l, 115), 0); /* lists the one before it, which is the first now */
+    cr_assert_eq(log_truncate(other, 0), 0);
+}
+
+Test(crash, a_log_that_began_anew_is_found_at_its_start_when_its_first_segment_is_gone)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    rig_crash(&r, begun_anew_and_first_dropped);
+    rig_crash(&r, second_dropped_and_third_listed);
+    rig_open(&r);
+    l = rig_log(&r, LOG_QUEUE, queue, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(log_end(l), 125);
+    cr_assert_eq(rig_check(l, 110, 115), 5);
+    log_close(l);
+    rig_fini(&r);
+}
+
 static void dropped_around_the_mark(struct rig *r)
 {
     struct log *l = rig_log(r, LOG_QUEUE, queue, 1), *other = rig_log(r, LOG_QUEUE, "p-0001/queue/other", 2);
