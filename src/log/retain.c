@@ -514,6 +514,7 @@ static void empty(struct log *l, int64_t start)
 int log_restart_at(struct log *l, int64_t start)
 {
     bool fresh;
+    int64_t former;
     int err = log_touch(l);
 
     if (err == 0)
@@ -532,13 +533,17 @@ int log_restart_at(struct log *l, int64_t start)
     if (l->hot != NULL)
         hot_demote(l, false);
     fresh = l->number == 0;
+    former = l->start;
     __atomic_fetch_add(&l->txn_news, LOG_NEWS_CUT, __ATOMIC_SEQ_CST);
     err = drop_files(l, start);
     if (err == 0)
         empty(l, start);
-    if (err == 0 && fresh)
-        err = log_first_segment(l); /* its name says where the log begins, should the process die before a round has told the ledger */
-    if (err != 0 && err != ERR_NOSPACE) /* no room in the ledger: it is as it was */
+    /* The name of its first file says where the log begins, should the process die before a round has told the ledger. */
+    if (err == 0 && fresh && (err = log_first_segment(l)) == ERR_NOSPACE) {
+        empty(l, former); /* it had nothing */
+        put_start(l, former);
+    }
+    if (err != 0 && err != ERR_NOSPACE) /* no room: it is as it was */
         log_fail(l, err, "beginning at another offset", start);
     log_cut_end(l);
     log_append_unlock(l);
