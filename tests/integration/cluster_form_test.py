@@ -576,6 +576,9 @@ def a_disk_that_forgot_within_one_start_is_shut_out_too():
         eventually(lambda: c.controller() is lead)
         add_vhost(m, "second")
         eventually(lambda: all("second" in vhosts(x) for x in c.members))
+        # It applies what the others have committed before its own disk has it: until then it has vouched for nothing.
+        number, commit = m.status()["node_id"], lead.status()["commit"]
+        eventually(lambda: any(x["node_id"] == number and x["match"] >= commit for x in c.controller().status()["members"]))
         m.kill()
         put_back(m, kept)
         m.begin()
