@@ -839,10 +839,11 @@ Test(data, a_follower_that_takes_a_long_batch_is_in_sync_and_in_its_other_logs_t
     append(l, 1, 10);
     append(other, 1, 10);
     cr_assert(SIM_WAIT(log_hw(l) == 1 && log_hw(other) == 1));
-    __atomic_store_n(&s.slow_ms, 80, __ATOMIC_SEQ_CST);
-    append(l, 1, LONG);
+    /* The two followers take turns: 60 ms a piece, a quarter of what a piece may take, and nearly 3 s for all. */
+    __atomic_store_n(&s.slow_ms, 30, __ATOMIC_SEQ_CST);
+    append(l, 1, 2 * LONG);
     for (int i = 0; log_hw(l) == 1; i++) {
-        if (i % 100 == 0 && log_hw(other) == log_end(other) && log_end(other) < 5)
+        if (i % 50 == 0 && log_hw(other) == log_end(other) && log_end(other) < 5)
             append(other, 1, 10);
         cr_assert_eq(sim_insync(&s, 0), 3);
         sim_nap();

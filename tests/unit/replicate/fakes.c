@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -190,8 +191,8 @@ static void deliver_request(struct worker *w, struct mail *m)
     q->payload = (struct buf){0};
     pthread_mutex_unlock(&lock);
     CHECK(h->fn != NULL);
-    for (uint32_t i = q->type == BUS_SNAPSHOT_READ ? __atomic_load_n(&q->to->sim->slow_ms, __ATOMIC_SEQ_CST) : 0; i > 0; i--)
-        sim_nap();
+    if (q->type == BUS_SNAPSHOT_READ) /* at once: a busy machine lengthens every sleep */
+        usleep(1000 * __atomic_load_n(&q->to->sim->slow_ms, __ATOMIC_SEQ_CST));
     if (q->call == NULL) {
         h->fn(h->arg, &peer, NULL, buf_slice(&payload));
         pthread_mutex_lock(&lock);
