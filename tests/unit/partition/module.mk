@@ -5,6 +5,7 @@ TESTS += unit-partition
 unit_partition_SOURCES = %D%/partition_test.c %D%/evict_test.c %D%/expiry_test.c %D%/files_test.c %D%/parking_test.c %D%/placement_test.c %D%/salvage_test.c %D%/standing_test.c %D%/rig.c %D%/rig.h
 unit_partition_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit/partition
 unit_partition_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)
+unit_partition_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=syncfs
 unit_partition_LDADD = $(PARTITION_LIBS) $(CRITERION_LIBS)
 
 # A plain main, for --enable-sanitize=thread.

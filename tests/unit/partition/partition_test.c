@@ -981,10 +981,23 @@ Test(snapshot, a_cut_below_it_takes_it_along, .timeout = 60)
     rig_fini(&r);
 }
 
+static bool rounds_are_slow; /* atomic */
+
+int __real_syncfs(int fd);
+int __wrap_syncfs(int fd);
+
+int __wrap_syncfs(int fd)
+{
+    if (__atomic_load_n(&rounds_are_slow, __ATOMIC_SEQ_CST))
+        sleep(1);
+    return __real_syncfs(fd);
+}
+
 static void snapshot_then_die(struct rig *r, int out)
 {
     char byte = 1;
 
+    __atomic_store_n(&rounds_are_slow, true, __ATOMIC_SEQ_CST); /* a snapshot that did not wait would be done first */
     CHECK(rig_set(r, "k", "value") == 0);
     CHECK(snapshot(r, 0) == 0);
     CHECK(write(out, &byte, 1) == 1);
