@@ -533,6 +533,8 @@ int log_recover_files(struct log *l)
     }
     if (sc.cut && l->mark_seg < 0) /* it began anew at its mark, and the next recovery looks for it there; no file will take back a start that has moved on */
         l->start = MIN_OF(l->start, mark);
+    if (sc.cut && l->seg_count == 0 && l->tail_from >= 0 && l->tail_from <= l->start) /* a start in a hole: the file behind that, which would move it on, may be lost */
+        l->start = MAX_OF(l->start, l->tail_next);
     err = check_listed(l);
     if (err != 0)
         goto out;

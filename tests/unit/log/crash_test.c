@@ -786,6 +786,42 @@ Test(crash, a_power_cut_behind_a_hole_that_holds_the_mark_leaves_the_log_sound)
     rig_fini(&r);
 }
 
+static void start_in_a_hole_up_to_the_mark(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_QUEUE, queue, 1), *other = rig_log(r, LOG_QUEUE, "p-0001/queue/other", 2);
+
+    appended(r, other, 10);
+    for (unsigned i = 0; i < 3; i++) {
+        appended(r, l, 10);
+        if (i == 1)
+            synced(r);
+        cr_assert_eq(log_seal(l), 0);
+    }
+    cr_assert_eq(log_drop_segment(l, 10), 0);
+    cr_assert_eq(log_advance_start(l, 15), 0);
+    cr_assert_eq(log_truncate(other, 5), 0); /* writes what waits for the ledger, too */
+}
+
+Test(crash, a_start_in_a_hole_needs_no_file_that_a_power_cut_took)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.boot_id = boots[0];
+    rig_crash(&r, start_in_a_hole_up_to_the_mark);
+    cr_assert_eq(unlink(rig_segment(&r, queue, 20)), 0);
+    r.opt.boot_id = boots[1];
+    rig_crash(&r, grown_behind_the_hole);
+    rig_open(&r);
+    l = rig_log(&r, LOG_QUEUE, queue, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(rig_check(l, 20, 30), 10);
+    log_close(l);
+    rig_fini(&r);
+}
+
 static void taken_behind_holes(struct rig *r)
 {
     struct log *l = rig_log(r, LOG_QUEUE, queue, 1);
