@@ -256,7 +256,7 @@ static unsigned staying(const struct work *w, const struct topo_replica_set *set
     return n;
 }
 
-/* Which replica goes when there is one too many: one of a leaving node, then one that is not alive, then one whose rack is met twice, then of the most loaded node, last the one chosen to lead.
+/* Which replica goes when there is one too many: one of a leaving node, then one that is not alive, then one whose rack is met twice, then any. Of equals the one chosen to lead goes last, that of the most loaded node first.
  * Never the leader, nor one whose going would leave fewer in sync than the bar; and when the one too many is a leaving leader, its handover is waited for. NULL: none may. */
 static struct seat *victim(const struct work *w, const struct topo_partition_change *c, uint32_t *ret_id)
 {
@@ -275,7 +275,8 @@ static struct seat *victim(const struct work *w, const struct topo_partition_cha
             continue;
         if (!is_leaving(w, s) && staying(w, &c->replicas) <= w->desired)
             continue;
-        rank = is_leaving(w, s) ? 4 : !topo_node_alive(s->n) ? 3 : rack_mates(w, &c->replicas, s, 0) > 0 ? 2 : id != c->chosen;
+        rank = is_leaving(w, s) ? 4 : !topo_node_alive(s->n) ? 3 : rack_mates(w, &c->replicas, s, 0) > 0 ? 2 : 1;
+        rank = 2 * rank + (id != c->chosen);
         if (*ret_id == 0 || rank > best_rank || (rank == best_rank && s != NULL && best != NULL && s->load > best->load)) {
             best = s;
             best_rank = rank;

@@ -82,7 +82,7 @@ static struct health health_of(struct server *s, const struct topology *v)
     topo_each_node(v, count_node, &h);
     topology_group_get(s->topology, &g);
     for (unsigned i = 0; i < MIN_OF(g.count, (unsigned)ARRAY_LEN(g.members)); i++)
-        h.voters += g.members[i].voter;
+        h.voters += g.members[i].voter && topo_node_find(v, g.members[i].node_id) != NULL; /* a removed node leaves the group later */
     for (uint32_t i = 0; i < v->total_partitions; i++) {
         const struct topo_partition *p = topo_partition_at(v, i);
         struct topo_replica_set insync;
@@ -398,6 +398,15 @@ static uint32_t leader_now(struct server *s, uint32_t partition)
     return leader;
 }
 
+static bool has_copy(struct server *s, uint32_t partition, uint32_t node)
+{
+    const struct topo_partition *p = topo_partition_at(topology_pin(s->topology), partition);
+    bool has = p != NULL && topo_is_replica(p, node);
+
+    topology_unpin(s->topology);
+    return has;
+}
+
 /* Why a node may not lead a partition, and what to do about it. */
 static void say_unfit(struct server *s, uint32_t partition, uint32_t node, struct buf *why)
 {
@@ -444,15 +453,23 @@ json_t *admin_cluster_transfer_leader(struct server *s, unsigned argc, const str
         buf_put_str(why, err_text(err));
     if (err < 0)
         return NULL;
-    /* A leader gives a handover up rather than keep writes waiting; a moment later it may well do. */
+    /* A leader gives a handover up rather than keep writes waiting; a moment later it may well do.
+     * A target that is unfit for a moment is waited for, one that has lost its copy is not. */
     for (unsigned i = 1; leader_now(s, (uint32_t)partition) != target && clock_mono_us() < until; i++) {
+        if (!has_copy(s, (uint32_t)partition, target)) {
+            err = ERR_INELIGIBLE;
+            break;
+        }
         nanosleep(&(struct timespec){0, 5000000}, NULL);
         if (i % 150 == 0)
-            (void)member_transfer(s->member, (uint32_t)partition, target, &again);
+            err = member_transfer(s->member, (uint32_t)partition, target, &again);
     }
     if (leader_now(s, (uint32_t)partition) == target)
         return json_pack("{s:i, s:i}", "partition", (int)partition, "leader", (int)target);
-    buf_printf(why, "the leader did not hand over within %d s: a replica may be too far behind, too many writes wait, or its queues in memory are still being copied; it goes on leading", TRANSFER_MS / 1000);
+    if (err == ERR_INELIGIBLE)
+        say_unfit(s, (uint32_t)partition, target, why);
+    else
+        buf_printf(why, "the leader did not hand over within %d s: a replica may be too far behind, too many writes wait, or its queues in memory are still being copied; it goes on leading", TRANSFER_MS / 1000);
     return NULL;
 }
 

@@ -8,7 +8,7 @@ import time
 import urllib.error
 
 from cluster_form_test import Cluster, Member
-from node import BUILD, eventually, run_tests
+from node import BUILD, eventually, free_port, run_tests
 from wire import Kafka, Notified, Resp, RespError
 
 PARTITIONS = 8  # as Member forms them
@@ -375,6 +375,47 @@ def a_node_is_drained_for_maintenance_and_takes_its_share_again():
         assert ctl(watcher, "cluster", "drain", "9").returncode == 1
 
 
+def a_transfer_whose_target_loses_its_copy_says_so():
+    with Cluster(3, "--cluster.failure_timeout=5m", "--cluster.replica_lag_max=5m") as c:
+        healthy(c)
+        asked = c.controller()
+        leader, target = others(c, asked)
+        first, to = node_id(leader), node_id(target)
+        partition = eventually(lambda: [p for p in partitions(asked) if p["leader"] == first], timeout=30)[0]["partition"]
+        admin, drain = Resp(asked.control), Resp(target.control)
+        leader.signal(signal.SIGSTOP)  # it hands nothing over, and is not fenced
+        try:
+            # The first records the choice, which waits for the stopped node. The second waits for the handover only.
+            transfer = admin.encode("GOMSG", "cluster", "transfer-leader", str(partition), str(to))
+            admin.send(transfer)
+            assert "did not hand over" in str(admin.reply())
+            admin.send(transfer)
+            time.sleep(0.3)
+            drain.send(drain.encode("GOMSG", "cluster", "drain", str(to), "--replicas"))
+            answer = admin.reply()
+            assert re.search("node %d (has no copy|is drained)" % to, str(answer)), answer
+        finally:
+            leader.signal(signal.SIGCONT)
+
+
+def the_vote_of_a_removed_node_does_not_make_a_cluster_healthy():
+    args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m")
+    with Cluster(1, *args) as c:  # the first node keeps every copy: only votes are waited for
+        first = c.members[0]
+        healthy(c)
+        c.spare.append(free_port())
+        for name in ("n2", "n3", "n4"):
+            c.add(name, *args).start()
+            healthy(c)
+        victim = next(m for m in c.members[1:3] if m is not c.controller())
+        number = node_id(victim)
+        victim.kill()
+        eventually(lambda: ask(first, "GOMSG", "cluster", "remove", str(number)) == b'{"ok":true}', timeout=30)
+        eventually(lambda: is_healthy(first), timeout=30, every=0.002)
+        voters = {m["node_id"] for m in first.status()["members"] if m["voter"]}
+        assert voters == {1, 2, 3, 4} - {number}, voters
+
+
 def a_node_is_emptied_and_removed():
     with Cluster(3) as c:
         healthy(c)
@@ -539,5 +580,6 @@ if __name__ == "__main__":
                the_controller_that_sleeps_is_replaced_and_loses_its_lease, a_minority_of_one_has_no_lease_and_gets_it_back,
                all_processes_killed_come_back_with_a_leader_for_everything, a_node_that_joins_gets_replicas_and_one_is_enough_to_begin_with,
                a_node_that_joins_gets_nothing_below_the_threshold, a_node_is_drained_for_maintenance_and_takes_its_share_again, a_node_is_emptied_and_removed,
+               a_transfer_whose_target_loses_its_copy_says_so, the_vote_of_a_removed_node_does_not_make_a_cluster_healthy,
                a_node_without_room_on_its_disk_leads_nothing_copies_nothing_and_is_named, a_secret_changes_and_a_node_moves_while_the_others_run,
                options_that_all_nodes_have_alike_are_the_clusters, a_node_whose_disk_fails_leads_no_more_and_counts_no_more])

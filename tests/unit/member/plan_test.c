@@ -414,9 +414,9 @@ Test(leaders, that_an_administrator_chose_stay, .init = three, .fini = world_fre
     cr_assert_eq(plan_choose(&world.s.v, 0, world_at(0)->leader, &c), true);
 }
 
-Test(leaders, that_are_chosen_amid_a_move_keep_their_copy, .init = three, .fini = world_free)
+static void choose_amid_a_move(uint32_t to, const char *rack)
 {
-    uint32_t to = world_at(0)->members[1], added = world_enter(0, "", false);
+    uint32_t added = world_enter(0, rack, false);
     struct topo_partition_change c;
     struct buf b = {0};
 
@@ -430,6 +430,21 @@ Test(leaders, that_are_chosen_amid_a_move_keep_their_copy, .init = three, .fini 
     world_step();
     cr_assert_eq(world_at(0)->replica_count, 3);
     cr_assert(topo_is_replica(world_at(0), to));
+}
+
+Test(leaders, that_are_chosen_amid_a_move_keep_their_copy, .init = three, .fini = world_free)
+{
+    choose_amid_a_move(world_at(0)->members[1], "");
+}
+
+Test(leaders, that_are_chosen_amid_a_move_outlast_the_other_copy_in_their_rack, .init = start, .fini = world_free)
+{
+    const char *racks[] = {"a", "b", "c"};
+
+    for (unsigned i = 0; i < 3; i++)
+        world_state(world_enter(0, racks[i], false), TOPO_NODE_ACTIVE);
+    world_place();
+    choose_amid_a_move(world_at(0)->members[1], racks[world_at(0)->members[1] - 1]);
 }
 
 Test(leaders, of_a_partition_are_handed_over_only_to_members_that_are_in_sync, .init = three, .fini = world_free)
