@@ -755,6 +755,8 @@ static void settle(struct loading *ld, enum log_verdict verdict)
             if (verdict > l->verdict)
                 l->verdict = (uint8_t)verdict;
             s->next_number = MAX_OF(s->next_number, l->number + 1);
+            /* In version 1 a cut takes the start to the mark, which is -1 before a round. */
+            l->start = MAX_OF(l->start, 0);
             l->durable = MAX_OF(l->mark_off, 0);
             l->end = l->durable;
             if (ld->version == 1 && l->end > l->start)
