@@ -31,12 +31,26 @@ static void job_free(struct job *job)
     mem_free(job);
 }
 
-void janitor_spare(struct log_store *s, const char *path)
+/* A file that stays is remembered: behind a cut it would pass for a part of its log. */
+static bool unlink_segment(struct log_store *s, const char *path)
 {
+    struct job *stuck;
+
+    if (unlinkat(s->dirfd, path, 0) == 0 || errno == ENOENT)
+        return true;
+    diag_warn("an old segment could not be removed", "path=\"%s\" error=\"%s\"", path, strerror(errno));
+    stuck = mem_zalloc(sizeof(*stuck));
+    stuck->kind = JOB_UNLINK;
+    stuck->path = mem_strdup(path);
     mutex_lock(&s->mutex);
-    while (s->unlinking != NULL && strcmp(s->unlinking, path) == 0)
-        pthread_cond_wait(&s->done_cond, &s->mutex.m);
-    LIST_FOREACH_SAFE(n, &s->jobs)
+    list_push_back(&s->stuck, &stuck->node);
+    mutex_unlock(&s->mutex);
+    return false;
+}
+
+static void spare_in(struct list *jobs, const char *path)
+{
+    LIST_FOREACH_SAFE(n, jobs)
     {
         struct job *job = LIST_ENTRY(n, struct job, node);
 
@@ -45,6 +59,15 @@ void janitor_spare(struct log_store *s, const char *path)
         list_remove(n);
         job_free(job);
     }
+}
+
+void janitor_spare(struct log_store *s, const char *path)
+{
+    mutex_lock(&s->mutex);
+    while (s->unlinking != NULL && strcmp(s->unlinking, path) == 0)
+        pthread_cond_wait(&s->done_cond, &s->mutex.m);
+    spare_in(&s->jobs, path);
+    spare_in(&s->stuck, path);
     mutex_unlock(&s->mutex);
 }
 
@@ -55,13 +78,9 @@ static bool is_unlink(const char *path, const struct log *l, int64_t from)
     return strncmp(path, l->dir, n) == 0 && path[n] == '/' && strtoll(path + n + 1, NULL, 10) >= from;
 }
 
-bool unlinks_take(struct log *l, int64_t from, struct list *ret)
+static void take_from(struct list *jobs, const struct log *l, int64_t from, struct list *ret)
 {
-    struct log_store *s = l->store;
-
-    list_init(ret);
-    mutex_lock(&s->mutex);
-    LIST_FOREACH_SAFE(at, &s->jobs)
+    LIST_FOREACH_SAFE(at, jobs)
     {
         struct job *job = LIST_ENTRY(at, struct job, node);
 
@@ -70,27 +89,38 @@ bool unlinks_take(struct log *l, int64_t from, struct list *ret)
         list_remove(at);
         list_push_back(ret, at);
     }
+}
+
+bool unlinks_take(struct log *l, int64_t from, struct list *ret)
+{
+    struct log_store *s = l->store;
+
+    list_init(ret);
+    mutex_lock(&s->mutex);
+    take_from(&s->jobs, l, from, ret);
     while (s->unlinking != NULL && is_unlink(s->unlinking, l, from))
         pthread_cond_wait(&s->done_cond, &s->mutex.m);
+    take_from(&s->stuck, l, from, ret);
     mutex_unlock(&s->mutex);
     return !list_empty(ret);
 }
 
-void unlinks_end(struct log_store *s, struct list *jobs, bool now)
+int unlinks_end(struct log_store *s, struct list *jobs, int err)
 {
+    bool gone = true;
     struct list *n;
 
     while ((n = list_pop_front(jobs)) != NULL) {
         struct job *job = LIST_ENTRY(n, struct job, node);
 
-        if (!now) {
+        if (err != 0) {
             store_submit(s, job);
             continue;
         }
-        if (unlinkat(s->dirfd, job->path, 0) < 0 && errno != ENOENT)
-            diag_warn("an old segment could not be removed", "path=\"%s\" error=\"%s\"", job->path, strerror(errno));
+        gone = unlink_segment(s, job->path) && gone;
         job_free(job);
     }
+    return gone ? err : ERR_IO;
 }
 
 static struct segment *find_sealed(struct log *l, int64_t base)
@@ -176,8 +206,7 @@ static void run_job(struct log_store *s, struct job *job)
         log_unref(job->log);
         break;
     case JOB_UNLINK:
-        if (unlinkat(s->dirfd, job->path, 0) < 0 && errno != ENOENT)
-            diag_warn("an old segment could not be removed", "path=\"%s\" error=\"%s\"", job->path, strerror(errno));
+        (void)unlink_segment(s, job->path);
         if (!ALOADX(&s->may_grow))
             store_refresh_disk(s); /* who was refused waits for it */
         break;
@@ -238,6 +267,8 @@ void *store_janitor_main(void *arg)
         job_free(job);
     }
     /* Deletions that no round made due stay on disk; recovery finds them listed. */
+    list_splice(&s->jobs, &s->stuck);
+    s->left_files = !list_empty(&s->jobs);
     while (!list_empty(&s->jobs)) {
         job_free(LIST_ENTRY(list_pop_front(&s->jobs), struct job, node));
     }

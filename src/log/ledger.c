@@ -582,8 +582,8 @@ static int read_entry(struct loading *ld, struct reader *r)
                 l->tail_next = base;
             }
         }
-        if (ld->version == 1) /* later ones say it themselves */
-            l->start = MIN_OF(l->start, off);
+        if (ld->version == 1) /* later ones say it themselves. `off` is the mark, which may lie far below the cut, or be -1 */
+            l->start = MIN_OF(l->start, MAX_OF(off, base));
         break;
     }
     case L_EPOCHS:
@@ -755,8 +755,6 @@ static void settle(struct loading *ld, enum log_verdict verdict)
             if (verdict > l->verdict)
                 l->verdict = (uint8_t)verdict;
             s->next_number = MAX_OF(s->next_number, l->number + 1);
-            /* In version 1 a cut takes the start to the mark, which is -1 before a round. */
-            l->start = MAX_OF(l->start, 0);
             l->durable = MAX_OF(l->mark_off, 0);
             l->end = l->durable;
             if (ld->version == 1 && l->end > l->start)

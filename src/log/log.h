@@ -321,7 +321,8 @@ bool log_arrival_is(const struct log_arrival *a, const uint8_t *header); /* the 
 /* All of it is there: appends it, as log_append_replica; by the owner. Whatever comes of it, `a` is only to be freed then. */
 int log_arrival_append(struct log_arrival *a, int64_t *ret_end);
 void log_arrival_free(struct log_arrival *a); /* NULL is fine */
-/* An empty log that begins at `start`: everything it had goes (a snapshot was installed, R13 of topic logs). */
+/* An empty log that begins at `start`: everything it had goes (a snapshot was installed, R13 of topic logs).
+ * Where one of its segments began at `start`, a kill amid the call may leave what it had from there on. */
 int log_restart_at(struct log *l, int64_t start);
 /* A log that failed with ERR_CORRUPT begins anew: its directory goes to damaged/, and it is empty, at 0 and whole. For a replica that vouches for nothing of it any more (D6) and fetches it again; the caller sees to it that nobody
  * appends. Nothing happens to a log that has not failed, unless `whole_too`; one that failed otherwise stays so. Background. ERR_NOSPACE, ERR_IO: still failed, may be tried again. */

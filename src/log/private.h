@@ -253,6 +253,8 @@ struct log_store {
     bool hot_wanted;    /* somebody found the hot set full */
     struct list prefault_queue;
     struct list jobs;
+    struct list stuck; /* unlinks that failed */
+    bool left_files;   /* the janitor has ended, and segments that were dropped are still there */
     uint32_t jobs_running;
     const char *unlinking; /* under mutex: the path that the janitor removes now; borrowed from its job */
     bool new_names; /* atomic: some directory entry is not synced */
@@ -362,7 +364,7 @@ void store_submit(struct log_store *s, struct job *job);
 void janitor_spare(struct log_store *s, const char *path);
 /* A cut: segments from `from` on that were dropped and wait for a round to be removed would be found behind the log's new end. They are the caller's, who has them removed now or as before. True: there are some. */
 bool unlinks_take(struct log *l, int64_t from, struct list *ret);
-void unlinks_end(struct log_store *s, struct list *jobs, bool now);
+int unlinks_end(struct log_store *s, struct list *jobs, int err); /* now, unless `err`, which is returned; ERR_IO: one stays */
 void store_refresh_disk(struct log_store *s);
 void *store_janitor_main(void *arg);
 void *store_scrub_main(void *arg);

@@ -239,6 +239,17 @@ static int fail_at(struct log *l, int64_t offset, const char *why)
     return ERR_CORRUPT;
 }
 
+/* A power cut has undone a truncation. What is back would be read once a cut takes the segment off the list. */
+static int trim_listed(const struct log *l, const char *path, uint64_t bytes)
+{
+    int fd = openat(l->store->dirfd, path, O_WRONLY | O_CLOEXEC);
+    int err = fd < 0 || ftruncate(fd, (off_t)bytes) < 0 ? err_from_errno(errno) : 0;
+
+    if (fd >= 0)
+        close(fd);
+    return err;
+}
+
 /* The segments of the ledger must be there with their sizes. */
 static int check_listed(struct log *l)
 {
@@ -246,6 +257,7 @@ static int check_listed(struct log *l)
         const struct segment *seg = seg_at(l, i);
         char path[512];
         struct stat st;
+        int err;
 
         segment_path(l, seg->base, path, sizeof(path));
         if (fstatat(l->store->dirfd, path, &st, 0) < 0)
@@ -254,6 +266,8 @@ static int check_listed(struct log *l)
             return fail_at(l, seg->base, "a sealed segment is shorter than it was");
         if (i > 0 && seg->from != seg_at(l, i - 1)->next)
             return fail_at(l, seg->base, "a hole that nothing explains");
+        if ((uint64_t)st.st_size > seg->bytes && l->verdict == VERDICT_CUT && !(seg->flags & SEG_REWRITTEN) && (err = trim_listed(l, path, seg->bytes)) != 0)
+            return err;
         l->sealed_bytes += seg->bytes;
     }
     return 0;
@@ -363,9 +377,9 @@ static void tell_ledger(struct log *l, int64_t forgotten)
     struct buf *pending = &l->store->pending;
 
     log_list_name(l);
-    ledger_put_start(pending, l, l->start); /* it may have been moved into what is lost */
     if (forgotten >= 0)
         ledger_put_cut(pending, l, l->mark_off, forgotten, l->mark_pos);
+    ledger_put_start(pending, l, l->start); /* it may have been moved into what is lost; behind the cut, which moves it in version 1 */
     if (l->mark_off >= 0 && (forgotten >= 0 || l->verdict == VERDICT_CUT))
         ledger_put_mark(pending, l, l->mark_off, l->mark_seg, l->mark_pos);
     else if (l->verdict == VERDICT_CUT) /* it has been: log_tell_cut */
@@ -557,8 +571,8 @@ int log_recover_files(struct log *l)
             err = remove_file(l, bases[i]);
             continue;
         }
-        if (l->seg_count == 0 && l->mark_off >= 0 && i + 1 < n && end_at_most(l, bases[i], bases[i + 1]) <= l->start && bases[i + 1] <= l->mark_seg) {
-            err = remove_file(l, bases[i]); /* wholly below the start */
+        if (l->seg_count == 0 && i + 1 < n && end_at_most(l, bases[i], bases[i + 1]) <= l->start && (sc.killed || (l->mark_off >= 0 && bases[i + 1] <= l->mark_seg))) {
+            err = remove_file(l, bases[i]); /* wholly below the start; behind a power cut only files up to the mark can tell */
             continue;
         }
         if (l->seg_count == 0 && l->mark_off >= 0 && i + 1 < n && bases[i] < l->start && is_empty(l, bases[i])) {
@@ -589,7 +603,7 @@ int log_recover_files(struct log *l)
                 done = true;
                 continue;
             }
-            if (!told && is_empty(l, bases[i])) { /* about to be written, or to go */
+            if (!told && l->start <= sc.expected && is_empty(l, bases[i])) { /* about to be written, or to go; but a start behind the end would hide what comes next */
                 err = remove_file(l, bases[i]);
                 continue;
             }

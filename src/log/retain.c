@@ -283,8 +283,8 @@ static int ledger_cut(struct log *l, int64_t end, int64_t seg, uint64_t pos)
         l->mark_pos = pos;
     }
     ledger_put_cut(&entry, l, l->mark_off, seg, l->mark_pos);
-    if (l->start > end)
-        ledger_put_start(&entry, l, end);
+    if (l->start > l->mark_off) /* also one that stays: a ledger of version 1 takes it down with the cut */
+        ledger_put_start(&entry, l, MIN_OF(l->start, end));
     err = ledger_now(l->store, &entry);
     buf_fini(&entry);
     if (err != 0) {
@@ -305,8 +305,7 @@ static int drop_now(struct log *l, int64_t from, bool *ret)
     *ret = unlinks_take(l, from, &dropped);
     if (*ret)
         err = ledger_now(l->store, &nothing_more);
-    unlinks_end(l->store, &dropped, err == 0);
-    return err;
+    return unlinks_end(l->store, &dropped, err);
 }
 
 /* Of a file that must go when the ledger has said so already: nothing is as it was, whatever the reason. */
@@ -472,8 +471,7 @@ static int drop_files(struct log *l, int64_t start)
         return err;
     }
     (void)unlinks_take(l, 0, &dropped);
-    err = drop_marks(l, start);
-    unlinks_end(l->store, &dropped, err == 0);
+    err = unlinks_end(l->store, &dropped, drop_marks(l, start));
     ASTOREX(&l->store->new_names, true); /* the next round syncs that they are gone */
     log_cut_begin(l);
     for (uint32_t i = 0; err == 0 && i < l->seg_count; i++) {

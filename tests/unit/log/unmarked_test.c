@@ -1,7 +1,8 @@
-/* Logs that the ledger has heard of, and that no round has marked yet. */
+/* What the ledger has heard of a log between rounds, which no mark covers yet. */
 #include <criterion/criterion.h>
+#include <unistd.h>
 
-#include "log/log.h"
+#include "log/private.h"
 #include "rig.h"
 
 static const char *const dir = "p-0001/main";
@@ -58,4 +59,219 @@ Test(unmarked, a_log_that_was_cut_opens_behind_a_power_cut)
         opens_behind_a_power_cut(level, cut_in_a_listed_segment);
         opens_behind_a_power_cut(level, cut_below_its_start);
     }
+}
+
+static void cut_above_its_start(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_MAIN, dir, 1);
+
+    for (unsigned i = 0; i < 4; i++) {
+        rig_append(r, l, 10, 100);
+        cr_assert_eq(log_seal(l), 0);
+    }
+    cr_assert_eq(log_advance_start(l, 13), 0);
+    cr_assert_eq(log_drop_segment(l, 20), 0); /* lists the one that is cut */
+    cr_assert_eq(log_truncate(l, 17), 0);
+}
+
+Test(unmarked, a_cut_leaves_the_start_where_it_was)
+{
+    for (uint32_t level = 1; level <= 2; level++) {
+        struct rig r;
+        struct log *l;
+
+        rig_init(&r);
+        rig_close(&r);
+        r.opt.level = level;
+        rig_crash(&r, cut_above_its_start);
+        rig_open(&r);
+        l = rig_log(&r, LOG_MAIN, dir, 1);
+        cr_assert_eq(log_recover(l), 0, "level %u", level);
+        cr_assert_eq(log_start(l), 13, "level %u", level);
+        cr_assert_eq(rig_check(l, 13, 17), 4);
+        log_close(l);
+        rig_fini(&r);
+    }
+}
+
+/* As the cut of any other log does. */
+static void tell_ledger(struct rig *r)
+{
+    mutex_lock(&r->s->round_mutex);
+    cr_assert_eq(ledger_now(r->s, &(struct buf){0}), 0);
+    mutex_unlock(&r->s->round_mutex);
+}
+
+static void start_moved(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_MAIN, dir, 1);
+
+    rig_append(r, l, 10, 100);
+    cr_assert_eq(log_seal(l), 0);
+    rig_append(r, l, 10, 100);
+    cr_assert_eq(log_seal(l), 0);
+    rig_append(r, l, 10, 100);
+    cr_assert_eq(log_advance_start(l, 3), 0);
+    cr_assert_eq(log_drop_segment(l, 10), 0); /* lists the first */
+    tell_ledger(r);
+}
+
+static void recovered(struct rig *r)
+{
+    cr_assert_eq(log_recover(rig_log(r, LOG_MAIN, dir, 1)), 0);
+    cr_assert_eq(log_store_sync(r->s), 0);
+}
+
+Test(unmarked, recovery_leaves_the_start_where_it_was_at_level_1)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.level = 1;
+    rig_crash(&r, start_moved);
+    rig_crash(&r, recovered);
+    rig_open(&r);
+    l = rig_log(&r, LOG_MAIN, dir, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(log_start(l), 3);
+    log_close(l);
+    rig_fini(&r);
+}
+
+static const char *const queue = "p-0001/queue/q";
+
+/* The ledger has a start behind a hole that it will not explain: of two holes it keeps one. */
+static void emptied_behind_two_holes(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_QUEUE, queue, 1);
+
+    for (unsigned i = 0; i < 4; i++) {
+        rig_append(r, l, 10, 100);
+        cr_assert_eq(log_seal(l), 0);
+    }
+    cr_assert_eq(log_drop_segment(l, 10), 0);
+    cr_assert_eq(log_drop_segment(l, 30), 0);
+    mutex_lock(&r->s->mutex);
+    ledger_put_start(&r->s->pending, l, 40); /* the files in front of it wait for a round */
+    mutex_unlock(&r->s->mutex);
+    tell_ledger(r);
+    cr_assert_eq(unlink(rig_segment(r, queue, 30)), 0); /* as a recovery before does */
+}
+
+static void grown(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_QUEUE, queue, 1);
+
+    cr_assert_eq(log_recover(l), 0);
+    rig_append(r, l, 5, 100);
+}
+
+Test(unmarked, what_is_appended_behind_a_kill_does_not_lie_below_the_ledgers_start)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    rig_crash(&r, emptied_behind_two_holes);
+    rig_crash(&r, grown);
+    rig_open(&r);
+    l = rig_log(&r, LOG_QUEUE, queue, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(rig_check(l, log_start(l), log_end(l)), 5);
+    log_close(l);
+    rig_fini(&r);
+}
+
+/* As the janitor does in its time. */
+static void list_sealed(struct log *l)
+{
+    mutex_lock(log_stripe(l));
+    mutex_lock(&l->store->mutex);
+    log_list_sealed(l, INT64_MAX);
+    mutex_unlock(&l->store->mutex);
+    mutex_unlock(log_stripe(l));
+}
+
+/* The start passes two segments, and the ledger keeps the hole of the second alone. */
+static void passed_and_listed(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_MAIN, dir, 1);
+
+    for (unsigned i = 0; i < 4; i++) {
+        rig_append(r, l, 10, 100);
+        cr_assert_eq(log_seal(l), 0);
+        if (i == 0)
+            cr_assert_eq(log_advance_start(l, 10), 0);
+    }
+    list_sealed(l);
+    cr_assert_eq(log_advance_start(l, 20), 0);
+    tell_ledger(r);
+}
+
+static void passed_again(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_MAIN, dir, 1);
+
+    cr_assert_eq(log_recover(l), 0);
+    rig_append(r, l, 10, 100);
+    cr_assert_eq(log_seal(l), 0);
+    list_sealed(l);
+    cr_assert_eq(log_advance_start(l, 30), 0);
+    tell_ledger(r);
+}
+
+Test(unmarked, a_file_below_the_start_does_not_cost_a_killed_log_what_follows)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    rig_crash(&r, passed_and_listed);
+    rig_crash(&r, passed_again);
+    rig_open(&r);
+    l = rig_log(&r, LOG_MAIN, dir, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(log_end(l), 50);
+    cr_assert_eq(rig_check(l, 30, 50), 20);
+    cr_assert_neq(access(rig_segment(&r, dir, 0), F_OK), 0);
+    log_close(l);
+    rig_fini(&r);
+}
+
+static void cut_and_listed(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_MAIN, dir, 1);
+
+    rig_append(r, l, 10, 100);
+    cr_assert_eq(log_store_sync(r->s), 0);
+    cr_assert_eq(log_truncate(l, 5), 0);
+    cr_assert_eq(log_seal(l), 0);
+    list_sealed(l);
+    tell_ledger(r);
+}
+
+Test(unmarked, a_listed_segment_loses_what_a_power_cut_gave_back_to_it)
+{
+    struct rig r;
+    struct log *l;
+    uint64_t size;
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.boot_id = boots[0];
+    rig_crash(&r, cut_and_listed);
+    size = rig_size(rig_segment(&r, dir, 0));
+    cr_assert_eq(truncate(rig_segment(&r, dir, 0), 2 * (off_t)size), 0);
+    r.opt.boot_id = boots[1];
+    rig_open(&r);
+    l = rig_log(&r, LOG_MAIN, dir, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(rig_check(l, 0, log_end(l)), 5);
+    cr_assert_eq(rig_size(rig_segment(&r, dir, 0)), size);
+    log_close(l);
+    rig_fini(&r);
 }
