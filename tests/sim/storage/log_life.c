@@ -1,10 +1,13 @@
 /* Logs: what a process does with a store of a few small logs of all kinds. */
+#include <errno.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "log/private.h"
 #include "log_model.h"
 
 #define LOGS 3
+#define ACTIONS 17
 #define SMALL_APPENDS 64 /* within a second make a log hot */
 
 struct one {
@@ -23,8 +26,9 @@ struct logs {
     uint64_t next_id, next_record;
     /* one batch in many, drawn once a seed */
     unsigned big, burst;
-    uint32_t
-        kinds; /* a bit for each action that this seed has, all equally often; 0: all, by their weights */
+    unsigned weight[ACTIONS]; /* how often this seed does what */
+    unsigned brief;           /* its lives have so many steps at most; 0: they are long */
+    bool flushes;             /* they may end with the ledger told of all */
 };
 
 /* Of this life. */
@@ -32,7 +36,7 @@ static struct log_store *store;
 static struct log *open_logs[LOGS];
 static struct batch_builder builder;
 
-static void begin(struct run *r)
+static void draw_store(struct run *r)
 {
     static const char *const dirs[] = {"p-0007/main", "p-0007/queue/of-", "p-0007/topic/orders-3"};
     struct logs *s = r->model;
@@ -256,6 +260,25 @@ static void do_seal(struct run *r, struct logs *s, unsigned i)
         failed(r, err, s->log[i].dir);
 }
 
+static void do_segment(struct run *r, struct logs *s, unsigned i)
+{
+    (void)append(r, s, i, draw(r, 100), 1 + (unsigned)draw(r, 4));
+    do_seal(r, s, i);
+}
+
+/* As the cut of any other log does: the ledger gets what waits for it, and no round has run. */
+static void do_ledger(struct run *r, struct logs *s, unsigned i)
+{
+    int err;
+
+    (void)s, (void)i;
+    mutex_lock(&store->round_mutex);
+    err = ledger_now(store, &(struct buf){0});
+    mutex_unlock(&store->round_mutex);
+    if (err != 0 && !(r->small && err == ERR_NOSPACE))
+        failed(r, err, "ledger");
+}
+
 static int64_t draw_offset(struct run *r, const struct log *l)
 {
     int64_t start = log_start(l), end = log_end(l);
@@ -322,10 +345,9 @@ static void do_truncate(struct run *r, struct logs *s, unsigned i)
     model_cut_end(&o->m, err == 0);
 }
 
-static void do_restart(struct run *r, struct logs *s, unsigned i)
+static void restart(struct run *r, struct logs *s, unsigned i, int64_t start)
 {
     struct one *o = &s->log[i];
-    int64_t start = log_end(open_logs[i]) + (int64_t)draw(r, 1000);
     int err;
 
     model_restart_begin(&o->m, start);
@@ -333,6 +355,22 @@ static void do_restart(struct run *r, struct logs *s, unsigned i)
     if (err != 0 && !(r->small && err == ERR_NOSPACE))
         failed(r, err, o->dir);
     model_cut_end(&o->m, err == 0);
+}
+
+static void do_restart(struct run *r, struct logs *s, unsigned i)
+{
+    restart(r, s, i, log_end(open_logs[i]) + (int64_t)draw(r, 1000));
+}
+
+/* Below its end. Not where a file begins: the model does not know what a kill may leave of that. */
+static void do_rewind(struct run *r, struct logs *s, unsigned i)
+{
+    int64_t start = (int64_t)draw(r, (uint64_t)log_end(open_logs[i]) + 1);
+    char path[512];
+
+    segment_path(open_logs[i], start, path, sizeof(path));
+    if (faccessat(store->dirfd, path, F_OK, 0) < 0 && errno == ENOENT)
+        restart(r, s, i, start);
 }
 
 /* ---- opening
@@ -376,20 +414,16 @@ static void do_reopen(struct run *r, struct logs *s, unsigned i)
 
 static const struct {
     const char *name;
-    unsigned weight;
+    unsigned usual, holes; /* weights, by the subject */
     void (*fn)(struct run *r, struct logs *s, unsigned i);
-} actions[] = {
-    {"append", 30, do_append},    {"burst", 3, do_burst},     {"prepare", 3, do_prepare},
-    {"replica", 10, do_replica},  {"lead", 3, do_lead},       {"sync", 15, do_sync},
-    {"seal", 4, do_seal},         {"start", 4, do_start},     {"drop", 4, do_drop},
-    {"truncate", 4, do_truncate}, {"restart", 1, do_restart}, {"delete", 1, do_delete},
-    {"reopen", 3, do_reopen},     {"arrive", 3, do_arrive},
+} actions[ACTIONS] = {
+    {"append", 30, 2, do_append},    {"burst", 3, 0, do_burst},     {"prepare", 3, 0, do_prepare},
+    {"replica", 10, 2, do_replica},  {"lead", 3, 1, do_lead},       {"sync", 15, 2, do_sync},
+    {"seal", 4, 2, do_seal},         {"start", 4, 3, do_start},     {"drop", 4, 5, do_drop},
+    {"truncate", 4, 2, do_truncate}, {"restart", 1, 1, do_restart}, {"delete", 1, 0, do_delete},
+    {"reopen", 3, 0, do_reopen},     {"arrive", 3, 1, do_arrive},   {"segment", 0, 5, do_segment},
+    {"rewind", 0, 1, do_rewind},     {"ledger", 0, 3, do_ledger},
 };
-
-static unsigned weight(const struct logs *s, size_t action)
-{
-    return s->kinds == 0 ? actions[action].weight : s->kinds >> action & 1;
-}
 
 static void act(struct run *r, struct logs *s)
 {
@@ -400,10 +434,10 @@ static void act(struct run *r, struct logs *s)
         return;
 
     for (size_t a = 0; a < ARRAY_LEN(actions); a++)
-        all += weight(s, a);
+        all += s->weight[a];
     at = draw(r, all);
-    while (at >= weight(s, k))
-        at -= weight(s, k++);
+    while (at >= s->weight[k])
+        at -= s->weight[k++];
     note(r, "%s %s [%lld, %lld)", actions[k].name, s->log[i].dir, (long long)log_start(open_logs[i]),
          (long long)log_end(open_logs[i]));
     actions[k].fn(r, s, i);
@@ -412,7 +446,7 @@ static void act(struct run *r, struct logs *s)
 static void live(struct run *r)
 {
     struct logs *s = r->model;
-    unsigned steps = s->kinds == 0 ? 5 + (unsigned)draw(r, 60) : 1 + (unsigned)draw(r, 14);
+    unsigned steps = s->brief != 0 ? 1 + (unsigned)draw(r, s->brief) : 5 + (unsigned)draw(r, 60);
     bool all = chance(r, 80);
     int err;
 
@@ -436,13 +470,24 @@ static void live(struct run *r)
     r->opened = true;
     while (steps-- > 0)
         act(r, s);
-    if (s->kinds != 0 && chance(r, 85)) /* so short a life seldom reaches the call at which it was to die */
+    if (s->flushes && chance(r, 50))
+        do_ledger(r, s, 0);
+    if (s->brief != 0 && chance(r, 85)) /* so short a life seldom reaches the call at which it was to die */
         _exit(DISK_DIED);
     for (unsigned i = 0; i < s->n; i++) {
         if (open_logs[i] != NULL)
             log_close(open_logs[i]);
     }
     log_store_close(store);
+}
+
+static void begin(struct run *r)
+{
+    struct logs *s = r->model;
+
+    draw_store(r);
+    for (size_t a = 0; a < ACTIONS; a++)
+        s->weight[a] = actions[a].usual;
 }
 
 const struct subject log_subject = {
@@ -454,12 +499,48 @@ static void begin_swarm(struct run *r)
 {
     struct logs *s = r->model;
 
-    begin(r);
-    for (size_t a = 0; a < ARRAY_LEN(actions); a++) {
-        if (actions[a].fn == do_append || chance(r, actions[a].fn == do_burst ? 5 : 45))
-            s->kinds |= 1u << a;
-    }
+    draw_store(r);
+    s->brief = 14;
+    for (size_t a = 0; a < ACTIONS && actions[a].usual != 0; a++)
+        s->weight[a] = actions[a].fn == do_append || chance(r, actions[a].fn == do_burst ? 5 : 45);
 }
 
 const struct subject swarm_subject = {
     .name = "swarm", .model_bytes = sizeof(struct logs), .begin = begin_swarm, .live = live};
+
+/* One log of many small segments, whose start, mark and holes fall in every order, and a ledger that
+ * hears of them between rounds. */
+static void begin_holes(struct run *r)
+{
+    struct logs *s = r->model;
+
+    draw_store(r);
+    s->n = 1;
+    if (chance(r, 70))
+        s->log[0] = (struct one){.kind = LOG_QUEUE, .dir = "p-0007/queue/of-0", .id = s->log[0].id};
+    if (chance(r, 80))
+        s->opt.sync_interval_ms = 3600000;
+    if (chance(r, 20))
+        s->opt.level = 1;
+    s->flushes = chance(r, 75);
+    s->brief = 10u << draw(r, 3);
+    for (size_t a = 0; a < ACTIONS; a++) {
+        bool replicated =
+            actions[a].fn == do_lead || actions[a].fn == do_replica || actions[a].fn == do_arrive;
+
+        if (actions[a].fn == do_drop && s->log[0].kind != LOG_QUEUE) /* the others have no holes */
+            continue;
+        if (s->opt.level != 1 || !replicated)
+            s->weight[a] = actions[a].holes * (unsigned)(draw(r, 4) + (actions[a].fn == do_segment));
+    }
+}
+
+static void live_holes(struct run *r)
+{
+    if (chance(r, 60)) /* it takes many calls to get anywhere */
+        disk_die_at(r->disk, 0);
+    live(r);
+}
+
+const struct subject holes_subject = {
+    .name = "holes", .model_bytes = sizeof(struct logs), .begin = begin_holes, .live = live_holes};

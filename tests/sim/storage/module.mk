@@ -16,3 +16,4 @@ check-storage: storage_sim
 	./storage_sim --seeds $(SEEDS)
 	./storage_sim --only clean --seeds $$(($(SEEDS) / 5))
 	./storage_sim --only swarm --seeds $$(($(SEEDS) / 5))
+	./storage_sim --only holes --seeds $$(($(SEEDS) / 5))
