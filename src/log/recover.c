@@ -545,7 +545,7 @@ int log_recover_files(struct log *l)
         l->tail_from = l->tail_next < 0 ? -1 : l->tail_from;
         forgotten = forgotten < 0 ? mark : MIN_OF(forgotten, mark);
     }
-    if (sc.cut && l->mark_seg < 0) /* it began anew at its mark, and the next recovery looks for it there; no file will take back a start that has moved on */
+    if (sc.cut) /* it ends at its mark whichever files are left, and the next recovery looks for it there */
         l->start = MIN_OF(l->start, mark);
     if (sc.cut && l->seg_count == 0 && l->tail_from >= 0 && l->tail_from <= l->start) /* a start in a hole: the file behind that, which would move it on, may be lost */
         l->start = MAX_OF(l->start, l->tail_next);

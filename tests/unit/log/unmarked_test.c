@@ -275,3 +275,34 @@ Test(unmarked, a_listed_segment_loses_what_a_power_cut_gave_back_to_it)
     log_close(l);
     rig_fini(&r);
 }
+
+static void passed_beyond_the_mark(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_MAIN, dir, 1);
+
+    rig_append(r, l, 10, 100);
+    cr_assert_eq(log_store_sync(r->s), 0);
+    cr_assert_eq(log_seal(l), 0);
+    rig_append(r, l, 10, 100);
+    cr_assert_eq(log_advance_start(l, 15), 0);
+    tell_ledger(r);
+}
+
+Test(unmarked, a_power_cut_ends_a_log_at_its_mark_though_its_start_had_passed_that)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.boot_id = boots[0];
+    rig_crash(&r, passed_beyond_the_mark);
+    r.opt.boot_id = boots[1];
+    rig_open(&r);
+    l = rig_log(&r, LOG_MAIN, dir, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(log_start(l), 10);
+    cr_assert_eq(log_end(l), 10);
+    log_close(l);
+    rig_fini(&r);
+}
