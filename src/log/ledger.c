@@ -162,6 +162,8 @@ static void put_log(struct buf *b, struct log *l, bool clean)
     uint32_t asked = listed | SEG_GOING; /* what is being cut off is cut off here already */
     struct segment *last;
     uint32_t n = 0;
+    /* Only recovery looks for files that were left. The stop is clean all the same: else a reboot would pass for a power cut. */
+    uint8_t least = clean && l->store->left_files ? VERDICT_SCAN : VERDICT_CLEAN;
 
     mutex_lock(log_stripe(l));
     last = seg_active(l);
@@ -173,7 +175,7 @@ static void put_log(struct buf *b, struct log *l, bool clean)
     buf_put_uvarint(b, l->mark_pos);
     buf_put_varint(b, ALOADX(&l->epoch));
     buf_put_varint(b, ALOADX(&l->last_ts));
-    buf_put_u8(b, ALOAD(&l->ready) && ALOAD(&l->failed) == 0 ? VERDICT_CLEAN : l->verdict);
+    buf_put_u8(b, ALOAD(&l->ready) && ALOAD(&l->failed) == 0 ? least : MAX_OF(least, l->verdict));
     if (last != NULL && !(last->flags & SEG_SEALED) && last->from != last->base) {
         buf_put_varint(b, last->from);
         buf_put_varint(b, last->base);

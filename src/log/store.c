@@ -659,7 +659,7 @@ void log_store_close(struct log_store *s)
     pthread_join(s->janitor_thread, NULL);
     pthread_join(s->scrub_thread, NULL);
     /* Rounds knew of what this process wrote. The clean mark vouches for all logs, also for those that a killed one left in the page cache and nobody has touched since. */
-    clean = clean && syncfs(s->dirfd) == 0 && !s->left_files; /* only recovery looks for those */
+    clean = clean && syncfs(s->dirfd) == 0;
     if (clean && ledger_snapshot(s, true) != 0)
         diag_error("the clean mark could not be written", "path=\"%s/ledger\"", s->data_dir);
     free_store(s);
