@@ -102,6 +102,48 @@ static void tell_ledger(struct rig *r)
     mutex_unlock(&r->s->round_mutex);
 }
 
+/* The files in front of it stay, as they do until a round. */
+static void tell_start(struct rig *r, struct log *l, int64_t start)
+{
+    mutex_lock(&r->s->mutex);
+    ledger_put_start(&r->s->pending, l, start);
+    mutex_unlock(&r->s->mutex);
+    tell_ledger(r);
+}
+
+/* Earlier builds did not repeat the start behind a cut. */
+static void cut_by_an_earlier_build(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_MAIN, dir, 1);
+
+    rig_append(r, l, 10, 100);
+    cr_assert_eq(log_seal(l), 0);
+    rig_append(r, l, 10, 100);
+    tell_start(r, l, 10);
+    mutex_lock(&r->s->mutex);
+    ledger_put_cut(&r->s->pending, l, -1, 10, 0);
+    mutex_unlock(&r->s->mutex);
+    tell_ledger(r);
+}
+
+Test(unmarked, a_cut_in_a_ledger_of_version_1_takes_the_start_no_lower_than_its_segment)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.level = 1;
+    rig_crash(&r, cut_by_an_earlier_build);
+    rig_open(&r);
+    l = rig_log(&r, LOG_MAIN, dir, 1);
+    cr_assert_eq(log_recover(l), 0);
+    cr_assert_eq(log_start(l), 10);
+    cr_assert_eq(rig_check(l, 10, 20), 10);
+    log_close(l);
+    rig_fini(&r);
+}
+
 static void start_moved(struct rig *r)
 {
     struct log *l = rig_log(r, LOG_MAIN, dir, 1);
@@ -142,7 +184,7 @@ Test(unmarked, recovery_leaves_the_start_where_it_was_at_level_1)
 
 static const char *const queue = "p-0001/queue/q";
 
-/* The ledger has a start behind a hole that it will not explain: of two holes it keeps one. */
+/* The ledger has a start in a hole that it will not explain: of two holes it keeps one. */
 static void emptied_behind_two_holes(struct rig *r)
 {
     struct log *l = rig_log(r, LOG_QUEUE, queue, 1);
@@ -153,10 +195,7 @@ static void emptied_behind_two_holes(struct rig *r)
     }
     cr_assert_eq(log_drop_segment(l, 10), 0);
     cr_assert_eq(log_drop_segment(l, 30), 0);
-    mutex_lock(&r->s->mutex);
-    ledger_put_start(&r->s->pending, l, 40); /* the files in front of it wait for a round */
-    mutex_unlock(&r->s->mutex);
-    tell_ledger(r);
+    tell_start(r, l, 35);
     cr_assert_eq(unlink(rig_segment(r, queue, 30)), 0); /* as a recovery before does */
 }
 
@@ -195,32 +234,17 @@ static void list_sealed(struct log *l)
     mutex_unlock(log_stripe(l));
 }
 
-/* The start passes two segments, and the ledger keeps the hole of the second alone. */
-static void passed_and_listed(struct rig *r)
+/* The ledger has forgotten the hole behind the first file: it keeps one. */
+static void passed_two_and_kept_the_first(struct rig *r)
 {
     struct log *l = rig_log(r, LOG_MAIN, dir, 1);
 
-    for (unsigned i = 0; i < 4; i++) {
+    for (unsigned i = 0; i < 5; i++) {
         rig_append(r, l, 10, 100);
         cr_assert_eq(log_seal(l), 0);
-        if (i == 0)
-            cr_assert_eq(log_advance_start(l, 10), 0);
     }
-    list_sealed(l);
-    cr_assert_eq(log_advance_start(l, 20), 0);
-    tell_ledger(r);
-}
-
-static void passed_again(struct rig *r)
-{
-    struct log *l = rig_log(r, LOG_MAIN, dir, 1);
-
-    cr_assert_eq(log_recover(l), 0);
-    rig_append(r, l, 10, 100);
-    cr_assert_eq(log_seal(l), 0);
-    list_sealed(l);
-    cr_assert_eq(log_advance_start(l, 30), 0);
-    tell_ledger(r);
+    tell_start(r, l, 30);
+    cr_assert_eq(unlink(rig_segment(r, dir, 20)), 0); /* as a recovery before does */
 }
 
 Test(unmarked, a_file_below_the_start_does_not_cost_a_killed_log_what_follows)
@@ -230,8 +254,7 @@ Test(unmarked, a_file_below_the_start_does_not_cost_a_killed_log_what_follows)
 
     rig_init(&r);
     rig_close(&r);
-    rig_crash(&r, passed_and_listed);
-    rig_crash(&r, passed_again);
+    rig_crash(&r, passed_two_and_kept_the_first);
     rig_open(&r);
     l = rig_log(&r, LOG_MAIN, dir, 1);
     cr_assert_eq(log_recover(l), 0);
