@@ -930,7 +930,7 @@ static void started_in_the_hole(struct rig *r)
     synced(r);
 }
 
-Test(crash, an_empty_file_in_front_of_a_hole_is_no_damage_when_the_start_has_moved_into_that)
+static void empty_file_before_the_start(const uint8_t *next_boot)
 {
     struct rig r;
     struct log *l;
@@ -941,7 +941,7 @@ Test(crash, an_empty_file_in_front_of_a_hole_is_no_damage_when_the_start_has_mov
     rig_crash(&r, gone_on_behind_an_empty_segment);
     rig_crash(&r, started_in_the_hole);
     fclose(fopen(rig_segment(&r, queue, 10), "a")); /* its unlink was still due */
-    r.opt.boot_id = boots[1];
+    r.opt.boot_id = next_boot;
     rig_open(&r);
     l = rig_log(&r, LOG_QUEUE, queue, 1);
     cr_assert_eq(log_recover(l), 0);
@@ -949,6 +949,12 @@ Test(crash, an_empty_file_in_front_of_a_hole_is_no_damage_when_the_start_has_mov
     cr_assert_eq(batches(l, log_start(l)), 1);
     log_close(l);
     rig_fini(&r);
+}
+
+Test(crash, an_empty_file_in_front_of_a_hole_is_no_damage_when_the_start_has_moved_into_that)
+{
+    empty_file_before_the_start(boots[0]);
+    empty_file_before_the_start(boots[1]);
 }
 
 static void dropped_in_front_of_a_hole(struct rig *r)
