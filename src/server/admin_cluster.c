@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/partition.h"
 #include "server/internal.h"
 
 /* cluster form [--without HOST:PORT ...]: without those seeds. */
@@ -115,6 +116,38 @@ json_t *admin_cluster_undrain(struct server *s, unsigned argc, const struct slic
     return set_drain(s, argv[0], TOPO_DRAIN_NONE, why);
 }
 
+/* A removed node ends at once, and its vote goes later, by a majority of those that are left. A controller that
+ * ends has to be replaced first, while its vote still counts. One that holds copies is refused anyway. */
+static bool is_needed_to_vote(struct server *s, uint32_t id, struct buf *why)
+{
+    const struct topology *v = topology_pin(s->topology);
+    struct topology_group g;
+    unsigned voters = 0, others = 0;
+    bool would_end = false;
+
+    topology_group_get(s->topology, &g);
+    for (unsigned i = 0; i < MIN_OF(g.count, (unsigned)ARRAY_LEN(g.members)); i++) {
+        const struct topo_node *n = topo_node_find(v, g.members[i].node_id);
+        bool votes = g.members[i].voter && n != NULL && topo_node_alive(n);
+
+        voters += g.members[i].voter;
+        others += votes && n->id != id;
+        would_end = would_end || (votes && n->id == id);
+    }
+    for (uint32_t i = 0; would_end && topo_partition_at(v, i) != NULL; i++)
+        would_end = !topo_is_replica(topo_partition_at(v, i), id);
+    topology_unpin(s->topology);
+    if (!would_end)
+        return false;
+    if (others <= (voters - 1) / 2)
+        buf_printf(why, "without node %u too few voters are alive for a majority; start those that are away, or remove them first", id);
+    else if ((g.leader == id || g.leader == 0) && others <= voters / 2)
+        buf_printf(why, "node %u is or may become the controller, and the others could elect none without it; gomsgctl cluster drain %u first", id, id);
+    else
+        return false;
+    return true;
+}
+
 /* cluster remove ID: for good. */
 json_t *admin_cluster_remove(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
@@ -127,6 +160,8 @@ json_t *admin_cluster_remove(struct server *s, unsigned argc, const struct slice
         buf_printf(why, "a node id is a number from 1");
         return NULL;
     }
+    if (is_needed_to_vote(s, (uint32_t)id, why))
+        return NULL;
     topo_cmd_node_remove(&p.command, (uint32_t)id);
     err = topology_propose_wait(s->topology, &p);
     buf_fini(&p.command);

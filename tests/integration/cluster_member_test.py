@@ -416,6 +416,42 @@ def the_vote_of_a_removed_node_does_not_make_a_cluster_healthy():
         assert voters == {1, 2, 3, 4} - {number}, voters
 
 
+def the_controller_of_two_is_not_removed_before_it_has_handed_over():
+    args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m")
+    with Cluster(1, *args) as c:  # the first node keeps every copy
+        first = c.members[0]
+        healthy(c)
+        second = c.add("n2", *args)
+        second.start()
+        healthy(c)
+        first.gomsg("cluster", "drain", "1")
+        eventually(lambda: c.controller() is second, timeout=30)
+        first.gomsg("cluster", "undrain", "1")
+        answer = ask(first, "GOMSG", "cluster", "remove", "2")
+        assert "cluster drain 2" in str(answer), answer
+        first.gomsg("cluster", "drain", "2")
+        eventually(lambda: ask(first, "GOMSG", "cluster", "remove", "2") == b'{"ok":true}', timeout=30)
+        eventually(lambda: [m["node_id"] for m in first.status()["members"]] == [1], timeout=30)
+        second.kill()  # it may have ended by itself
+        eventually(lambda: is_healthy(first), timeout=30)
+
+
+def a_voter_is_not_removed_while_the_majority_needs_it():
+    args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m")
+    with Cluster(1, *args) as c:
+        first = c.members[0]
+        healthy(c)
+        for name in ("n2", "n3"):
+            c.add(name, *args).start()
+            healthy(c)
+        c.members[2].kill()
+        eventually(lambda: [n["state"] == "active" for n in first.gomsg("cluster", "nodes")] == [True, True, False], timeout=30)
+        answer = ask(first, "GOMSG", "cluster", "remove", "2")
+        assert "too few voters" in str(answer), answer
+        eventually(lambda: ask(first, "GOMSG", "cluster", "remove", "3") == b'{"ok":true}', timeout=30)
+        eventually(lambda: is_healthy(first), timeout=30)
+
+
 def a_node_is_emptied_and_removed():
     with Cluster(3) as c:
         healthy(c)
@@ -581,5 +617,6 @@ if __name__ == "__main__":
                all_processes_killed_come_back_with_a_leader_for_everything, a_node_that_joins_gets_replicas_and_one_is_enough_to_begin_with,
                a_node_that_joins_gets_nothing_below_the_threshold, a_node_is_drained_for_maintenance_and_takes_its_share_again, a_node_is_emptied_and_removed,
                a_transfer_whose_target_loses_its_copy_says_so, the_vote_of_a_removed_node_does_not_make_a_cluster_healthy,
+               the_controller_of_two_is_not_removed_before_it_has_handed_over, a_voter_is_not_removed_while_the_majority_needs_it,
                a_node_without_room_on_its_disk_leads_nothing_copies_nothing_and_is_named, a_secret_changes_and_a_node_moves_while_the_others_run,
                options_that_all_nodes_have_alike_are_the_clusters, a_node_whose_disk_fails_leads_no_more_and_counts_no_more])
