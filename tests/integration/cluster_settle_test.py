@@ -70,16 +70,23 @@ def what_was_acknowledged_is_gone_though_the_consumer_was_cancelled_or_the_leade
             if killed:
                 leader.kill()
                 eventually(lambda q=queue: cluster.leader_of_queue(q) not in (None, leader), 20)
-                time.sleep(0.5)  # time enough to attach there, telling what is held
+                publisher = amqp(other)
+                publisher.confirm_select()
+                publisher.publish(queue, b"new")  # behind all that is held, of which nothing may come again
+                assert confirmed_to(publisher, 1) == []
+                assert c.delivery()[-1] == b"new"
+                c.method(1, 60, 30, shortstr(consumer) + b"\0")
+                c.expect(60, 31)
             else:
                 c.method(1, 60, 30, shortstr(consumer) + b"\0")
                 c.expect(60, 31)
                 time.sleep(0.5)
             commit(c)
             c.close()
-            eventually(lambda q=queue: amqp(other).declare(q, passive=True)[1] == 2)
+            left = [b"3", b"4", b"new"] if killed else [b"3", b"4"]
+            eventually(lambda q=queue, n=len(left): amqp(other).declare(q, passive=True)[1] == n)
             d = amqp(other)
-            assert [d.get(queue)[3] for _ in range(2)] == [b"3", b"4"]
+            assert [d.get(queue)[3] for _ in left] == left
 
 
 def a_transaction_in_one_queue_survives_a_crash_whole_or_not_at_all() -> None:
