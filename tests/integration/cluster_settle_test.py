@@ -84,7 +84,7 @@ def what_was_acknowledged_is_gone_though_the_consumer_was_cancelled_or_the_leade
             commit(c)
             c.close()
             left = [b"3", b"4", b"new"] if killed else [b"3", b"4"]
-            eventually(lambda q=queue, n=len(left): amqp(other).declare(q, passive=True)[1] == n)
+            eventually(lambda q=queue, bodies=left: amqp(other).declare(q, passive=True)[1] == len(bodies))
             d = amqp(other)
             assert [d.get(queue)[3] for _ in left] == left
 
