@@ -497,7 +497,8 @@ static int begin_empty(struct log *l)
     while (l->seg_count > 0)
         segment_remove(l, l->seg_count - 1);
     l->tail_from = l->tail_next = -1;
-    l->mark_off = l->start;
+    if (l->mark_off < 0)
+        l->mark_off = l->start;
     l->mark_seg = -1;
     l->mark_pos = 0;
     epochs_clear(l);

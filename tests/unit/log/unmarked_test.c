@@ -2,6 +2,7 @@
 #include <criterion/criterion.h>
 #include <unistd.h>
 
+#include "base/mem.h"
 #include "log/private.h"
 #include "rig.h"
 
@@ -311,7 +312,7 @@ static void passed_beyond_the_mark(struct rig *r)
     tell_ledger(r);
 }
 
-Test(unmarked, a_power_cut_ends_a_log_at_its_mark_though_its_start_had_passed_that)
+static void ends_at_its_mark(bool identity_is_left)
 {
     struct rig r;
     struct log *l;
@@ -320,6 +321,12 @@ Test(unmarked, a_power_cut_ends_a_log_at_its_mark_though_its_start_had_passed_th
     rig_close(&r);
     r.opt.boot_id = boots[0];
     rig_crash(&r, passed_beyond_the_mark);
+    if (!identity_is_left) {
+        char *path = mem_printf("%s/%s/identity", r.dir, dir);
+
+        cr_assert_eq(unlink(path), 0);
+        mem_free(path);
+    }
     r.opt.boot_id = boots[1];
     rig_open(&r);
     l = rig_log(&r, LOG_MAIN, dir, 1);
@@ -328,4 +335,10 @@ Test(unmarked, a_power_cut_ends_a_log_at_its_mark_though_its_start_had_passed_th
     cr_assert_eq(log_end(l), 10);
     log_close(l);
     rig_fini(&r);
+}
+
+Test(unmarked, a_power_cut_ends_a_log_at_its_mark_though_its_start_had_passed_that)
+{
+    ends_at_its_mark(true);
+    ends_at_its_mark(false);
 }
