@@ -171,6 +171,12 @@ void partitions_stop(struct partitions *ps)
     mutex_unlock(&ps->mutex);
 }
 
+void partitions_join(struct partitions *ps)
+{
+    if (ps != NULL)
+        maintenance_stop(ps);
+}
+
 void partitions_free(struct partitions *ps)
 {
     if (ps == NULL)

@@ -59,6 +59,8 @@ void partitions_recover(struct partitions *ps, void (*progress)(void *arg, uint3
 bool partitions_ready(const struct partitions *ps); /* any thread */
 /* Background work ends at the next good place: whoever waits for its threads waits for no snapshot. Any thread. */
 void partitions_stop(struct partitions *ps);
+/* Behind that and the workers' end: waits for the thread that expires and evicts, which calls back until then. */
+void partitions_join(struct partitions *ps);
 /* Stops background work, closes logs. No worker uses them any more. */
 void partitions_free(struct partitions *ps);
 

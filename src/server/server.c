@@ -885,6 +885,7 @@ static void stop(struct server *s)
     partitions_stop(s->partitions);
     if (s->workers != NULL)
         workers_stop(s->workers);
+    partitions_join(s->partitions);
     admin_free(s->admin);
     api_free(s->api);
     topology_close(s->topology);
