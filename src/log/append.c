@@ -124,7 +124,7 @@ int log_first_segment(struct log *l)
     segfile_evict(l->store);
     l->index_pos = l->reserved = 0;
     l->written_back = 0;
-    l->checked = true;
+    ASTOREX(&l->checked, true);
     return 0;
 }
 
@@ -212,7 +212,7 @@ int log_roll(struct log *l)
     segfile_evict(s);
     l->index_pos = l->reserved = 0;
     l->written_back = 0;
-    l->checked = true;
+    ASTOREX(&l->checked, true);
     log_mark_dirty(l);
     store_submit(s, job);
     if (was_hot)
@@ -611,7 +611,7 @@ static int begin_segment(struct log *l, int64_t base, const char *file, int fd)
     segfile_evict(s);
     l->index_pos = l->reserved = 0;
     l->written_back = 0;
-    l->checked = true;
+    ASTOREX(&l->checked, true);
     log_mark_dirty(l);
     return 0;
 }

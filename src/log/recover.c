@@ -416,7 +416,7 @@ static int end_scan(struct log *l, const struct scan *sc)
         l->seg_max_ts = -1;
         l->index_pos = 0;
     }
-    l->checked = true;
+    ASTOREX(&l->checked, true);
     if (l->seg_count > 0)
         l->start = MAX_OF(l->start, seg_at(l, 0)->base);
     log_move_start(l, MIN_OF(l->start, sc->expected));

@@ -169,7 +169,7 @@ static int check_active(struct log *l, int fd)
     struct stat st;
     uint64_t pos = ALOAD(&l->pos);
 
-    if (l->checked)
+    if (ALOADX(&l->checked))
         return 0;
     if (fstat(fd, &st) < 0)
         return err_from_errno(errno);
@@ -177,7 +177,7 @@ static int check_active(struct log *l, int fd)
         log_fail(l, ERR_CORRUPT, "a segment is shorter than at the clean stop", l->end);
         return ERR_CORRUPT;
     }
-    l->checked = true;
+    ASTOREX(&l->checked, true);
     return 0;
 }
 
