@@ -1,6 +1,6 @@
 # Benchmarks beside the real servers, which tests/bench/peers prepares: make bench [BENCH_FLAGS="--rounds 3 --only resp"].
 check_PROGRAMS += bench-amqp-load bench-kafka-load bench-resp-load bench-hiccups
-bench_amqp_load_SOURCES = %D%/amqp_load.c %D%/load.h
+bench_amqp_load_SOURCES = %D%/amqp_load.c %D%/amqp_wire.h %D%/load.h
 bench_amqp_load_LDADD = libbase.a $(JEMALLOC_LIBS)
 bench_kafka_load_SOURCES = %D%/kafka_load.c %D%/load.h
 bench_kafka_load_LDADD = libbase.a $(JEMALLOC_LIBS)
@@ -48,3 +48,10 @@ check_PROGRAMS += bench-routing
 bench_routing_SOURCES = %D%/routing.c
 bench_routing_LDADD = libpartition.a libtopology.a libraft.a libbus.a libpartition.a libstream.a libqueue.a libkv.a liblog.a libio.a libmetrics.a libconfig.a libbase.a \
 	$(LOG_LIBS) $(EV_LIBS) $(YAML_LIBS) $(HIREDIS_LIBS) $(JEMALLOC_LIBS) $(CRYPTO_LIBS) -lpthread -lm
+
+# The rows of --only amqp-wide,amqp-cluster.
+check_PROGRAMS += bench-amqp-rpc
+bench_amqp_rpc_SOURCES = %D%/amqp_rpc.c %D%/amqp_wire.h %D%/load.h
+bench_amqp_rpc_LDADD = libbase.a $(JEMALLOC_LIBS)
+EXTRA_DIST += %D%/amqp_rows.py
+bench: bench-amqp-rpc
