@@ -25,43 +25,87 @@ void amqp_channel_free(struct amqp_channel *ch)
     mem_free(ch);
 }
 
-/* Takes what one source still has unsettled out of the tags, in their order, and requeues it in one go. */
-static int requeue_source(struct amqp_channel *ch, uint16_t source)
+static void put_by_source(const struct amqp_channel *ch, const struct queue_handle *h, struct queue_handle *handles,
+                          size_t *ends, size_t count)
 {
-    struct amqp_source *src = &ch->sources[source];
-    struct queue_handle *handles;
-    struct amqp_unacked *u = &ch->unacked;
-    struct partition_guard g;
-    struct queue *q;
-    uint32_t n = 0;
-    int err;
+    const struct amqp_source *src = &ch->sources[h->consumer];
 
-    err = amqp_session_enter_upkeep(ch->session, src->partition, &g);
-    if (err == ERR_PARKED)
-        return err;
-    handles = mem_alloc(src->outstanding * sizeof(*handles));
-    for (uint32_t i = u->old_first; i < u->old_count; i++) {
-        if (u->old[i].handle.consumer == source)
-            handles[n++] = u->old[i].handle;
+    if (!src->used || src->outstanding == 0)
+        return; /* given back already */
+    CHECK(ends[h->consumer] < count);
+    handles[ends[h->consumer]++] = *h;
+}
+
+/* The unsettled deliveries, source after source, each one's in the order of their tags; the caller frees them.
+ * One pass for all: a channel may have thousands of sources. NULL: there are none. */
+static struct queue_handle *unsettled_by_source(const struct amqp_channel *ch)
+{
+    const struct amqp_unacked *u = &ch->unacked;
+    struct queue_handle *handles;
+    size_t *ends, count = 0, at = 0;
+
+    if (amqp_unacked_count(u) == 0)
+        return NULL;
+    ends = mem_alloc(ch->source_cap * sizeof(*ends));
+    for (uint32_t i = 0; i < ch->source_cap; i++) {
+        ends[i] = count;
+        count += ch->sources[i].used ? ch->sources[i].outstanding : 0;
     }
+    handles = mem_alloc((count + 1) * sizeof(*handles));
+    for (uint32_t i = u->old_first; i < u->old_count; i++)
+        put_by_source(ch, &u->old[i].handle, handles, ends, count);
     for (uint64_t tag = u->base; tag < u->next; tag++) {
         const struct queue_handle *h = &u->ring[tag & (u->cap - 1)];
 
-        if (h->offset_flags != UINT64_MAX && h->consumer == source)
-            handles[n++] = *h;
+        if (h->offset_flags != UINT64_MAX)
+            put_by_source(ch, h, handles, ends, count);
     }
-    CHECK(n == src->outstanding);
+    for (uint32_t i = 0; i < ch->source_cap; i++) {
+        at += ch->sources[i].used ? ch->sources[i].outstanding : 0;
+        CHECK(ends[i] == at);
+    }
+    mem_free(ends);
+    return handles;
+}
+
+/* Requeues what one source still has unsettled, in one go. */
+static int requeue_source(struct amqp_channel *ch, struct amqp_source *src, const struct queue_handle *handles)
+{
+    struct partition_guard g;
+    int err = amqp_session_enter_upkeep(ch->session, src->partition, &g);
+
+    if (err == ERR_PARKED)
+        return err;
     if (err == 0) {
-        q = queue_find(partition_queues(g.p), src->queue_id);
+        struct queue *q = queue_find(partition_queues(g.p), src->queue_id);
+
         /* After another leadership in between everything unsettled is ready already. */
         if (q != NULL && src->opened == queue_opened(q))
-            queue_settle(q, NULL, QUEUE_REQUEUE, handles, n);
+            queue_settle(q, NULL, QUEUE_REQUEUE, handles, src->outstanding);
         (void)partition_leave(&g);
     }
-    mem_free(handles);
     src->outstanding = 0;
     src->used = false;
     return 0;
+}
+
+static int requeue_all(struct amqp_channel *ch)
+{
+    struct queue_handle *handles = unsettled_by_source(ch);
+    size_t at = 0;
+    int err = 0;
+
+    for (uint32_t i = 0; i < ch->source_cap && err == 0; i++) {
+        uint32_t n = ch->sources[i].used ? ch->sources[i].outstanding : 0;
+
+        if (n == 0)
+            continue;
+        CHECK(handles != NULL);
+        err = requeue_source(ch, &ch->sources[i], handles + at);
+        at += n;
+    }
+    mem_free(handles);
+    return err;
 }
 
 /* What follows on this connection (close-ok) waits until other nodes have taken everything back, unless
@@ -122,11 +166,8 @@ int amqp_channel_drain(struct amqp_channel *ch)
         (void)partition_leave(&g);
     }
     drain_remote(ch);
-    for (uint32_t i = 0; i < ch->source_cap; i++) {
-        if (ch->sources[i].used && ch->sources[i].outstanding != 0 &&
-            requeue_source(ch, (uint16_t)i) == ERR_PARKED)
-            return ERR_PARKED;
-    }
+    if (requeue_all(ch) == ERR_PARKED)
+        return ERR_PARKED;
     ch->drained = true;
     return 0;
 }
