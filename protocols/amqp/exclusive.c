@@ -34,11 +34,36 @@ static void be_unsure(struct amqp_front *f)
     __atomic_store_n(&f->unowned.until_us, clock_mono_us() + LOOK_FOR_US, __ATOMIC_RELAXED);
 }
 
+/* A connection may declare and delete a reply queue for each call, for months: before its list grows, the ids
+ * of deleted queues go. Half of the room is free afterwards, so that a declaration pays for two look-ups. */
+static void remember(struct amqp_session *s, uint64_t queue_id)
+{
+    struct buf *ids = &s->exclusive;
+
+    if (ids->cap - ids->len < sizeof(queue_id)) {
+        size_t kept = 0;
+
+        for (size_t at = 0; at < ids->len; at += sizeof(queue_id)) {
+            uint64_t id = be64_get(ids->data + at);
+
+            if (topo_queue_by_id(amqp_session_view(s), id) == NULL) {
+                amqp_exclusive_drop(s->front, id); /* it may have ended by itself */
+                continue;
+            }
+            be64_put(ids->data + kept, id);
+            kept += sizeof(id);
+        }
+        ids->len = kept;
+        buf_reserve(ids, kept + sizeof(queue_id));
+    }
+    buf_put_be64(ids, queue_id);
+}
+
 void amqp_exclusive_declared(struct amqp_session *s, int err, uint64_t queue_id)
 {
     /* Whoever comes first of two connections that declared it at once owns it. */
     if (err == 0 && amqp_exclusive_claim(s, queue_id))
-        buf_put_be64(&s->exclusive, queue_id);
+        remember(s, queue_id);
     else if (err == ERR_TIMEOUT)
         be_unsure(s->front);
 }

@@ -245,6 +245,26 @@ void rig_look_for_unowned(struct rig *r, uint64_t us)
     workers_run_each(r->workers, look, &(struct looking){.rig = r, .us = us});
 }
 
+static void count_ids(struct conn *c, void *arg)
+{
+    const struct amqp_session *s = c->session;
+
+    __atomic_fetch_add((size_t *)arg, s->exclusive.len / sizeof(uint64_t), __ATOMIC_RELAXED);
+}
+
+static void count_ids_of_worker(struct worker *w, void *arg)
+{
+    worker_each_conn(w, count_ids, arg);
+}
+
+size_t rig_exclusive_ids(struct rig *r)
+{
+    size_t count = 0;
+
+    workers_run_each(r->workers, count_ids_of_worker, &count);
+    return count;
+}
+
 size_t rig_kept(const struct rig *r)
 {
     size_t sum = 0;

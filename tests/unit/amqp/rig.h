@@ -32,6 +32,7 @@ void rig_disown(struct rig *r, const char *queue);
 void rig_look_for_unowned(struct rig *r, uint64_t us);
 uint64_t rig_parked(const struct rig *r); /* commands that waited for a partition so far */
 size_t rig_kept(const struct rig *r);     /* bytes that workers keep for frames they put together */
+size_t rig_exclusive_ids(struct rig *r);  /* of exclusive queues, that all connections remember */
 
 /* ---- a client: blocking, one frame at a time ----------------------------------------------------------- */
 struct client {

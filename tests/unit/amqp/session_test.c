@@ -406,6 +406,29 @@ Test(amqp_session, an_exclusive_queue_that_nobody_owned_on_two_looks_goes, .time
     rig_stop(r);
 }
 
+Test(amqp_session, a_connection_forgets_its_deleted_exclusive_queues_and_no_others, .timeout = 120)
+{
+    struct rig *r = start();
+    struct client c;
+
+    client_login(&c, rig_port(r));
+    for (int i = 0; i < 200; i++) {
+        declare(&c, i == 1 ? "kept" : "reply", "x", SLICE_NONE);
+        client_expect(&c, 1, AMQP_ID_queue_declare_ok);
+        amqp_put_queue_delete(&c.out, 1, &(struct amqp_queue_delete){.queue = SLICE_LIT("reply")});
+        client_expect(&c, 1, AMQP_ID_queue_delete_ok);
+    }
+    cr_assert_lt(rig_exclusive_ids(r), 100);
+    amqp_put_connection_close(&c.out, 0, &(struct amqp_connection_close){.reply_code = 200});
+    client_expect(&c, 0, AMQP_ID_connection_close_ok);
+    client_close(&c);
+    client_login(&c, rig_port(r));
+    declare(&c, "kept", "p", SLICE_NONE);
+    client_expect_error(&c, 404, "NOT_FOUND - no queue 'kept' in vhost '/'");
+    client_close(&c);
+    rig_stop(r);
+}
+
 Test(amqp_session, what_a_vanished_client_held_comes_again, .timeout = 60)
 {
     struct rig *r = start();
