@@ -147,6 +147,8 @@ int amqp_on_basic_consume(struct amqp_channel *ch, const struct amqp_basic_consu
                          CONSUMERS_PER_CHANNEL_MAX);
     if (slice_eq(name, SLICE_LIT(AMQP_REPLY_QUEUE)))
         return amqp_reply_consume(ch, m);
+    if (!amqp_source_room(ch))
+        return 0;
     if (!amqp_queue_name(ch, &name) || !amqp_permitted(ch, AMQP_READ, AMQP_QUEUE, name))
         return 0;
     tq = amqp_queue_usable(ch, name);

@@ -4,6 +4,8 @@
 
 #include "protocols/amqp/session.h"
 
+/* To be asked before amqp_source_new. False: the channel was failed. */
+bool amqp_source_room(struct amqp_channel *ch);
 uint16_t amqp_source_new(struct amqp_channel *ch, const struct topo_queue *q, struct amqp_consumer *consumer,
                          uint64_t opened); /* consumer NULL: basic.get's */
 void amqp_source_release(struct amqp_channel *ch,

@@ -250,7 +250,7 @@ struct amqp_session {
     struct amqp_wait *wait;
     struct amqp_admission *admission; /* owned: limits.h; NULL: it does not count */
     uint32_t ending;        /* deletions of exclusive queues that a connection.close waits for */
-    struct buf exclusive;   /* u64 ids of exclusive queues declared here */
+    struct buf exclusive;   /* u64 ids of exclusive queues declared here; some may be gone */
     uint64_t content_bytes; /* held in assemblies */
     struct io_timer beat;     /* half a heartbeat interval */
     uint64_t last_sent_bytes; /* at its last turn */
@@ -338,6 +338,7 @@ struct amqp_channel {
     struct amqp_unacked unacked;
     struct amqp_source *sources;
     uint32_t source_cap;
+    uint32_t sources_taken; /* while the channel is open, all below this index are used */
     uint32_t dirty_sources;
     struct list consumers; /* with a shared prefetch: whoever got nothing for longest first */
     uint32_t consumer_count;

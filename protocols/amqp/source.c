@@ -2,6 +2,24 @@
 #include "base/mem.h"
 #include "protocols/amqp/consumer.h"
 
+#define SOURCES_MAX 65536 /* queue_handle.consumer has 16 bits */
+
+static uint32_t first_free(struct amqp_channel *ch)
+{
+    while (ch->sources_taken < ch->source_cap && ch->sources[ch->sources_taken].used)
+        ch->sources_taken++;
+    return ch->sources_taken;
+}
+
+bool amqp_source_room(struct amqp_channel *ch)
+{
+    if (first_free(ch) < SOURCES_MAX)
+        return true;
+    amqp_fail(ch, AMQP_PRECONDITION_FAILED,
+              "reached maximum (%u) of consumers and queues with unacknowledged messages per channel", SOURCES_MAX);
+    return false;
+}
+
 uint16_t amqp_source_new(struct amqp_channel *ch, const struct topo_queue *q, struct amqp_consumer *consumer,
                          uint64_t opened)
 {
@@ -14,12 +32,11 @@ uint16_t amqp_source_new(struct amqp_channel *ch, const struct topo_queue *q, st
                 return (uint16_t)i;
         }
     }
-    for (i = 0; i < ch->source_cap && ch->sources[i].used; i++)
-        ;
+    i = first_free(ch);
     if (i == ch->source_cap) {
         uint32_t cap = ch->source_cap == 0 ? 1 : ch->source_cap * 2;
 
-        CHECK(cap <= 65536);
+        CHECK(cap <= SOURCES_MAX);
         ch->sources = mem_realloc(ch->sources, cap * sizeof(*ch->sources));
         memset(ch->sources + ch->source_cap, 0, (cap - ch->source_cap) * sizeof(*ch->sources));
         ch->source_cap = cap;
@@ -47,6 +64,7 @@ void amqp_source_release(struct amqp_channel *ch, uint16_t index)
         src->end(ch, index);
     }
     src->used = false;
+    ch->sources_taken = MIN_OF(ch->sources_taken, (uint32_t)index);
 }
 
 void amqp_source_settled(struct amqp_channel *ch, uint16_t index, uint32_t n, bool dirty)

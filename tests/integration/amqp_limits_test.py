@@ -63,6 +63,35 @@ def what_the_server_adds_gives_way_first():
             assert seen == (summaries, time) and len(c.headers["a"]) == size, (size, seen)
 
 
+def a_channel_that_cancels_and_never_acknowledges_is_closed():
+    """Each cancelled consumer is remembered for the sake of its message, and a channel has 65,536 places."""
+    most, at_once = 65536, 1024
+    with Node().start() as node:
+        for ask in (Amqp.consume, Amqp.get):
+            c, queues = Amqp(node.ports["amqp"]), [ask.__name__ + n for n in "01"]
+            for queue in queues:
+                c.declare(queue, durable=False)
+                c.send(b"".join(c.publish_bytes(queue, f"{queue} {i}".encode()) for i in range(most // 2 + 1)))
+            c.qos(1)
+            tags = [shortstr(str(i)) for i in range(at_once)]
+            asked = (shortstr(queues[i % 2]) + tag + b"\x08" + longstr(b"") for i, tag in enumerate(tags))  # no-wait
+            consume = b"".join(c.frame(1, 1, b"\0\x3c\0\x14\0\0" + each) for each in asked)
+            for _ in range(most // at_once):
+                c.send(consume)
+                for _ in tags:
+                    c.delivery()
+                c.send(b"".join(c.frame(1, 1, b"\0\x3c\0\x1e" + tag + b"\1") for tag in tags))
+            try:
+                ask(c, queues[0])
+                raise AssertionError("it was given one more")
+            except AmqpClosed as closed:
+                assert closed.code == 406, closed
+            other = Amqp(node.ports["amqp"])
+            for queue in queues:
+                eventually(lambda o=other, q=queue: o.declare(q, passive=True)[1] == most // 2 + 1)
+                assert other.get(queue)[1:] == (True, most // 2, f"{queue} 0".encode())
+
+
 def what_the_publisher_wrote_is_never_cut():
     sent = {"trace": "\u20ac" * 40_000, "id": "7"}
     with Node().start() as node:
@@ -150,6 +179,7 @@ if __name__ == "__main__":
             what_the_server_adds_gives_way_first,
             what_the_publisher_wrote_is_never_cut,
             the_key_of_dead_letters_needs_the_topic_permission,
+            a_channel_that_cancels_and_never_acknowledges_is_closed,
             anonymous_is_guest_until_that_has_another_password,
             the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes,
         ]
