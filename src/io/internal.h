@@ -35,7 +35,7 @@ enum {
     POOL_BUFS_IDLE = 16, /* …and when a second has passed */
     OUT_BUF_FIRST = 4096,
     OUT_BUF_KEEP =
-        16384, /* larger ones are freed when drained (P8); a segment that long is followed by a new one */
+        16384, /* larger ones are freed when drained (P8) */
     CLOSE_FLUSH_US = 5000000,
     LINGER_US = 500000,
     UNREAD_US = 10000000, /* a peer that takes nothing for so long does not read */

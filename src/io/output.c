@@ -24,6 +24,9 @@ enum {
     IOV_MAX_ONCE = 64,
     TURN_BYTES_MAX =
         1 << 20, /* of one connection; more waits for the next turn, the others are not starved */
+    /* A segment that long is followed by a new one. With room to spare: the reply that fills it would else
+     * double it, and no full segment would ever be used again. */
+    SEG_FULL = OUT_BUF_KEEP - OUT_BUF_FIRST,
     SOFT_DEFAULT = 1 << 20,
     HARD_DEFAULT = 64 << 20,
 };
@@ -202,8 +205,9 @@ struct buf *conn_out(struct conn *conn)
 {
     struct conn_impl *c = conn_impl(conn);
     struct seg *s = c->tail;
+    size_t room;
 
-    if (GM_LIKELY(s != NULL && s->kind == SEG_MEM && s->mem.len < OUT_BUF_KEEP && !c->dead && !c->away)) {
+    if (GM_LIKELY(s != NULL && s->kind == SEG_MEM && s->mem.len < SEG_FULL && !c->dead && !c->away)) {
         output_mark_dirty(c);
         return &s->mem;
     }
@@ -213,8 +217,9 @@ struct buf *conn_out(struct conn *conn)
     }
     if (GM_UNLIKELY(c->away))
         return &c->pub.worker->away_out;
+    room = s != NULL && s->kind == SEG_MEM ? OUT_BUF_KEEP : OUT_BUF_FIRST; /* behind a full one, more will come */
     s = seg_take(c->pub.worker, SEG_MEM);
-    buf_reserve(&s->mem, OUT_BUF_FIRST);
+    buf_reserve(&s->mem, room);
     push_seg(c, s);
     output_mark_dirty(c);
     return &s->mem;
