@@ -18,7 +18,7 @@ from typing import Any
 
 Measures = dict[str, float]
 
-SECONDS_MAX = 1.5  # of one row: there are thirty for each server
+SECONDS_MAX = 1.0  # of one row: there are thirty for each server
 BATCHED = ["write=50", "ack=50"]
 SIZES = {"16 B": ["size=16"], "1 KiB": ["size=1024"]}
 MODES = {"transient": [], "persistent": ["persistent=1"]}
@@ -39,7 +39,7 @@ CALLS = {
     "declare+bind+delete, 100 clients": ["fresh=1", "call=0", "clients=100"],
 }
 # RabbitMQ would need many minutes for ours. The rows show each server's number.
-BACKLOG = {"gomsg": 10_000_000, "rabbitmq": 200_000}
+BACKLOG = {"gomsg": 10_000_000, "rabbitmq": 100_000}
 DURABLE_QUEUES = {"gomsg": 10_000, "rabbitmq": 1_000}
 TRANSIENT_QUEUES = 10_000
 
