@@ -1,13 +1,16 @@
-/* Transactions for administrators (KIP-664): DescribeTransactions 0, ListTransactions 0-1, and
+/* Transactions for administrators (KIP-664): DescribeTransactions 0, ListTransactions 0-2, and
  * WriteTxnMarkers 1-2, by which `kafka-transactions abort` ends one in a topic partition. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/txn.h"
 
 #include <stdlib.h>
 
+#include "stream/pattern.h"
+
 /* An id may be named again and again: beyond this many bytes the rest of the answer is refused. */
 #define ANSWER_MAX (16u << 20)
-#define MARKERS_MAX 10000 /* of one request */
+#define MARKERS_MAX 10000          /* of one request */
+#define PATTERN_STEPS_MAX 20000000 /* the same */
 
 /* ---- DescribeTransactions ----------------------------------------------------------------- */
 
@@ -119,6 +122,9 @@ struct filter {
     uint32_t states;      /* a bit each */
     struct buf producers; /* be64, ascending as bytes; empty: all */
     int64_t longer_than_ms;
+    struct topic_pattern *pattern; /* owned (KIP-1152); NULL: all */
+    uint64_t steps;
+    const char *why; /* the pattern is refused */
 };
 
 static int compare_ids(const void *a, const void *b)
@@ -129,6 +135,7 @@ static int compare_ids(const void *a, const void *b)
 /* Also writes the states that are unknown. Kafka has two more, in which nobody sees an id. */
 static void read_filter(const struct kafka_request *rq, struct kout *o, struct filter *f)
 {
+    struct slice pattern;
     struct kin in;
     int64_t n;
 
@@ -154,6 +161,16 @@ static void read_filter(const struct kafka_request *rq, struct kout *o, struct f
         qsort(f->producers.data, (size_t)n, 8, compare_ids);
     }
     f->longer_than_ms = kin_i64(&in, "DurationFilter", -1);
+    pattern = kin_string(&in, "TransactionalIdPattern");
+    if (pattern.len != 0)
+        f->pattern = topic_pattern_new(pattern, &f->why);
+}
+
+static bool matches(struct filter *f, struct slice id)
+{
+    if (f->pattern != NULL && f->steps + id.len * topic_pattern_states(f->pattern) > PATTERN_STEPS_MAX)
+        f->why = "too much work";
+    return f->why == NULL && (f->pattern == NULL || topic_pattern_matches(f->pattern, id, &f->steps));
 }
 
 static bool passes(const struct filter *f, const struct txn *t, int64_t now_ms)
@@ -166,7 +183,7 @@ static bool passes(const struct filter *f, const struct txn *t, int64_t now_ms)
            (f->producers.len == 0 || bsearch(id, f->producers.data, f->producers.len / 8, 8, compare_ids));
 }
 
-static void list_partition(struct kafka_session *s, struct partition_guard *g, const struct filter *f,
+static void list_partition(struct kafka_session *s, struct partition_guard *g, struct filter *f,
                            struct kout *o)
 {
     struct buf ids = {0};
@@ -178,7 +195,7 @@ static void list_partition(struct kafka_session *s, struct partition_guard *g, c
     while (cursor != 0);
     for (struct reader r = reader_of(buf_slice(&ids)); reader_left(&r) != 0;) {
         if (!kafka_txn_load(s->front, g, reader_lslice(&r), &t) || !passes(f, &t, g->kv.now_ms) ||
-            !kafka_allows(s, RULE_TRANSACTIONAL_ID, MAY_DESCRIBE, t.id))
+            !kafka_allows(s, RULE_TRANSACTIONAL_ID, MAY_DESCRIBE, t.id) || !matches(f, t.id))
             continue;
         kout_item(o);
         kout_string(o, "TransactionalId", t.id);
@@ -223,9 +240,19 @@ int kafka_handle_list_transactions(struct kafka_session *s, struct kafka_request
         (void)partition_leave(&g);
     }
     buf_fini(&f.producers);
+    topic_pattern_free(f.pattern);
     if (err == KAFKA_RETRY) {
         kafka_reply_drop(&r);
         return KAFKA_RETRY;
+    }
+    if (f.why != NULL) {
+        kafka_reply_drop(&r);
+        o = kafka_reply_begin(s, rq, &r);
+        kout_i32(o, "ThrottleTimeMs", 0);
+        kout_i16(o, "ErrorCode", KAFKA_ERR_INVALID_REGULAR_EXPRESSION);
+        kout_list(o, "UnknownStateFilters");
+        kout_list_end(o);
+        kout_array(o, "TransactionStates");
     }
     kout_array_end(o);
     kafka_reply_end(s, &r);

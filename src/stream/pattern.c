@@ -426,6 +426,11 @@ void topic_pattern_free(struct topic_pattern *p)
 
 /* ---- matching ---- */
 
+uint64_t topic_pattern_states(const struct topic_pattern *p)
+{
+    return (uint64_t)p->count;
+}
+
 static bool is_word(struct slice name, size_t at)
 {
     return at < name.len && (isalnum(name.data[at]) || name.data[at] == '_');

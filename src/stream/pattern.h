@@ -14,6 +14,7 @@ struct topic_pattern;
 /* NULL: it is no regular expression, or too large; *ret_why says which, in static words. */
 struct topic_pattern *topic_pattern_new(struct slice text, const char **ret_why);
 void topic_pattern_free(struct topic_pattern *p); /* NULL is fine */
+uint64_t topic_pattern_states(const struct topic_pattern *p);
 /* Whether the whole name matches. Adds the work that it took to *steps. */
 bool topic_pattern_matches(struct topic_pattern *p, struct slice name, uint64_t *steps);
 
