@@ -326,10 +326,29 @@ static void asked_done(struct kafka_errands *all)
     kafka_retry(&CONTAINER_OF(all, struct kafka_asked, errands)->async, 0);
 }
 
+/* True: they are over already. */
+static bool start_asked(struct kafka_asked *a)
+{
+    for (unsigned i = 0; i < a->before.count; i++)
+        if (a->before.results[i]->code != 0)
+            return true;
+    return kafka_errands_start(&a->errands);
+}
+
+static void before_done(struct kafka_errands *all)
+{
+    struct kafka_asked *a = CONTAINER_OF(all, struct kafka_asked, before);
+
+    if (start_asked(a))
+        asked_done(&a->errands);
+}
+
 struct kafka_asked *kafka_asked(struct kafka_session *s)
 {
     if (s->asked == NULL) {
         s->asked = mem_zalloc(sizeof(*s->asked));
+        kafka_errands_init(&s->asked->before, s->front, s->conn->worker, before_done);
+        s->asked->before.only_here = true;
         kafka_errands_init(&s->asked->errands, s->front, s->conn->worker, asked_done);
     }
     return s->asked;
@@ -340,9 +359,21 @@ void kafka_ask_add(struct kafka_session *s, const struct errand_order *order)
     kafka_errands_add(&kafka_asked(s)->errands, order);
 }
 
+void kafka_ask_behind_commit(struct kafka_session *s, const struct partition_guard *g, struct slice id)
+{
+    struct kafka_errands *before = &kafka_asked(s)->before;
+    struct errand_order order = {
+        .kind = ERRAND_DECIDED, .id = id, .marker.coordinator_epoch = partition_epoch(g->p)};
+
+    for (unsigned i = 0; i < before->count; i++)
+        if (errand_at(before, i)->partition == partition_index(g->p))
+            return;
+    kafka_errands_add(before, &order);
+}
+
 int kafka_ask_start(struct kafka_session *s)
 {
-    if (s->asked == NULL || kafka_errands_start(&s->asked->errands))
+    if (s->asked == NULL || (kafka_errands_start(&s->asked->before) && start_asked(s->asked)))
         return 0;
     kafka_retry_later(s, &s->asked->async);
     return KAFKA_RETRY;
@@ -352,6 +383,7 @@ void kafka_ask_drop(struct kafka_session *s)
 {
     if (s->asked == NULL)
         return;
+    kafka_errands_fini(&s->asked->before);
     kafka_errands_fini(&s->asked->errands);
     buf_fini(&s->asked->notes);
     mem_free(s->asked);

@@ -67,11 +67,14 @@ void kafka_errands_serve(struct kafka_front *f); /* those of other nodes; before
 /* Errands whose results the request being handled needs: they are in s->asked until it is over. */
 struct kafka_asked {
     struct kafka_async async;
-    struct kafka_errands errands;
+    struct kafka_errands before, errands;
     struct buf notes; /* what the request remembers until it runs again */
 };
 struct kafka_asked *kafka_asked(struct kafka_session *s); /* makes it if need be */
 void kafka_ask_add(struct kafka_session *s, const struct errand_order *order);
+/* The errands begin only when what this coordinator of `id` has written is committed. If that fails,
+ * they end with COORDINATOR_NOT_AVAILABLE. */
+void kafka_ask_behind_commit(struct kafka_session *s, const struct partition_guard *g, struct slice id);
 int kafka_ask_start(struct kafka_session *s); /* 0: they are over. KAFKA_RETRY: hand it up. */
 void kafka_ask_drop(struct kafka_session *s);
 

@@ -95,6 +95,7 @@ struct kafka_group_part { /* of one partition; under its lock unless atomic */
     struct groups groups;
     struct list ready; /* struct kafka_group_wait with an answer */
     bool all_loaded;
+    uint32_t share_erasures; /* how often state of share groups was erased here (share.h) */
     _Atomic bool used;      /* there may be groups in memory ... */
     _Atomic int32_t epoch;  /* ... as led at this epoch; of any other they are not to be believed */
     _Atomic bool dropping;  /* a job is under way that drops them */

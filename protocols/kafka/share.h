@@ -2,9 +2,11 @@
  * state of records is kept by the leader of each topic partition (stream/share_state.h), which
  * serves share sessions (share_session.h). Errands lead between the two:
  *
- *   - Before a leader makes state, the coordinator has noted the topic (ERRAND_SHARE_ENROL).
+ *   - Before a leader makes state, the coordinator has noted the topic (ERRAND_SHARE_ENROL). If
+ *     the leader has erased any state meanwhile, it asks again.
  *   - The coordinator reads, sets and erases state for administrators (share_offsets.c), and lets
- *     nobody join or enrol meanwhile.
+ *     nobody join or enrol meanwhile. That bar is committed before its errands begin, so the next
+ *     coordinator keeps it.
  *
  * On the session's worker. */
 #ifndef GM_KAFKA_SHARE_H

@@ -71,6 +71,7 @@ int16_t share_errand_step(struct kafka_front *f, struct partition_guard *g, stru
         return enrol(f, g, order);
     case ERRAND_SHARE_ERASE:
         share_state_erase(&g->kv, key.group, key.topic_id);
+        f->parts[partition_index(g->p)].share_erasures++;
         return 0;
     case ERRAND_SHARE_SET:
         share_state_init(&state, order->offset);

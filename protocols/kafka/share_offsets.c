@@ -16,7 +16,6 @@ enum {
     ERRANDS_MAX = 20000, /* of a request */
     STEPS_MAX = 200000,  /* through groups' topics; behind them a request begins no further group */
     REQUEST_BYTES_MAX = 1 << 20,
-    BUSY_MS = 30000, /* nobody joins for so long, unless all errands are known to be over */
 };
 
 /* ---- notes and results ---- */
@@ -147,10 +146,12 @@ static int16_t claim(struct kafka_session *s, struct entry *e)
     group_tick(&s->front->parts[partition_index(e->g.p)].groups, e->group, kafka_now_ms(s));
     if (e->group->member_count != 0)
         return KAFKA_ERR_NON_EMPTY_GROUP;
-    e->group->consumers->busy_until_ms = kafka_now_ms(s) + BUSY_MS;
+    group_bar(e->group, kafka_now_ms(s), e->g.kv.now_ms);
+    kafka_ask_behind_commit(s, &e->g, slice_str(e->group->id));
     return 0;
 }
 
+/* The bar stays unless all errands are known to be over. */
 static void unclaim(struct kafka_session *s, struct group *group)
 {
     const struct kafka_errands *all = &s->asked->errands;
@@ -159,7 +160,7 @@ static void unclaim(struct kafka_session *s, struct group *group)
         if (errand_may_pass(all->results[i]->code))
             return;
     if (group_is_share(group))
-        group->consumers->busy_until_ms = 0;
+        group_lift_bar(group);
 }
 
 static struct slice group_of(const struct kafka_request *rq, struct kin *in)

@@ -251,9 +251,14 @@ static enum progress look(struct share_session *ss, struct share_part *p)
 {
     struct visit v;
     bool makes;
+    uint64_t era;
     int64_t from;
     int err;
 
+    if (!kafka_allows(ss->owner, RULE_GROUP, MAY_READ, buf_slice(&ss->group))) {
+        ss->until_ms = 0; /* clients know this refusal only of a whole request: the next gets it */
+        return NEXT_PART;
+    }
     if (stream_is_deleted(p->w.stream))
         p->w.code = KAFKA_ERR_UNKNOWN_TOPIC_ID;
     else
@@ -263,6 +268,11 @@ static enum progress look(struct share_session *ss, struct share_part *p)
     err = visit_begin(&v, ss, p->w.stream, p->w.topic_id, p->index);
     if (err != 0)
         return put_off(ss, err, &p->w.code);
+    era = (uint64_t)partition_epoch(v.g.p) << 32 |
+          ss->owner->front->parts[partition_index(v.g.p)].share_erasures;
+    if (era != p->w.era) /* an erasure may have overtaken the enrolment */
+        p->w.enrolled = false;
+    p->w.era = era;
     makes = !v.found && p->w.enrolled;
     if (makes) {
         share_state_init(&v.state, p->w.begin);

@@ -32,6 +32,7 @@ struct share_part {
         uint64_t look_ms; /* a lock ends then */
         bool named, has_acks, enrolled;
         int64_t begin; /* where new state would; -1: none is needed so far */
+        uint64_t era;  /* the partition's epoch and erasures before the enrolment */
         uint32_t first_ack, ack_count;
         int16_t code, ack_code;
         struct buf records, taken; /* the answer: batches, and struct share_run */

@@ -27,6 +27,20 @@ bool group_make_share(struct group *g)
     return group_is_share(g);
 }
 
+void group_bar(struct group *g, uint64_t now_ms, int64_t wall_ms)
+{
+    g->changed = g->changed || g->consumers->busy_until_wall_ms != wall_ms + SHARE_BAR_MS;
+    g->consumers->busy_until_wall_ms = wall_ms + SHARE_BAR_MS;
+    g->consumers->busy_until_ms = now_ms + SHARE_BAR_MS;
+}
+
+void group_lift_bar(struct group *g)
+{
+    g->changed = true;
+    g->consumers->busy_until_wall_ms = 0;
+    g->consumers->busy_until_ms = 0;
+}
+
 static void consumer_free(struct consumer *c)
 {
     if (c == NULL)

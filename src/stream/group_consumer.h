@@ -28,6 +28,7 @@ enum {
     CONSUMER_EPOCH_AWAY = -2, /* a static member leaves and will be back */
     CONSUMER_MEMBERS_MAX = 10000,
     CONSUMER_NAMES_MAX = 32768, /* of topics in a subscription */
+    SHARE_BAR_MS = 30000,
 };
 
 enum consumer_assignor { ASSIGNOR_ANY, ASSIGNOR_UNIFORM, ASSIGNOR_RANGE };
@@ -124,7 +125,8 @@ struct consumer {
 
 struct consumers {
     bool sharing;                    /* a share group */
-    uint64_t busy_until_ms;          /* of that: nobody joins before; not stored */
+    uint64_t busy_until_ms;          /* of that: nobody joins before ... */
+    int64_t busy_until_wall_ms;      /* ... and the same as it is stored; 0: no bar */
     int32_t assignment_epoch;        /* of the targets */
     enum consumer_assignor assignor; /* which made them */
     struct consumer_topic *topics;   /* owned; by ascending id */
@@ -146,6 +148,9 @@ static inline bool group_is_share(const struct group *g)
 }
 /* Makes a share group of one that has never been used. Returns whether it is one now. */
 bool group_make_share(struct group *g);
+/* Nobody joins the share group for SHARE_BAR_MS, or until the bar is lifted. */
+void group_bar(struct group *g, uint64_t now_ms, int64_t wall_ms);
+void group_lift_bar(struct group *g);
 bool consumers_subscribe(const struct group *g, struct slice topic);
 static inline bool consumer_is_classic(const struct group_member *m)
 {

@@ -2,7 +2,7 @@
  * (group_store.h) in place of m. A step of one member writes that member and the head, not the group.
  *
  *   C          version 1, of a share group 2 | epoch | assignment epoch | assignor |
- *              next subscription | zigzag empty since
+ *              next subscription | zigzag empty since | if joining is barred, until when
  *   T          n x (id | uuid | lslice name | partitions)
  *   S be32 n   lslice names | text regex | lslice matches | set of topic ids
  *   M id       as a member in m | zigzag epoch and previous epoch | text rack | assignor | subscription |
@@ -88,6 +88,8 @@ static void put_head(struct buf *out, const struct group *g)
     buf_put_uvarint(out, g->consumers->assignor);
     buf_put_uvarint(out, g->consumers->next_subscription);
     buf_put_varint(out, g->empty_since_ms);
+    if (g->consumers->busy_until_wall_ms != 0)
+        buf_put_uvarint(out, (uint64_t)g->consumers->busy_until_wall_ms);
 }
 
 static void put_topics(struct buf *out, const struct consumers *cs)
@@ -290,6 +292,16 @@ static void read_field(struct slice field, struct slice value, void *arg)
     l->bad = l->bad || r.bad || reader_left(&r) != 0;
 }
 
+static void read_bar(struct reader *r, struct consumers *cs, uint64_t now_ms, int64_t wall_ms)
+{
+    int64_t until_ms = (int64_t)reader_uvarint(r);
+
+    if (until_ms <= wall_ms)
+        return;
+    cs->busy_until_wall_ms = until_ms;
+    cs->busy_until_ms = now_ms + (uint64_t)MIN_OF(until_ms - wall_ms, (int64_t)SHARE_BAR_MS);
+}
+
 int consumers_load(struct kv_ctx *c, struct slice key, struct group *g, uint64_t now_ms)
 {
     static const uint8_t passes[] = {TOPICS, SUBSCRIPTION, MEMBER};
@@ -312,6 +324,8 @@ int consumers_load(struct kv_ctx *c, struct slice key, struct group *g, uint64_t
     g->consumers->assignor = read_assignor(&r);
     g->consumers->next_subscription = (uint32_t)reader_uvarint(&r);
     g->empty_since_ms = reader_varint(&r);
+    if (reader_left(&r) != 0)
+        read_bar(&r, g->consumers, now_ms, c->now_ms);
     for (size_t i = 0; i < sizeof(passes); i++) {
         l.kind = passes[i];
         (void)kv_hash_each(c, key, read_field, &l);

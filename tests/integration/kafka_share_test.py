@@ -7,7 +7,7 @@ import signal
 import time
 from pathlib import Path
 
-from access_wire import Client, i64
+from access_wire import Admin, Client, i64
 from cluster_kafka_test import KafkaCluster
 from compaction_test import EAGER, QUICK, create, keyed, read
 from kafka_flexible import ask as ask_flexible
@@ -34,7 +34,7 @@ from txn_wire import Brokers, Producer, ask, encode
 from wire import batch
 
 UNKNOWN, NOT_LEADER, UNKNOWN_MEMBER, INVALID, NON_EMPTY, NOT_FOUND, FENCED = 3, 6, 25, 42, 68, 69, 110
-NOT_HELD, NO_SESSION, BAD_EPOCH, STORAGE, LOADING = 121, 122, 123, 56, 14
+NOT_HELD, NO_SESSION, BAD_EPOCH, STORAGE, LOADING, DENIED = 121, 122, 123, 56, 14, 30
 LONG = 600000  # a fetch that waits so long is woken, or the test fails
 
 
@@ -266,6 +266,84 @@ def a_former_member_leaves_no_state_to_a_deleted_group():
             assert (describe(k, group)[0], offsets(k, group, [("t", [0])])) == (NOT_FOUND, {("t", 0): (-1, -1)})
 
 
+def a_first_fetch_that_a_deletion_overtakes_leaves_no_state():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        fill(k, 4)
+        for group in (f"g{i}" for i in range(20)):
+            (a,) = sessions(node, "a", group=group)
+            assert beat(k, group, "a", -1)[0] == 0
+            a.ask_for()
+            assert delete(k, group) == 0  # mostly while the enrolment waits for its commit
+            a.acquired()
+            assert offsets(k, group, [("t", [0])]) == {("t", 0): (-1, -1)}
+
+
+def a_waiting_fetch_gets_nothing_once_its_group_is_denied():
+    with Node(*SMALL).start() as node:
+        admin, k = Admin(node), Client(node)
+        admin.user("ada")
+        k.create_topic("t", 1)
+        sessions(node)
+        a = Session(Client(node, "ada"), "a", topic_id(k, "t"))
+        a.ask_for(wait=LONG)
+        eventually(lambda: offsets(k, "g") == {("t", 0): (0, 0)})
+        admin("acl add --deny ada read group:g")
+        fill(k, 1)
+        assert (a.acquired(), a.fetch(), a.code) == ([], [], DENIED)
+
+
+def an_empty_group_keeps_its_type_through_a_kill():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        assert beat(k, "g", "a", names=["t"])[0] == beat(k, "g", "a", -1)[0] == commit(k, "old") == 0
+        assert heartbeat(k, "new", "a", names=["t"])[0] == heartbeat(k, "new", "a", -1)[0] == 0
+        node.kill()
+        k = Client(node.start())
+        assert {beat(k, other, "a", names=["t"])[0] for other in ("old", "new")} == {NOT_FOUND}
+        assert {heartbeat(k, "g", "a", names=["t"])[0], commit(k, "g")} == {NOT_FOUND}
+
+
+def the_bar_on_joining_outlives_its_coordinator():
+    with KafkaCluster(3, "--cluster.replication_factor=1", "--cluster.min_insync=1") as c:
+        c.create("t", 6)
+        home = c.member(c.coordinator("g"))
+        index, far = next((i, c.member(n)) for i, n in c.leaders("t").items() if c.member(n) is not home)
+
+        def restart(*members):
+            home.kill()
+            for m in members:
+                m.begin()
+            eventually(lambda: describe(Client(home), "g")[0] == 0, 30, 0.1)
+            return Client(home)
+
+        eventually(lambda: alter(Client(home), "g", "t", {index: 0}) == 0, 20)
+        far.kill()
+        began = time.time()
+        assert alter(Client(home), "g", "t", {index: 0}) != 0
+        k = restart(home, far)
+        assert beat(k, "g", "a", names=["t"])[0] == LOADING or time.time() > began + 30
+        eventually(lambda: alter(k, "g", "t", {index: 0}) == 0, 20)
+        assert beat(restart(home), "g", "a", names=["t"])[0] == 0, "it was lifted"
+
+
+def the_next_coordinator_goes_on_with_the_members():
+    with KafkaCluster() as c:
+        c.create("t", 2)
+        former = c.member(c.coordinator("g"))
+        eventually(lambda: beat(Client(former), "g", "a", names=["t"]) == (0, 1, {0, 1}), 20)
+        _, epoch, _ = beat(Client(former), "g", "b", names=["t"])
+        assert beat(Client(former), "g", "a", 1)[:2] == (0, epoch)
+        told = describe(Client(former), "g")
+        former.kill()
+        eventually(lambda: describe(Client(c.member(c.coordinator("g"))), "g") == told, 20, 0.1)
+        k = Client(c.member(c.coordinator("g")))
+        assert [beat(k, "g", member, epoch) for member in "ab"] == [(0, epoch, None)] * 2
+        assert heartbeat(k, "g", "c", names=["t"])[0] == NOT_FOUND
+
+
 def the_work_for_repeated_groups_is_bounded():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -393,6 +471,11 @@ if __name__ == "__main__":
         administrators_move_and_delete_empty_groups,
         an_offset_behind_the_end_becomes_the_end_of_that_moment,
         a_former_member_leaves_no_state_to_a_deleted_group,
+        a_first_fetch_that_a_deletion_overtakes_leaves_no_state,
+        a_waiting_fetch_gets_nothing_once_its_group_is_denied,
+        an_empty_group_keeps_its_type_through_a_kill,
+        the_bar_on_joining_outlives_its_coordinator,
+        the_next_coordinator_goes_on_with_the_members,
         the_work_for_repeated_groups_is_bounded,
         records_in_the_place_of_lost_ones_are_delivered,
         what_was_acknowledged_stays_so_through_failover_and_handover,

@@ -1,23 +1,17 @@
-/* Share groups in a cluster that has a node of an earlier release. */
+/* Share groups in a cluster: beside a node of an earlier release, and while a commit waits. */
 #include <criterion/criterion.h>
 
-#include "node.h"
+#include "cluster_rig.h"
 
-static int16_t answer_code(struct client *c, struct buf *out, struct kout *o, int key, int version)
+static int16_t answer_code(int key, int version)
 {
-    kout_end(o);
-    client_send(c, out);
-    client_read(c, key, version);
-    return kin_i16(&c->in, "ErrorCode", 0);
+    kout_end(&o);
+    exchange(key, version);
+    return kin_i16(&c.in, "ErrorCode", 0);
 }
 
 Test(share, no_group_is_made_below_level_3)
 {
-    struct buf out = {0};
-    struct client c = {0};
-    struct node n = {0};
-    struct kout o;
-
     node_level = 2;
     node_init(&n);
     client_open(&c, &n);
@@ -29,15 +23,52 @@ Test(share, no_group_is_made_below_level_3)
     kout_list(&o, "SubscribedTopicNames");
     kout_elem_string(&o, slice_str("t"));
     kout_list_end(&o);
-    cr_assert_eq(answer_code(&c, &out, &o, KAFKA_API_SHARE_GROUP_HEARTBEAT, 1),
-                 KAFKA_ERR_UNSUPPORTED_VERSION);
+    cr_assert_eq(answer_code(KAFKA_API_SHARE_GROUP_HEARTBEAT, 1), KAFKA_ERR_UNSUPPORTED_VERSION);
     client_begin(&c, &out, &o, KAFKA_API_ALTER_SHARE_GROUP_OFFSETS, 0);
     kout_str(&o, "GroupId", "g");
     kout_array(&o, "Topics");
     kout_array_end(&o);
-    cr_assert_eq(answer_code(&c, &out, &o, KAFKA_API_ALTER_SHARE_GROUP_OFFSETS, 0),
-                 KAFKA_ERR_UNSUPPORTED_VERSION);
+    cr_assert_eq(answer_code(KAFKA_API_ALTER_SHARE_GROUP_OFFSETS, 0), KAFKA_ERR_UNSUPPORTED_VERSION);
     client_close(&c);
     node_fini(&n);
     buf_fini(&out);
+}
+
+Test(share, offsets_move_only_when_the_bar_on_joining_is_committed, .init = cluster_begin,
+     .fini = cluster_end)
+{
+    const char *id = group_led(1);
+    uint32_t home = placement_of_group(slice_str(id), PARTITIONS);
+    struct log *bar = partition_main_log(partitions_get(n.partitions, home)), *state;
+    int64_t bar_end = log_end(bar), state_end;
+    int32_t index = 0;
+
+    create("t", PARTITIONS, -1, NULL, NULL, 0, 3);
+    while (leader_of(owner("t", (uint32_t)index)) != 1 || owner("t", (uint32_t)index) == home)
+        cr_assert_lt(++index, PARTITIONS);
+    cr_assert_eq(produce(1, "t", index), 0);
+    state = partition_main_log(partitions_get(n.partitions, owner("t", (uint32_t)index)));
+    state_end = log_end(state);
+    log_set_replicated(bar, true, bar_end);
+    request(KAFKA_API_ALTER_SHARE_GROUP_OFFSETS, 0);
+    kout_str(&o, "GroupId", id);
+    kout_array(&o, "Topics");
+    kout_item(&o);
+    kout_str(&o, "TopicName", "t");
+    kout_array(&o, "Partitions");
+    kout_item(&o);
+    kout_i32(&o, "PartitionIndex", index);
+    kout_i64(&o, "StartOffset", 0);
+    kout_array_end(&o);
+    kout_array_end(&o);
+    kout_end(&o);
+    client_send(&c, &out);
+    while (log_end(bar) == bar_end)
+        cr_assert_not(answered(2));
+    cr_assert_not(answered(100));
+    cr_assert_eq(log_end(state), state_end);
+    do
+        log_set_hw(bar, log_end(bar));
+    while (!answered(2));
+    cr_assert_gt(log_end(state), state_end);
 }
