@@ -351,7 +351,7 @@ def recovery(ops, since, until=INFINITE):
     """{protocol: seconds} from `since` until the first write begun after it succeeded, the slowest lane counting; infinite when a lane never did."""
     first = {}
     for o in ops:
-        if o.kind in ("r", "pop"):
+        if o.kind in ("r", "pop", "txn"):
             continue
         lane = o.protocol, o.lane
         first.setdefault(lane, INFINITE)

@@ -51,13 +51,14 @@ class Load:
         import load_amqp
         import load_kafka
         import load_resp
+        import load_txn
 
         self.endpoints, self.history, self.seed = endpoints, history, seed
         self.name = name  # part of the names of its keys, topics and queues
         self.lanes, self.pause, self.timeout, self.partitions = lanes, pause, timeout, partitions
         self.wait = wait  # kv.ack is leader: sets are acknowledged by WAIT, and nothing else is judged
         self.odd, self.lock = [], threading.Lock()
-        kinds = {"resp": load_resp.RespLoad, "kafka": load_kafka.KafkaLoad, "amqp": load_amqp.AmqpLoad}
+        kinds = {"resp": load_resp.RespLoad, "kafka": load_kafka.KafkaLoad, "amqp": load_amqp.AmqpLoad, "txn": load_txn.TxnLoad}
         self.parts = [kinds[p](self) for p in protocols]
         self.clients = []
 

@@ -204,7 +204,7 @@ def main(argv=None):
     p.add_argument("--long", action="store_true", help="all faults (the default)")
     p.add_argument("--shuffle", action="store_true", help="in random order")
     p.add_argument("--nodes", type=int, default=3)
-    p.add_argument("--protocols", default="resp,kafka,amqp", help="of the load; resp must be among them")
+    p.add_argument("--protocols", help="of the load: resp, and any of kafka, amqp, txn; default: all, without txn in the short round")
     p.add_argument("--lanes", type=int, default=4, help="keys' partitions, topic partitions and queues under load")
     p.add_argument("--limit", type=float, default=5.0, help="seconds until every lane must write again (C7)")
     p.add_argument("--warm", type=float, default=1.0, help="seconds of load before the fault")
@@ -216,6 +216,7 @@ def main(argv=None):
     p.add_argument("--list", action="store_true")
     p.add_argument("--verbose", action="store_true")
     o = p.parse_args(argv)
+    o.protocols = o.protocols or ("resp,kafka,amqp" if o.short else "resp,kafka,amqp,txn")
     o.config = dict(x.split("=", 1) for x in o.config)
     o.seed = o.seed if o.seed is not None else int(time.time()) % 1000000
     if o.list:

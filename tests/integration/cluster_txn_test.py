@@ -12,6 +12,7 @@ import threading
 from cluster_damage_test import cut_power
 from cluster_kafka_test import KafkaCluster
 from node import Node, eventually, run_tests
+from txn_lists import LISTS, Appender, Attempt, check_lists
 from txn_wire import FENCED, OLD_EPOCH, UNSTABLE, Brokers, Consumer, Producer, ask
 from wire import Kafka
 
@@ -22,14 +23,14 @@ FAULTS = ["kill", "pause", "stop"] * 5 if "--long" in sys.argv else ["kill", "pa
 class Teller:
     """Transfer n is a debit, a credit and the offset n + 1, from which a new instance goes on."""
 
-    def __init__(self, ports, name, renews):
-        self.brokers, self.name = Brokers(ports, timeout=1), name
-        self.producer = Producer(self.brokers, name, renews)
+    def __init__(self, ports, name, renews, topic="bank"):
+        self.brokers, self.name, self.topic = Brokers(ports, timeout=1), name, topic
+        self.producer, self.next = Producer(self.brokers, name, renews), None
         self.acknowledged, self.unwanted, self.attempts = set(), set(), itertools.count()
 
     def begin(self):
         assert self.producer.init(timeout_ms=4000) == 0
-        code, offset = self.brokers.offset(self.name, "bank")
+        code, offset = self.brokers.offset(self.name, self.topic)
         assert code == 0, "the transaction of the instance before is over"
         return max(offset, 0)
 
@@ -39,19 +40,23 @@ class Teller:
         if fate < 0.25:
             self.unwanted.add(attempt)
         for account, amount in zip(random.sample(range(ACCOUNTS), 2), (-n - 1, n + 1), strict=True):
-            if p.send("bank", account, f"{self.name} {n} {attempt} {amount}") != 0:
+            if p.send(self.topic, account, f"{self.name} {n} {attempt} {amount}") != 0:
                 return None
-        if p.send_offset(self.name, "bank", n + 1) != 0 or fate < 0.05 or p.end(fate >= 0.25) != 0:
+        if p.send_offset(self.name, self.topic, n + 1) != 0 or fate < 0.05 or p.end(fate >= 0.25) != 0:
             return None
         if fate >= 0.25:
             self.acknowledged.add(attempt)
         return fate >= 0.25
 
+    def step(self):
+        n = self.begin() if self.next is None else self.next
+        done = self.transfer(n)
+        self.next = None if done is None else n + done
+        return done
+
     def work(self, stop):
-        n = self.begin()
         while not stop.wait(0.01):
-            done = self.transfer(n)
-            n = self.begin() if done is None else n + done
+            self.step()
         return self.begin()
 
 
@@ -97,8 +102,18 @@ def hurt(member, fault, go_on):
     go_on()
 
 
-def whole(c):
-    return all(len(p["isrs"]) == 3 for p in c.metadata("bank")["topics"][0]["partitions"])
+def whole(c, topic="bank"):
+    return all(len(p["isrs"]) == 3 for p in c.metadata(topic)["topics"][0]["partitions"])
+
+
+def progress(clients, works):
+    """Returns when each client has committed some more transactions."""
+    goals = [len(t.acknowledged) + 3 for t in clients]
+
+    def reached():
+        return all(len(t.acknowledged) >= goal for t, goal in zip(clients, goals, strict=True))
+
+    eventually(lambda: reached() or any(w.done() for w in works), timeout=60)
 
 
 def bank(ports, faults):
@@ -109,12 +124,7 @@ def bank(ports, faults):
         works, auditor = [pool.submit(t.work, stop) for t in tellers], pool.submit(audit, ports, stop)
 
         def go_on():
-            goals = [len(t.acknowledged) + 3 for t in tellers]
-
-            def reached():
-                return all(len(t.acknowledged) >= goal for t, goal in zip(tellers, goals, strict=True))
-
-            eventually(lambda: reached() or any(w.done() for w in works), timeout=60)
+            progress(tellers, works)
 
         try:
             go_on()
@@ -146,6 +156,46 @@ def transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators():
 
         c.create("bank", ACCOUNTS)
         bank(c.ports(), faults)
+
+
+def lists_have_each_committed_append_once_and_in_order_whatever_becomes_of_leaders_and_coordinators():
+    with KafkaCluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
+        c.create("lists", LISTS)
+        stop, appenders = threading.Event(), [Appender(c.ports(), f"appender{i}", i % 2 == 1) for i in range(4)]
+        works = [pool.submit(a.work, stop) for a in appenders]
+        try:
+            progress(appenders, works)
+            for fault in FAULTS:
+                hurt(c.member(c.coordinator(random.choice(appenders).name)), fault, lambda: progress(appenders, works))
+                eventually(lambda: whole(c, "lists"), timeout=30, every=0.2)
+        finally:
+            stop.set()
+        for w in works:
+            w.result()
+        b = Brokers(c.ports())
+        assert all(b.latest("lists", i, True) == b.latest("lists", i, False) for i in range(LISTS)), "one hangs"
+        check_lists(appenders, [Consumer("lists", i).read(b) for i in range(LISTS)])
+
+
+def each_anomaly_of_a_list_is_found():
+    def verdict(elements, view=(), seen_at=9):
+        a = Appender([], "a", False)
+        a.attempts = [
+            Attempt(0, [(0, "a 1 0"), (0, "a 1 1")], 1, 2), Attempt(3, [(0, "a 2 0")]), Attempt(4, [(0, "b 1 0")], 5),
+        ]  # fmt: skip
+        a.views[0].values, a.seen_at = list(view), dict.fromkeys(view, seen_at)
+        try:
+            return check_lists([a], [elements] + [[]] * (LISTS - 1))
+        except AssertionError as e:
+            return e.args[0][0]
+
+    first = ["a 1 0", "a 1 1"]
+    assert verdict(first, first[:1]) is verdict([*first, "b 1 0"]) is None
+    assert [verdict(x) for x in (first * 2, [*first, "x"], first[:1], [], [*first, "a 2 0"])] == [
+        "doubled", "strange", "torn", "lost", "aborted and there",
+    ]  # fmt: skip
+    assert verdict(first[::-1]) == verdict(["b 1 0", *first]) == "out of order"
+    assert (verdict(first, first[1:]), verdict(first, first, 0.5)) == ("no prefix", "dirty")
 
 
 def power_cuts(nodes, count):
@@ -231,6 +281,8 @@ if __name__ == "__main__":
     run_tests(
         [
             transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators,
+            lists_have_each_committed_append_once_and_in_order_whatever_becomes_of_leaders_and_coordinators,
+            each_anomaly_of_a_list_is_found,
             transfers_are_whole_and_once_through_power_cuts_of_a_node_alone,
             transfers_are_whole_and_once_through_power_cuts_of_all_nodes_that_sync_always,
             nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction,

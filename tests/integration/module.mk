@@ -56,4 +56,4 @@ integration_tests = \
 TESTS += $(integration_tests)
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
 EXTRA_DIST += %D%/access_wire.py %D%/kafka_flexible.py
-EXTRA_DIST += %D%/share_wire.py %D%/txn_wire.py
+EXTRA_DIST += %D%/share_wire.py %D%/txn_wire.py %D%/txn_lists.py

@@ -96,14 +96,15 @@ def transactional(data):
 
 
 class Brokers:
-    """Asks the nodes in turn until one answers with a code that is final."""
+    """Asks the nodes in turn until one answers with a code that is final. A port may be (host, port)."""
 
     def __init__(self, ports, timeout=10):
         self.ports, self.timeout, self.open, self.served = list(ports), timeout, {}, {}
 
     def at(self, port):
         if port not in self.open:
-            self.open[port] = Kafka(port, timeout=self.timeout)
+            host, number = port if isinstance(port, tuple) else ("127.0.0.1", port)
+            self.open[port] = Kafka(number, host=host, timeout=self.timeout)
         return self.open[port]
 
     def insist(self, key, request):
