@@ -14,7 +14,8 @@ uint32_t errand_partition(const struct kafka_front *f, const struct errand_order
 
     if (order->kind == ERRAND_SHARE_ERASE)
         return target->index % f->partition_count;
-    if (order->kind == ERRAND_SHARE_READ || order->kind == ERRAND_SHARE_SET)
+    if (order->kind == ERRAND_SHARE_READ || order->kind == ERRAND_SHARE_SET ||
+        order->kind == ERRAND_START_SEEN)
         return placement_of_topic(target->name, target->index, f->partition_count);
     if (order->kind != ERRAND_MARK)
         return placement_of_group(order->id, f->partition_count);
@@ -101,6 +102,24 @@ static int mark_stream(struct kafka_front *f, struct partition *p, const struct 
     return err;
 }
 
+static int see_start(struct kafka_front *f, const struct errand_order *order, bool open)
+{
+    const struct txn_target *target = &order->target;
+    const struct topology *v = topology_view(f->options.topology);
+    const struct topo_topic *t = topo_topic_find(v, target->name);
+    struct stream *st;
+    bool seen;
+
+    if (t == NULL || t->id != target->topic_id) /* this node may be about to hear of it */
+        return target->topic_id >= v->next_id ? ERR_AGAIN : ERR_NOT_FOUND;
+    st = stream_find(f->options.streams, t->id, target->index);
+    if (st == NULL && open && target->index < t->partitions)
+        errand_open_stream(f, t, target->index);
+    seen = st != NULL && stream_start(st) >= order->offset;
+    stream_unref(st);
+    return seen ? 0 : ERR_AGAIN;
+}
+
 /* ---- in a main log ------------------------------------------------------------------------ */
 
 static int16_t vouch(struct kafka_front *f, struct partition_guard *g, struct errand_result *r)
@@ -150,6 +169,10 @@ void errand_perform(struct kafka_front *f, struct errand_result *r, bool open, s
 
     if (r->order.kind == ERRAND_MARK && r->order.target.topic_id != 0) {
         r->code = code_of(mark_stream(f, p, &r->order, open, commit));
+        return;
+    }
+    if (r->order.kind == ERRAND_START_SEEN) {
+        r->code = code_of(see_start(f, &r->order, open));
         return;
     }
     err = partition_enter(p, KV_DB_INTERNAL, NULL, &g);

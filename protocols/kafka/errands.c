@@ -4,7 +4,7 @@
  * BUS_TXN_ERRAND
  *   request  u8 kind | lslice transactional id | lslice name, be64 topic id, be32 index |
  *            be64 producer id, be16 epoch, u8 commit, be32 coordinator epoch, be64 decided |
- *            of a share group: be64 offset
+ *            from ERRAND_SHARE_ENROL on: be64 offset
  *   answer   be16 error code of Kafka's | be64 voucher | be64 offset, be64 lag */
 #include "protocols/kafka/errands.h"
 
@@ -87,16 +87,29 @@ static uint64_t age_ms(const struct errand *e)
     return (worker_now_us(e->all->worker) - e->began_us) / 1000;
 }
 
+bool errand_follower_is_in_sync(const struct kafka_front *f, const struct errand_order *order)
+{
+    const struct topo_partition *p =
+        topo_partition_at(topology_view(f->options.topology), errand_partition(f, order));
+
+    for (unsigned i = 0; p != NULL && i < TOPO_REPLICAS_MAX; i++)
+        if ((p->insync >> i & 1) != 0 && p->members[i] == order->follower)
+            return true;
+    return false;
+}
+
 /* 0: nobody else, as far as this node knows. */
-static uint32_t other_leader(const struct errand *e)
+static uint32_t other_node(const struct errand *e)
 {
     const struct kafka_front_options *o = &e->all->front->options;
     const struct topo_partition *p = topo_partition_at(topology_view(o->topology), e->partition);
+    const struct errand_order *order = &e->result.order;
 
-    if (o->bus == NULL || p == NULL || e->all->only_here ||
-        partition_role(partitions_get(o->partitions, e->partition)) >= PARTITION_OPENING)
+    if (o->bus == NULL || p == NULL || e->all->only_here)
         return 0;
-    return p->leader;
+    if (order->kind == ERRAND_START_SEEN)
+        return errand_follower_is_in_sync(e->all->front, order) ? order->follower : 0;
+    return partition_role(partitions_get(o->partitions, e->partition)) >= PARTITION_OPENING ? 0 : p->leader;
 }
 
 static void withdraw(struct errand *e)
@@ -154,7 +167,7 @@ static void attempt(struct errand *e)
 {
     struct kafka_errands *all = e->all;
 
-    e->called = other_leader(e);
+    e->called = other_node(e);
     if (e->called != 0) {
         e->place = CALLING;
         e->call = (struct bus_call){.worker = all->worker, .done = answered};
@@ -181,7 +194,7 @@ static void time_is_up(struct worker *w, struct io_timer *t)
     (void)w;
     if (e->place == BETWEEN)
         attempt(e);
-    else if (e->place == COMMITTING || other_leader(e) != e->called)
+    else if (e->place == COMMITTING || other_node(e) != e->called)
         attempt_ended(e, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE);
 }
 
@@ -288,7 +301,7 @@ static bool is_for_other_nodes(const struct errand_order *o)
 {
     if (o->kind <= ERRAND_MARK)
         return o->marker.producer_id >= 0;
-    return o->kind >= ERRAND_SHARE_ENROL && o->kind <= ERRAND_SHARE_ERASE && o->offset >= 0;
+    return o->kind >= ERRAND_SHARE_ENROL && o->kind <= ERRAND_START_SEEN && o->offset >= 0;
 }
 
 static void serve(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)

@@ -1,6 +1,7 @@
 /* Errands: the steps of a transaction or a share group (share.h) that lead from one log to
  * another. Each is done by the leader of a partition, this node or another, and is over when what
  * it wrote or saw is committed there. Doing one twice, or late, does no harm to a transaction.
+ * Only DeleteRecords' ERRAND_START_SEEN goes to a follower.
  *
  *   kafka_errands_init -> _add ... -> _start -> done -> the results are read -> _fini
  *
@@ -24,6 +25,7 @@ enum errand_kind {
     ERRAND_SHARE_READ,  /* the target's leader: start offset and lag */
     ERRAND_SHARE_SET,   /* the same: it begins anew at the offset */
     ERRAND_SHARE_ERASE, /* the leader of our partition `target.index`: the topic; id 0: all */
+    ERRAND_START_SEEN,  /* `follower`, while it is in sync: the target starts at the offset, or behind */
 };
 
 struct errand_order {
@@ -32,7 +34,8 @@ struct errand_order {
     struct txn_target target;
     struct stream_marker marker; /* of the first two, the producer only */
     int64_t offset;
-    unsigned nth; /* for the caller */
+    uint32_t follower; /* a node's id */
+    unsigned nth;      /* for the caller */
 };
 
 struct errand_result {
@@ -62,6 +65,7 @@ bool kafka_errands_start(struct kafka_errands *all);
 /* Gives up those that are left, without `done`; more may be added then. */
 void kafka_errands_fini(struct kafka_errands *all);
 bool errand_may_pass(int16_t code);
+bool errand_follower_is_in_sync(const struct kafka_front *f, const struct errand_order *order);
 void kafka_errands_serve(struct kafka_front *f); /* those of other nodes; before bus_start */
 
 /* Errands whose results the request being handled needs: they are in s->asked until it is over. */

@@ -3,6 +3,7 @@
  * is encoded there and sent from the worker. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/config_table.h"
+#include "protocols/kafka/errands.h"
 #include "protocols/kafka/turns.h"
 
 #include "base/err.h"
@@ -19,6 +20,8 @@ enum {
 };
 
 #define HERE_MAX 1000 /* partitions that are answered on the worker */
+#define ERRANDS_MAX 20000 /* of a DeleteRecords; its client asks again for the rest */
+#define START_SEEN_LEVEL 3
 
 struct offsets_job {
     struct kafka_async async;
@@ -29,6 +32,9 @@ struct offsets_job {
     unsigned count, cap;
     struct buf reply;
     void (*write)(struct offsets_job *j, struct kout *o);
+    /* DeleteRecords */
+    int64_t *starts; /* owned, beside `codes`; NULL: nothing is deleted yet */
+    struct kafka_errands errands;
 };
 
 static void add_stream(struct offsets_job *j, struct stream *st, int16_t code)
@@ -54,6 +60,7 @@ static void job_free(struct offsets_job *j)
     let_go(j);
     mem_free(j->streams);
     mem_free(j->codes);
+    mem_free(j->starts);
     buf_fini(&j->reply);
     mem_free(j);
 }
@@ -75,9 +82,8 @@ static void answer_was_sent(void *arg)
     job_free(arg);
 }
 
-static void job_done(struct bg_job *job)
+static void send_answer(struct offsets_job *j)
 {
-    struct offsets_job *j = CONTAINER_OF(job, struct offsets_job, job);
     struct kafka_session *s = j->async.session;
 
     kafka_async_end(&j->async);
@@ -85,6 +91,64 @@ static void job_done(struct bg_job *job)
         conn_write_ref(s->conn, j->reply.data, j->reply.len, answer_was_sent, j);
     else
         job_free(j);
+}
+
+static void followers_answered(struct kafka_errands *all)
+{
+    struct offsets_job *j = CONTAINER_OF(all, struct offsets_job, errands);
+    bool changed = all->count >= ERRANDS_MAX;
+
+    for (unsigned i = 0; i < all->count; i++)
+        if (all->results[i]->code != 0 && errand_follower_is_in_sync(j->front, &all->results[i]->order)) {
+            j->codes[all->results[i]->order.nth] = KAFKA_ERR_REQUEST_TIMED_OUT;
+            changed = true;
+        }
+    kafka_errands_fini(all);
+    if (changed) {
+        buf_clear(&j->reply);
+        job_run(&j->job);
+    }
+    send_answer(j);
+}
+
+/* Any follower in sync may lead next, and would serve the deleted records again (R20). */
+static void ask_followers(struct offsets_job *j, struct kafka_session *s)
+{
+    const struct topology *v = kafka_view(s);
+    struct kafka_walk w;
+
+    kafka_errands_init(&j->errands, j->front, s->conn->worker, followers_answered);
+    kafka_walk_request(&w, &j->async.rq, v, NULL);
+    while (kafka_walk_next(&w)) {
+        struct errand_order order = {.kind = ERRAND_START_SEEN, .offset = j->starts[w.nth], .nth = w.nth};
+        const struct topo_partition *p;
+
+        if (j->codes[w.nth] != 0 || order.offset == 0 || w.topic == NULL)
+            continue;
+        if (j->errands.count >= ERRANDS_MAX) {
+            j->codes[w.nth] = KAFKA_ERR_REQUEST_TIMED_OUT;
+            continue;
+        }
+        order.target = (struct txn_target){.name = w.topic->name, .topic_id = w.topic->id, .index = (uint32_t)w.index};
+        p = topo_partition_at(v, errand_partition(j->front, &order));
+        for (unsigned i = 0; p != NULL && i < TOPO_REPLICAS_MAX; i++) {
+            order.follower = p->members[i];
+            if ((p->insync >> i & 1) != 0 && order.follower != (uint32_t)kafka_node_id(s))
+                kafka_errands_add(&j->errands, &order);
+        }
+    }
+    if (kafka_errands_start(&j->errands))
+        followers_answered(&j->errands);
+}
+
+static void job_done(struct bg_job *job)
+{
+    struct offsets_job *j = CONTAINER_OF(job, struct offsets_job, job);
+
+    if (j->starts != NULL && j->async.session != NULL && log_store_level(j->front->options.logs) >= START_SEEN_LEVEL)
+        ask_followers(j, j->async.session);
+    else
+        send_answer(j);
 }
 
 /* The streams of a request, found in turns. */
@@ -348,25 +412,24 @@ static bool always(const struct kafka_request *rq)
 static void write_deleted(struct offsets_job *j, struct kout *o)
 {
     struct kafka_walk w;
-    bool any = false;
+    bool any = false, first = j->starts == NULL; /* the second time only codes have changed */
 
+    if (first)
+        j->starts = mem_calloc(j->count + 1, sizeof(*j->starts));
     kout_i32(o, "ThrottleTimeMs", 0);
     kafka_walk_request(&w, &j->async.rq, NULL, o);
     while (kafka_walk_next(&w)) {
-        int16_t code = j->codes[w.nth];
-        int64_t start = -1;
+        int16_t *code = &j->codes[w.nth];
 
-        if (code == 0) {
-            int err = stream_delete_records(j->streams[w.nth], kin_i64(w.in, "Offset", -1), &start);
+        if (first && *code == 0) {
+            int err = stream_delete_records(j->streams[w.nth], kin_i64(w.in, "Offset", -1), &j->starts[w.nth]);
 
             any = any || err == 0;
-            code = kafka_error_of(err);
-            if (err != 0)
-                start = -1;
+            *code = kafka_error_of(err);
         }
         kout_i32(o, "PartitionIndex", w.index);
-        kout_i64(o, "LowWatermark", start);
-        kout_i16(o, "ErrorCode", code);
+        kout_i64(o, "LowWatermark", *code == 0 ? j->starts[w.nth] : -1);
+        kout_i16(o, "ErrorCode", *code);
     }
     /* No batch says where a log starts: a process that dies before the next sync round would find the records
      * again. A full disk may put that off; they are gone for whoever asks now. */

@@ -45,6 +45,7 @@ integration_tests = \
 	%D%/kafka_admin_test.py \
 	%D%/kafka_group_test.py \
 	%D%/kafka_share_test.py \
+	%D%/kafka_log_test.py \
 	%D%/kafka_txn_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/compaction_test.py \
