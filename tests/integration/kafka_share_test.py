@@ -4,11 +4,13 @@
 import os
 import select
 import signal
+import subprocess
+import tempfile
 import time
 from pathlib import Path
 
 from access_wire import Admin, Client, i64
-from cluster_kafka_test import KafkaCluster
+from cluster_kafka_test import KafkaCluster, need_kcat
 from compaction_test import EAGER, QUICK, create, keyed, read
 from kafka_flexible import ask as ask_flexible
 from kafka_flexible import describe_group, describe_partitions, heartbeat, list_groups, pack
@@ -267,17 +269,22 @@ def a_former_member_leaves_no_state_to_a_deleted_group():
 
 
 def a_first_fetch_that_a_deletion_overtakes_leaves_no_state():
-    with Node(*SMALL).start() as node:
+    """Behind its enrolment the fetch reads a large batch of one partition before it comes to the other."""
+    need_kcat()
+    with Node(*SMALL, "--kafka.message_max_bytes=64MiB").start() as node, tempfile.NamedTemporaryFile() as large:
         k = Client(node)
-        k.create_topic("t", 1)
-        fill(k, 4)
-        for group in (f"g{i}" for i in range(20)):
+        k.create_topic("t", 2)
+        kcat = ["kcat", "-b", f"127.0.0.1:{node.ports['kafka']}", "-X", "message.max.bytes=60000000"]
+        large.truncate(40000000)
+        subprocess.run([*kcat, "-P", "-t", "t", "-p", "0", large.name], check=True)
+        for group in (f"g{i}" for i in range(8)):
             (a,) = sessions(node, "a", group=group)
             assert beat(k, group, "a", -1)[0] == 0
-            a.ask_for()
-            assert delete(k, group) == 0  # mostly while the enrolment waits for its commit
-            a.acquired()
-            assert offsets(k, group, [("t", [0])]) == {("t", 0): (-1, -1)}
+            parts = [(a.topic, [(0, []), (1, [])])]
+            a.k.request(78, 2, b"\0" + pack((group, "a", 0, 0, 0, 1, 1, 1, b"\0\0", parts, [])))
+            assert delete(k, group) == 0
+            a.k.response()
+            assert set(offsets(k, group, [("t", [0, 1])]).values()) == {(-1, -1)}
 
 
 def a_waiting_fetch_gets_nothing_once_its_group_is_denied():
