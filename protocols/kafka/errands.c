@@ -4,7 +4,7 @@
  * BUS_TXN_ERRAND
  *   request  u8 kind | lslice transactional id | lslice name, be64 topic id, be32 index |
  *            be64 producer id, be16 epoch, u8 commit, be32 coordinator epoch, be64 decided |
- *            of a share group: be64 offset
+ *            from ERRAND_SHARE_ENROL on: be64 offset
  *   answer   be16 error code of Kafka's | be64 voucher | be64 offset, be64 lag */
 #include "protocols/kafka/errands.h"
 
@@ -87,16 +87,29 @@ static uint64_t age_ms(const struct errand *e)
     return (worker_now_us(e->all->worker) - e->began_us) / 1000;
 }
 
+bool errand_follower_is_in_sync(const struct kafka_front *f, const struct errand_order *order)
+{
+    const struct topo_partition *p =
+        topo_partition_at(topology_view(f->options.topology), errand_partition(f, order));
+
+    for (unsigned i = 0; p != NULL && i < TOPO_REPLICAS_MAX; i++)
+        if ((p->insync >> i & 1) != 0 && p->members[i] == order->follower)
+            return true;
+    return false;
+}
+
 /* 0: nobody else, as far as this node knows. */
-static uint32_t other_leader(const struct errand *e)
+static uint32_t other_node(const struct errand *e)
 {
     const struct kafka_front_options *o = &e->all->front->options;
     const struct topo_partition *p = topo_partition_at(topology_view(o->topology), e->partition);
+    const struct errand_order *order = &e->result.order;
 
-    if (o->bus == NULL || p == NULL || e->all->only_here ||
-        partition_role(partitions_get(o->partitions, e->partition)) >= PARTITION_OPENING)
+    if (o->bus == NULL || p == NULL || e->all->only_here)
         return 0;
-    return p->leader;
+    if (order->kind == ERRAND_START_SEEN)
+        return errand_follower_is_in_sync(e->all->front, order) ? order->follower : 0;
+    return partition_role(partitions_get(o->partitions, e->partition)) >= PARTITION_OPENING ? 0 : p->leader;
 }
 
 static void withdraw(struct errand *e)
@@ -154,7 +167,7 @@ static void attempt(struct errand *e)
 {
     struct kafka_errands *all = e->all;
 
-    e->called = other_leader(e);
+    e->called = other_node(e);
     if (e->called != 0) {
         e->place = CALLING;
         e->call = (struct bus_call){.worker = all->worker, .done = answered};
@@ -181,7 +194,7 @@ static void time_is_up(struct worker *w, struct io_timer *t)
     (void)w;
     if (e->place == BETWEEN)
         attempt(e);
-    else if (e->place == COMMITTING || other_leader(e) != e->called)
+    else if (e->place == COMMITTING || other_node(e) != e->called)
         attempt_ended(e, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE);
 }
 
@@ -288,7 +301,7 @@ static bool is_for_other_nodes(const struct errand_order *o)
 {
     if (o->kind <= ERRAND_MARK)
         return o->marker.producer_id >= 0;
-    return o->kind >= ERRAND_SHARE_ENROL && o->kind <= ERRAND_SHARE_ERASE && o->offset >= 0;
+    return o->kind >= ERRAND_SHARE_ENROL && o->kind <= ERRAND_START_SEEN && o->offset >= 0;
 }
 
 static void serve(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
@@ -326,10 +339,29 @@ static void asked_done(struct kafka_errands *all)
     kafka_retry(&CONTAINER_OF(all, struct kafka_asked, errands)->async, 0);
 }
 
+/* True: they are over already. */
+static bool start_asked(struct kafka_asked *a)
+{
+    for (unsigned i = 0; i < a->before.count; i++)
+        if (a->before.results[i]->code != 0)
+            return true;
+    return kafka_errands_start(&a->errands);
+}
+
+static void before_done(struct kafka_errands *all)
+{
+    struct kafka_asked *a = CONTAINER_OF(all, struct kafka_asked, before);
+
+    if (start_asked(a))
+        asked_done(&a->errands);
+}
+
 struct kafka_asked *kafka_asked(struct kafka_session *s)
 {
     if (s->asked == NULL) {
         s->asked = mem_zalloc(sizeof(*s->asked));
+        kafka_errands_init(&s->asked->before, s->front, s->conn->worker, before_done);
+        s->asked->before.only_here = true;
         kafka_errands_init(&s->asked->errands, s->front, s->conn->worker, asked_done);
     }
     return s->asked;
@@ -340,9 +372,21 @@ void kafka_ask_add(struct kafka_session *s, const struct errand_order *order)
     kafka_errands_add(&kafka_asked(s)->errands, order);
 }
 
+void kafka_ask_behind_commit(struct kafka_session *s, const struct partition_guard *g, struct slice id)
+{
+    struct kafka_errands *before = &kafka_asked(s)->before;
+    struct errand_order order = {
+        .kind = ERRAND_DECIDED, .id = id, .marker.coordinator_epoch = partition_epoch(g->p)};
+
+    for (unsigned i = 0; i < before->count; i++)
+        if (errand_at(before, i)->partition == partition_index(g->p))
+            return;
+    kafka_errands_add(before, &order);
+}
+
 int kafka_ask_start(struct kafka_session *s)
 {
-    if (s->asked == NULL || kafka_errands_start(&s->asked->errands))
+    if (s->asked == NULL || (kafka_errands_start(&s->asked->before) && start_asked(s->asked)))
         return 0;
     kafka_retry_later(s, &s->asked->async);
     return KAFKA_RETRY;
@@ -352,6 +396,7 @@ void kafka_ask_drop(struct kafka_session *s)
 {
     if (s->asked == NULL)
         return;
+    kafka_errands_fini(&s->asked->before);
     kafka_errands_fini(&s->asked->errands);
     buf_fini(&s->asked->notes);
     mem_free(s->asked);
