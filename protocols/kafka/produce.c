@@ -3,7 +3,7 @@
  * each batch where it lies in the input buffer, and the answer echoes the topics in their order.
  *
  * acks 0: no answer, an error closes the connection so that the client looks for a new leader; 1: answered
- * when appended, or with log.fsync: always when committed; -1: when committed, later answers waiting behind. That answer is encoded at
+ * when appended, or with log.fsync: always when committed, as is a batch that reaches flush.messages; -1: when committed, later answers waiting behind. That answer is encoded at
  * once and corrected while it is held back, should the leadership be lost, replicas be missing or the time run out (R31). Versions 0 to 2 carry message sets of
  * before KIP-98, which are made into batches first (remake.c). */
 #include "protocols/kafka/access.h"
@@ -30,6 +30,7 @@ struct produce_part {
     const struct topo_topic *t; /* of the view that the worker looked at last */
     struct stream_rules rules;
     bool enough; /* replicas in sync */
+    bool flushes; /* it is answered when it is on this node's disk */
     int64_t voucher; /* of its transaction's coordinator */
     int16_t code;
     const char *why; /* the error message of version 8 */
@@ -241,6 +242,17 @@ static int vouch(struct kafka_session *s, int version, struct produce *p)
     return 0;
 }
 
+static bool reaches_flush_messages(const struct produce_part *part)
+{
+    const struct log *l = stream_log(part->stream);
+    struct batch_header h;
+    int64_t most;
+
+    return part->t->configs.len != 0 && slice_to_i64(topo_topic_config(part->t, "flush.messages"), &most) &&
+           part->records != NULL && batch_header_read(part->records, part->len, &h) == 0 &&
+           log_end(l) - log_durable(l) + h.record_count >= most;
+}
+
 /* What the topic asks for; the rest of it needs no view of the topology. */
 static void look_up_rules(const struct kafka_session *s, const struct produce *p, struct produce_part *part)
 {
@@ -251,6 +263,7 @@ static void look_up_rules(const struct kafka_session *s, const struct produce *p
     part->rules.timestamp_after_max_ms = kafka_topic_number(cfg, part->t, "message.timestamp.after.max.ms");
     part->rules.bounds_age = part->t->configs.len != 0 &&
                              slice_to_i64(topo_topic_config(part->t, "message.timestamp.before.max.ms"), &part->rules.timestamp_before_max_ms);
+    part->flushes = reaches_flush_messages(part);
     part->enough = p->acks != -1 || kafka_enough_in_sync(s, part->t, stream_partition(part->stream));
 }
 
@@ -296,6 +309,10 @@ static void append_part(const struct kafka_front *f, int version, const struct p
         refuse_unvouched(part, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE, version);
     else if (err != 0)
         refuse(part, kafka_error_of(err), err_text(err));
+    if (err == 0 && part->flushes && commit != NULL)
+        log_commit_add_synced(commit, stream_log(part->stream), part->done.next);
+    else if (err == 0 && part->flushes)
+        (void)log_store_request_round(f->options.logs);
     if (err == 0 && !part->done.duplicate) {
         metrics_add(METRIC_STREAM_MESSAGES_IN, (uint64_t)h.record_count);
         metrics_add(METRIC_STREAM_BYTES_IN, h.length);
@@ -396,6 +413,7 @@ struct produce_wait_part {
     struct stream *stream; /* counted */
     int64_t end;
     size_t at; /* of its error code in the answer */
+    bool flushes;
 };
 
 struct produce_wait {
@@ -422,6 +440,8 @@ static int16_t code_after(const struct kafka_session *s, const struct produce_wa
 
     if (err != 0 && (stream_is_closed(st) || !log_committed(stream_log(st), part->end)))
         return kafka_error_of(stream_is_closed(st) ? ERR_NOT_LEADER : err);
+    if (err != 0 && part->flushes && log_durable(stream_log(st)) < part->end)
+        return kafka_error_of(err);
     if (!w->all || !log_replicated(stream_log(st)))
         return 0;
     t = topo_topic_find(kafka_view(s), stream_topic(st));
@@ -470,7 +490,7 @@ static void answer_held(struct kafka_session *s, const struct kafka_request *rq,
 
         if (part->empty || part->code != 0)
             continue;
-        w->parts[w->count++] = (struct produce_wait_part){part->stream, part->done.next, part->at};
+        w->parts[w->count++] = (struct produce_wait_part){part->stream, part->done.next, part->at, part->flushes};
         stream_ref(part->stream);
     }
 }
@@ -682,6 +702,7 @@ int kafka_handle_produce(struct kafka_session *s, struct kafka_request *rq)
     struct kafka_open *open = NULL;
     struct produce_wait *wait = NULL;
     int64_t now_ms = worker_wall_ms(s->conn->worker);
+    bool syncs = log_store_sync_always(s->front->options.logs);
     int outcome;
 
     buf_clear(p.store);
@@ -707,12 +728,13 @@ int kafka_handle_produce(struct kafka_session *s, struct kafka_request *rq)
         let_go(&p);
         return KAFKA_RETRY;
     }
-    if (p.acks == -1 || (p.acks == 1 && log_store_sync_always(s->front->options.logs)))
-        wait = wait_new(s, &p);
     for (unsigned i = 0; i < p.count; i++) {
         if (!p.parts[i].empty && p.parts[i].code == 0)
             look_up_rules(s, &p, &p.parts[i]);
+        syncs |= p.parts[i].flushes;
     }
+    if (p.acks == -1 || (p.acks == 1 && syncs))
+        wait = wait_new(s, &p);
     if (GM_UNLIKELY(rq->body.len >= LONG_REQUEST))
         return aside_start(s, rq, &p, wait, now_ms);
     append_all(s->front, rq->version, &p, now_ms, wait == NULL ? NULL : &wait->hold.commit);

@@ -280,6 +280,13 @@ void log_commit_add(struct log_commit *c, struct log *l, int64_t end)
     c->round = MAX_OF(c->round, __atomic_load_n(&l->store->round_open, __ATOMIC_SEQ_CST));
 }
 
+void log_commit_add_synced(struct log_commit *c, struct log *l, int64_t end)
+{
+    log_commit_add(c, l, end);
+    if (!l->memory && end > ALOAD(&l->durable))
+        c->round = MAX_OF(c->round, __atomic_load_n(&l->store->round_open, __ATOMIC_SEQ_CST));
+}
+
 bool log_committed(const struct log *l, int64_t end)
 {
     enum log_fsync fsync = l->memory ? LOG_FSYNC_NEVER : store_fsync(l->store);

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A topic's log through Kafka's protocol: modes of ListOffsets, synonyms, a deleted start, a huge batch."""
+"""A topic's log through Kafka's protocol: modes of ListOffsets, synonyms, syncs, deletion, a huge batch."""
 
 import contextlib
 import os
@@ -8,6 +8,7 @@ import tempfile
 import time
 
 from access_wire import Client, i8
+from cluster_damage_test import cut_power
 from cluster_kafka_test import KafkaCluster, need_kcat
 from compaction_test import create
 from kafka_group_test import SMALL
@@ -52,6 +53,18 @@ def a_setting_is_told_with_its_synonyms():
         assert [list(synonym) for synonym in settings[0][5]] == [
             ["retention.ms", "60000", OF_TOPIC], ["log.retention.ms", "604800000", BY_DEFAULT],
         ]  # fmt: skip
+
+
+def flush_messages_bounds_what_a_power_cut_takes():
+    for fsync in "interval", "never":
+        for most, sent, kept in (1, 2, 2), (3, 4, 3):
+            with Node(*SMALL, f"--log.fsync={fsync}", "--log.fsync_interval=1h").start() as node:
+                k = Client(node)
+                create(k, "t", {"flush.messages": str(most)})
+                assert [k.produce("t", 0, batch([b"x"]), acks=1)[0] for _ in range(sent)] == [0] * sent
+                node.kill()
+                cut_power(node)
+                assert kept <= listed(Client(node.start()), LATEST)[2] <= sent
 
 
 def deleted_records_stay_deleted_at_the_next_leader():
@@ -104,6 +117,7 @@ if __name__ == "__main__":
     run_tests([
         offsets_are_listed_in_every_mode,
         a_setting_is_told_with_its_synonyms,
+        flush_messages_bounds_what_a_power_cut_takes,
         deleted_records_stay_deleted_at_the_next_leader,
         a_dead_follower_holds_no_deletion_up,
         a_batch_of_100_mb_is_replicated_and_read,
