@@ -2,8 +2,9 @@
 check_PROGRAMS += bench-amqp-load bench-kafka-load bench-resp-load bench-hiccups
 bench_amqp_load_SOURCES = %D%/amqp_load.c %D%/load.h
 bench_amqp_load_LDADD = libbase.a $(JEMALLOC_LIBS)
-bench_kafka_load_SOURCES = %D%/kafka_load.c %D%/load.h
+bench_kafka_load_SOURCES = %D%/kafka_load.c %D%/kafka_wire.h %D%/load.h
 bench_kafka_load_LDADD = libbase.a $(JEMALLOC_LIBS)
+EXTRA_DIST += %D%/kafka_rows.py
 bench_resp_load_SOURCES = %D%/resp_load.c %D%/load.h
 bench_resp_load_LDADD = libbase.a $(JEMALLOC_LIBS)
 
