@@ -2,8 +2,8 @@
  * encoded in fetch_answer.c.
  *
  * A request is served when it has min_bytes, or anything urgent (an error, a fetch of nothing), or its time
- * is up; a cold span (P16) is read into the page cache by a background thread first. While it waits, input is
- * paused, as Kafka mutes the channel. */
+ * is up; a cold span (P16) is sought and read into the page cache by a background thread first. While it
+ * waits, input is paused, as Kafka mutes the channel. */
 #include "protocols/kafka/fetch.h"
 
 #include <fcntl.h>
@@ -21,6 +21,7 @@
 #define FETCH_MAX_BYTES (55u << 20) /* Kafka's fetch.max.bytes: the most one answer holds */
 #define OLD_MAX_BYTES (1 << 20)     /* of versions below 4, whose records are made into messages, in memory */
 #define OLD_BATCH_MAX (64u << 20)   /* what may come out of a compressed batch then */
+#define WARM_BLOCK (1u << 18)
 #define EMPTY_MAX 256               /* batches without records that one read passes over */
 
 /* ---- parts -------------------------------------------------------------------------------------------- */
@@ -117,8 +118,13 @@ void fetch_release_spans(struct fetch *f)
 {
     struct list *n;
 
-    while ((n = list_pop_front(&f->answer)) != NULL)
-        part_release_span(LIST_ENTRY(n, struct fetch_part, answer));
+    while ((n = list_pop_front(&f->answer)) != NULL) {
+        struct fetch_part *p = LIST_ENTRY(n, struct fetch_part, answer);
+
+        part_release_span(p);
+        p->sought = false;
+    }
+    f->sought = false;
 }
 
 /* ---- freeing: when neither mail nor job is under way -------------------------------------------------- */
@@ -291,13 +297,13 @@ static int read_records(struct fetch_part *p, size_t max, bool strict)
     struct log *l = stream_log(p->stream);
     struct log_span *span = &p->span;
     int64_t end = part_limit(p);
-    int err = log_read(l, p->offset, end, max, strict, span);
+    int err = (p->sought ? log_read : log_read_cached)(l, p->offset, end, max, strict, span);
 
     for (unsigned n = 0; err == 0 && span->len != 0 && span->empty_to != 0 && span->empty_to < end && n < EMPTY_MAX; n++) {
         int64_t offset = span->empty_to;
 
         log_span_release(span);
-        err = log_read(l, offset, end, max, strict, span);
+        err = (p->sought ? log_read : log_read_cached)(l, offset, end, max, strict, span);
     }
     return err;
 }
@@ -346,7 +352,9 @@ static size_t part_read(struct fetch_part *p, size_t left, bool first)
         log_span_release(&p->span);
         err = ERR_CORRUPT;
     }
-    if (err == ERR_OFFSET_RANGE)
+    if (err == ERR_AGAIN && !p->sought)
+        p->cold = p->fetch->cold = true;
+    else if (err == ERR_OFFSET_RANGE)
         p->code = KAFKA_ERR_OFFSET_OUT_OF_RANGE;
     else if (err != 0 && err != ERR_TOO_LARGE)
         p->code = kafka_error_of(err);
@@ -359,11 +367,16 @@ static size_t part_read(struct fetch_part *p, size_t left, bool first)
     return 0;
 }
 
+static size_t fetch_budget(const struct fetch *f)
+{
+    return MIN_OF((size_t)MAX_OF(f->max_bytes, 0), (size_t)FETCH_MAX_BYTES);
+}
+
 /* Looks at every ready part: code, watermarks and, within the byte limits, a span. Returns the bytes found;
  * *ret_urgent when something must be told at once. */
 static size_t fetch_evaluate(struct kafka_session *s, struct fetch *f, bool *ret_urgent)
 {
-    size_t bytes = 0, budget = MIN_OF((size_t)MAX_OF(f->max_bytes, 0), (size_t)FETCH_MAX_BYTES);
+    size_t bytes = 0, budget = fetch_budget(f);
     struct list now, served, *n;
 
     list_init(&now);
@@ -377,6 +390,7 @@ static size_t fetch_evaluate(struct kafka_session *s, struct fetch *f, bool *ret
     list_splice(&now, &f->ready);
     f->news = false;
     mutex_unlock(&f->mu);
+    f->cold = false;
     *ret_urgent = f->part_count == 0;
     /* A part is taken off before it is looked at: an append after that puts it back itself. */
     for (;;) {
@@ -392,6 +406,7 @@ static size_t fetch_evaluate(struct kafka_session *s, struct fetch *f, bool *ret
         part_release_span(p);
         if (!list_linked(&p->answer))
             list_push_back(&f->answer, &p->answer);
+        p->cold = false;
         more = part_look(s, f, p);
         if (more)
             bytes += part_read(p, budget > bytes ? budget - bytes : 0, bytes == 0);
@@ -443,11 +458,21 @@ static void make_set(struct fetch_part *p, int version)
     buf_fini(&batches);
 }
 
+static void warm_span(const struct log_span *span, uint8_t *block)
+{
+    if (span->fd < 0 || log_span_is_warm(span))
+        return;
+    (void)posix_fadvise(span->fd, (off_t)span->pos, (off_t)span->len, POSIX_FADV_WILLNEED);
+    for (size_t at = 0; at < span->len; at += WARM_BLOCK)
+        if (pread(span->fd, block, MIN_OF(span->len - at, (size_t)WARM_BLOCK), (off_t)(span->pos + at)) <= 0)
+            break; /* sending it will meet the same error and say so */
+}
+
 /* P16: touching a cold page here would stop every connection of this worker; so would the codecs of old versions. */
 static void warm_run(struct bg_job *job)
 {
     struct fetch *f = CONTAINER_OF(job, struct fetch, warm);
-    uint8_t *block = mem_alloc(1u << 18);
+    uint8_t *block = mem_alloc(WARM_BLOCK);
 
     LIST_FOREACH (n, &f->answer) {
         struct fetch_part *p = LIST_ENTRY(n, struct fetch_part, answer);
@@ -456,13 +481,31 @@ static void warm_run(struct bg_job *job)
             make_set(p, f->async.rq.version);
             continue;
         }
-        if (!p->has_span || p->span.fd < 0 || log_span_is_warm(&p->span))
+        if (p->has_span)
+            warm_span(&p->span, block);
+    }
+    mem_free(block);
+}
+
+/* Reads what the cold parts will read, as far as one answer goes. What it finds is dropped, errors too: the
+ * worker looks again, at pages that are there by then. */
+static void seek_run(struct bg_job *job)
+{
+    struct fetch *f = CONTAINER_OF(job, struct fetch, warm);
+    uint8_t *block = mem_alloc(WARM_BLOCK);
+    size_t bytes = 0, budget = MAX_OF(fetch_budget(f), (size_t)1);
+
+    LIST_FOREACH (n, &f->answer) {
+        struct fetch_part *p = LIST_ENTRY(n, struct fetch_part, answer);
+
+        if (!p->cold || bytes >= budget)
             continue;
-        (void)posix_fadvise(p->span.fd, (off_t)p->span.pos, (off_t)p->span.len, POSIX_FADV_WILLNEED);
-        for (size_t at = 0; at < p->span.len; at += 1u << 18)
-            if (pread(p->span.fd, block, MIN_OF(p->span.len - at, (size_t)1u << 18),
-                      (off_t)(p->span.pos + at)) <= 0)
-                break; /* sending it will meet the same error and say so */
+        p->sought = true;
+        if (read_records(p, MIN_OF((size_t)MAX_OF(p->max_bytes, 0), budget - bytes), false) != 0)
+            continue;
+        warm_span(&p->span, block);
+        bytes += p->span.len;
+        log_span_release(&p->span);
     }
     mem_free(block);
 }
@@ -478,7 +521,10 @@ static void warm_done(struct bg_job *job)
         fetch_free(f);
         return;
     }
-    finish(s, &f->async.rq, f);
+    if (job->run == seek_run)
+        serve(s, &f->async.rq, f, !io_timer_active(&f->timer));
+    else
+        finish(s, &f->async.rq, f);
 }
 
 static bool needs_background(const struct fetch *f, int version)
@@ -492,6 +538,16 @@ static bool needs_background(const struct fetch *f, int version)
     return false;
 }
 
+static void warm_start(struct kafka_session *s, struct fetch *f, void (*run)(struct bg_job *job))
+{
+    f->async.gone = fetch_gone;
+    f->warming = true;
+    f->warm.reply_to = s->conn->worker;
+    f->warm.run = run;
+    f->warm.done = warm_done;
+    bg_submit(s->front->options.workers, BG_DISK, &f->warm);
+}
+
 static void answer_or_warm(struct kafka_session *s, const struct kafka_request *rq, struct fetch *f)
 {
     f->waits = false;
@@ -501,12 +557,7 @@ static void answer_or_warm(struct kafka_session *s, const struct kafka_request *
     }
     if (f->async.session == NULL)
         kafka_async_begin(&f->async, s, rq, false);
-    f->async.gone = fetch_gone;
-    f->warming = true;
-    f->warm.reply_to = s->conn->worker;
-    f->warm.run = warm_run;
-    f->warm.done = warm_done;
-    bg_submit(s->front->options.workers, BG_DISK, &f->warm);
+    warm_start(s, f, warm_run);
 }
 
 /* Registers with the streams it is not registered with yet. True when one of them moved on since it was
@@ -530,16 +581,31 @@ static bool register_parts(struct fetch *f)
     return moved;
 }
 
+/* The request's time runs from when it is first put off. */
+static void put_off(struct kafka_session *s, const struct kafka_request *rq, struct fetch *f)
+{
+    if (f->async.session != NULL)
+        return;
+    kafka_async_begin(&f->async, s, rq, false);
+    f->async.gone = fetch_gone;
+    if (f->max_wait_ms > 0)
+        io_timer_start(s->conn->worker, &f->timer, (uint64_t)f->max_wait_ms, 0);
+}
+
+static void seek(struct kafka_session *s, const struct kafka_request *rq, struct fetch *f)
+{
+    put_off(s, rq, f);
+    f->waits = false;
+    f->sought = true;
+    warm_start(s, f, seek_run);
+}
+
 static void wait_for_news(struct kafka_session *s, const struct kafka_request *rq, struct fetch *f)
 {
     bool again;
 
     fetch_release_spans(f);
-    if (f->async.session == NULL) {
-        kafka_async_begin(&f->async, s, rq, false);
-        f->async.gone = fetch_gone;
-        io_timer_start(s->conn->worker, &f->timer, (uint64_t)f->max_wait_ms, 0);
-    }
+    put_off(s, rq, f);
     f->waits = true;
     again = register_parts(f);
     mutex_lock(&f->mu);
@@ -555,7 +621,10 @@ static void serve(struct kafka_session *s, const struct kafka_request *rq, struc
     bool urgent;
     size_t bytes = fetch_evaluate(s, f, &urgent);
 
-    if (urgent || time_is_up || f->max_wait_ms <= 0 || (int64_t)bytes >= f->min_bytes)
+    /* Each round seeks at least one part more; those that the first left out wait for the next request. */
+    if (f->cold && (!f->sought || (int64_t)bytes < MAX_OF(f->min_bytes, 1)))
+        seek(s, rq, f);
+    else if (urgent || time_is_up || f->max_wait_ms <= 0 || (int64_t)bytes >= f->min_bytes)
         answer_or_warm(s, rq, f);
     else
         wait_for_news(s, rq, f);

@@ -45,6 +45,8 @@ struct fetch_part {
     int64_t diverge_end;   /* ... and ends here */
     struct log_span span; /* len 0: nothing */
     bool has_span;
+    bool cold;       /* finding its span would wait for the disk */
+    bool sought;     /* a background thread has found it, for the request being served: now the worker does */
     struct buf *set; /* owned: the span as a message set, for versions below 4; NULL: none */
     int set_err;
     /* what the session's client was told last; -1: nothing */
@@ -67,6 +69,7 @@ struct fetch {
     unsigned part_count;
     bool incremental;    /* the answer leaves out what did not change */
     bool waits, warming; /* what the request being served is at, as its worker knows it */
+    bool cold, sought;   /* one of its parts is */
     bool dead;           /* freed when the mail or job under way has come */
     bool by_id;          /* topics are named by id: version 13 and newer */
     bool may_follow;     /* followers serve it: version 11 and newer */

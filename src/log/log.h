@@ -212,7 +212,9 @@ struct log_place {
 /* The batches from the one holding `offset` up to `max_bytes` (at least one whole batch, whatever its size, unless `strict`). ERR_OFFSET_RANGE below log_start or above
  * log_end; 0 with len 0 at log_end. `end` bounds it (a high watermark); pass log_end(). */
 int log_read(struct log *l, int64_t offset, int64_t end, size_t max_bytes, bool strict, struct log_span *ret);
-/* The same, with the place of the batch that holds `offset`. */
+/* The same, but ERR_AGAIN and no span where finding either end of it would wait for the disk. Its bytes may still be cold: log_span_is_warm. */
+int log_read_cached(struct log *l, int64_t offset, int64_t end, size_t max_bytes, bool strict, struct log_span *ret);
+/* As log_read, with the place of the batch that holds `offset`. */
 int log_read_at(struct log *l, int64_t offset, struct log_place hint, int64_t end, size_t max_bytes, bool strict, struct log_span *ret);
 /* The same without waiting for the disk to find its place: ERR_AGAIN when a batch header it needs is not in the page cache; *ret is then the range to read first, elsewhere
  * (log_span_copy, log_span_release), and holds no whole batches. The bytes of a span that is returned may still be cold: log_span_is_warm. */

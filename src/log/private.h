@@ -47,6 +47,12 @@ struct segfile {
     struct list lru; /* under files_mutex; unlinked: not evictable */
     bool used;       /* atomic: second chance */
     bool memory;
+    /* Under the log's stripe: where the latest reads without a hint ended (read.c). */
+    uint8_t left_off_turn;
+    struct left_off {
+        uint32_t rel, pos; /* as in the index; pos 0: none */
+        uint32_t cuts;     /* the log's before that read */
+    } left_off[4];
 };
 
 /* Sparse index: entries in ascending order, learned while appending or walking; losing it costs a walk, never an answer. */

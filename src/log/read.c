@@ -2,7 +2,7 @@
  * end do not change (truncation is the owner's, who keeps readers away).
  *
  * Where a batch lies: the sparse index gives a place at most 64 KiB before it (or the walk that found it teaches the index), then headers are walked. A caller who remembers a position
- * gives it as a hint and skips both. */
+ * gives it as a hint and skips both. For the others, as Kafka's fetches, an open file remembers where its latest reads ended. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
@@ -29,6 +29,13 @@ bool log_was_cut_since(const struct log *l, uint32_t cuts)
     return ALOAD(&l->cuts) != cuts;
 }
 
+/* What a read does about headers that are not in the page cache. */
+enum on_cold {
+    COLD_WAIT,
+    COLD_STOP,    /* log_read_nowait */
+    COLD_GIVE_UP, /* log_read_cached */
+};
+
 /* What a lookup needs to know of a segment, taken under the stripe. */
 struct view {
     int64_t base, next; /* offsets */
@@ -38,11 +45,37 @@ struct view {
     bool has_index;
     bool rewritten;    /* by the cleaner: hints may be of the file before */
     uint32_t rewrites; /* the log's */
-    bool nowait;
+    enum on_cold on_cold;
+    struct log_place left_off; /* of the offset, if a read ended there */
     struct segfile *file; /* counted */
     const uint8_t *map;   /* of a hot log, good from map_from on: what was not given back, so that no read through it goes to the disk */
     uint64_t map_from;
 };
+
+/* Under the stripe. */
+static const struct left_off *find_left_off(const struct segfile *f, int64_t offset, uint32_t cuts)
+{
+    for (size_t i = 0; i < ARRAY_LEN(f->left_off); i++) {
+        const struct left_off *at = &f->left_off[i];
+
+        if (at->pos != 0 && f->base + at->rel == offset && at->cuts == cuts)
+            return at;
+    }
+    return NULL;
+}
+
+/* `cuts`: the log's before the span was looked up. Behind a cut other bytes lie at the same places. */
+static void note_left_off(struct log *l, const struct log_span *span, uint32_t cuts)
+{
+    struct segfile *f = span->ref;
+
+    if (cuts & 1)
+        return;
+    mutex_lock(log_stripe(l));
+    if (find_left_off(f, span->next, cuts) == NULL)
+        f->left_off[f->left_off_turn++ % ARRAY_LEN(f->left_off)] = (struct left_off){(uint32_t)(span->next - f->base), (uint32_t)(span->pos + span->len), cuts};
+    mutex_unlock(log_stripe(l));
+}
 
 static int try_view(struct log *l, int64_t offset, struct view *v)
 {
@@ -77,8 +110,13 @@ static int try_view(struct log *l, int64_t offset, struct view *v)
     v->file = seg->file;
     v->map = NULL;
     v->map_from = 0;
-    v->nowait = false;
+    v->on_cold = COLD_WAIT;
+    v->left_off = LOG_NOWHERE;
     if (v->file != NULL) {
+        const struct left_off *at = find_left_off(v->file, offset, ALOAD(&l->cuts));
+
+        if (at != NULL)
+            v->left_off = (struct log_place){v->base, at->pos, offset};
         if (!v->sealed && l->hot != NULL && l->hot->file == v->file) {
             v->map = ALOAD(&v->file->map);
             v->map_from = ALOAD(&l->hot->dropped);
@@ -169,7 +207,7 @@ static void walk_init(struct header_walk *w, const struct view *v, uint64_t pos)
     header_walk_init(w, v->file, pos, v->bytes);
     w->map = v->map;
     w->map_from = v->map_from;
-    w->nowait = v->nowait;
+    w->nowait = v->on_cold != COLD_WAIT;
 }
 
 /* The position and base of the batch that holds `offset`, or of the first behind it. */
@@ -199,7 +237,9 @@ static int locate(struct log *l, struct view *v, int64_t offset, struct log_plac
             header_walk_skip(&w, ret);
         }
     }
-    if (!v->has_index && l->kind == LOG_TOPIC && !v->nowait)
+    if (!v->has_index && l->kind == LOG_TOPIC && v->on_cold == COLD_GIVE_UP)
+        return ERR_AGAIN;
+    if (!v->has_index && l->kind == LOG_TOPIC && v->on_cold == COLD_WAIT)
         load_index(l, v, offset);
     walk_init(&w, v, v->from.pos);
     w.next = v->base + v->from.rel;
@@ -266,7 +306,7 @@ static int extend(struct log *l, const struct view *v, uint64_t pos, const struc
     if (rc == 0) {
         ret->len = (size_t)(w.pos - pos);
         ret->next = v->next;
-    } else if (rc == ERR_AGAIN) { /* as far as can be told without waiting */
+    } else if (rc == ERR_AGAIN && v->on_cold == COLD_STOP) { /* as far as can be told without waiting */
         if (ret->len == 0) {
             ret->len = first->length;
             ret->next = first->base_offset + first->last_offset_delta + 1;
@@ -276,12 +316,12 @@ static int extend(struct log *l, const struct view *v, uint64_t pos, const struc
     return rc;
 }
 
-static int try_read(struct log *l, int64_t offset, struct log_place hint, int64_t end, size_t max_bytes, bool strict, bool nowait, struct log_span *ret)
+static int try_read(struct log *l, int64_t offset, struct log_place hint, int64_t end, size_t max_bytes, bool strict, enum on_cold on_cold, struct log_span *ret)
 {
     struct batch_header first;
     struct view v;
     struct hot *h;
-    uint64_t pos;
+    uint64_t pos = 0;
     uint8_t *map;
     int64_t log_end_now;
     int err;
@@ -302,9 +342,9 @@ static int try_read(struct log *l, int64_t offset, struct log_place hint, int64_
         segfile_unref(v.file);
         return 0;
     }
-    v.nowait = nowait;
-    err = locate(l, &v, MAX_OF(offset, v.base), hint, &pos, &first);
-    if (err == ERR_AGAIN) {
+    v.on_cold = on_cold;
+    err = locate(l, &v, MAX_OF(offset, v.base), hint.segment < 0 ? v.left_off : hint, &pos, &first);
+    if (err == ERR_AGAIN && on_cold == COLD_STOP) {
         ret->fd = v.file->fd;
         ret->pos = pos;
         ret->len = (size_t)MIN_OF(v.bytes - pos, (uint64_t)COLD_STEP);
@@ -339,7 +379,7 @@ static int try_read(struct log *l, int64_t offset, struct log_place hint, int64_
     return 0;
 }
 
-static int read_at(struct log *l, int64_t offset, struct log_place hint, int64_t end, size_t max_bytes, bool strict, bool nowait, struct log_span *ret)
+static int read_at(struct log *l, int64_t offset, struct log_place hint, int64_t end, size_t max_bytes, bool strict, enum on_cold on_cold, struct log_span *ret)
 {
     uint32_t cuts;
     int err = log_touch(l);
@@ -350,8 +390,10 @@ static int read_at(struct log *l, int64_t offset, struct log_place hint, int64_t
     }
     do {
         cuts = ALOAD(&l->cuts);
-        err = try_read(l, offset, hint, end, max_bytes, strict, nowait, ret);
+        err = try_read(l, offset, hint, end, max_bytes, strict, on_cold, ret);
     } while (err == ERR_CORRUPT && log_was_cut_since(l, cuts));
+    if (err == 0 && ret->len != 0 && hint.segment < 0)
+        note_left_off(l, ret, cuts);
     if (err == ERR_CORRUPT)
         log_fail(l, ERR_CORRUPT, "a batch header is damaged", offset);
     return err;
@@ -359,12 +401,17 @@ static int read_at(struct log *l, int64_t offset, struct log_place hint, int64_t
 
 int log_read_at(struct log *l, int64_t offset, struct log_place hint, int64_t end, size_t max_bytes, bool strict, struct log_span *ret)
 {
-    return read_at(l, offset, hint, end, max_bytes, strict, false, ret);
+    return read_at(l, offset, hint, end, max_bytes, strict, COLD_WAIT, ret);
 }
 
 int log_read_nowait(struct log *l, int64_t offset, struct log_place hint, int64_t end, size_t max_bytes, bool strict, struct log_span *ret)
 {
-    return read_at(l, offset, hint, end, max_bytes, strict, true, ret);
+    return read_at(l, offset, hint, end, max_bytes, strict, COLD_STOP, ret);
+}
+
+int log_read_cached(struct log *l, int64_t offset, int64_t end, size_t max_bytes, bool strict, struct log_span *ret)
+{
+    return read_at(l, offset, LOG_NOWHERE, end, max_bytes, strict, COLD_GIVE_UP, ret);
 }
 
 int log_read(struct log *l, int64_t offset, int64_t end, size_t max_bytes, bool strict, struct log_span *ret)

@@ -46,6 +46,7 @@ integration_tests = \
 	%D%/kafka_group_test.py \
 	%D%/kafka_share_test.py \
 	%D%/kafka_txn_test.py \
+	%D%/kafka_cold_test.py \
 	%D%/kafka_producer_test.py \
 	%D%/compaction_test.py \
 	%D%/redis_data_test.py \

@@ -477,3 +477,56 @@ Test(cost, the_walker_tells_sound_batches_from_defects)
     cr_assert_eq(log_file_walk("/nonexistent/file", false, count_batches, n), ERR_NOT_FOUND);
     rig_fini(&r);
 }
+
+/* Reads one batch by its offset alone; returns where it lies, and in *ret_end where the next one does. */
+static uint64_t place_of(struct log *l, int64_t offset, uint64_t *ret_end)
+{
+    struct log_span span;
+    uint64_t pos;
+
+    cr_assert_eq(log_read(l, offset, offset + 1, 1 << 20, false, &span), 0);
+    pos = span.pos;
+    *ret_end = span.pos + span.len;
+    log_span_release(&span);
+    return pos;
+}
+
+Test(cost, a_read_that_goes_on_looks_at_no_header_before_its_own)
+{
+    struct rig r;
+    struct log *l;
+    uint64_t end, unused;
+
+    rig_init(&r);
+    l = rig_log(&r, LOG_TOPIC, "p-0000/topic/t-0", 1);
+    rig_append(&r, l, 10, 100);
+    place_of(l, 4, &end);
+    rig_flip(rig_segment(&r, "p-0000/topic/t-0", 0), 7); /* the first batch's offset */
+    cr_assert_eq(place_of(l, 5, &unused), end);
+    cr_assert_eq(place_of(l, 5, &unused), end, "nor does a second reader");
+    log_close(l);
+    rig_fini(&r);
+}
+
+Test(cost, where_a_read_ended_is_forgotten_when_the_log_is_cut)
+{
+    uint8_t header[BATCH_HEADER_SIZE];
+    struct rig r;
+    struct log *l;
+    uint64_t end, unused;
+    int fd;
+
+    rig_init(&r);
+    l = rig_log(&r, LOG_TOPIC, "p-0000/topic/t-0", 1);
+    rig_append(&r, l, 10, 100);
+    place_of(l, 4, &end);
+    fd = open(rig_segment(&r, "p-0000/topic/t-0", 0), O_RDWR);
+    cr_assert_eq(file_pread_all(fd, header, sizeof(header), end), 0);
+    cr_assert_eq(log_truncate(l, 1), 0);
+    rig_append(&r, l, 9, 5000);
+    cr_assert_eq(file_pwrite_all(fd, header, sizeof(header), end), 0); /* a value may look like a batch */
+    close(fd);
+    cr_assert_gt(place_of(l, 5, &unused), 4 * 5000);
+    log_close(l);
+    rig_fini(&r);
+}
