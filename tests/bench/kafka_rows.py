@@ -272,6 +272,8 @@ def warm_up(args: argparse.Namespace, brokers: Brokers, rows: list[Row]) -> None
             for words in (["acks=-1"], ["acks=-1", "batch=1"], ["batch=1"]):
                 drive(args.build, brokers, shape + words)
             compiles = brokers.compilers_s() - before > WARM_COMPILERS_S
+        if compiles:
+            print("\nWARNING: Java still compiles after the warm-up: Kafka will look slower than it is", flush=True)
     if any(row.beside == "cold reads" for row in rows):
         drive(args.build, brokers, [f"topic={COLD_TOPIC}", "fetch=0", f"mb={2 * RUN_MIB}", "seconds=60"])
 
