@@ -2,7 +2,7 @@
  * locks, hence normal priority, and holds one for at most a millisecond (P1).
  *
  * It looks every 20 ms while a timer of a queue is about to end, a client's time to come or a command is parked, else every 100 ms: a look touches every partition, and fifty a second were most of
- * what an idle node did. A timer of less than a second that is set on a node at rest may so be seen 100 ms late. */
+ * what an idle node did. A queue's timer that would end before the next look ends that rest. */
 #include <signal.h>
 #include <time.h>
 
@@ -92,21 +92,39 @@ static void serve_due(struct partition *p)
     partition_leave(&g);
 }
 
-/* Sleeps so long, or until the node stops. */
-static void doze(struct partitions *ps, unsigned ms)
+void maintenance_due(struct partitions *ps, int64_t at_ms)
+{
+    if (at_ms >= ALOADX(&ps->rests_until_ms))
+        return;
+    mutex_lock(&ps->mutex);
+    if (ALOADX(&ps->rests_until_ms) != 0)
+        pthread_cond_broadcast(&ps->maintenance_wake);
+    ASTOREX(&ps->rests_until_ms, 0);
+    mutex_unlock(&ps->mutex);
+}
+
+/* Sleeps so long, or until the node stops. True: a timer has ended the rest. */
+static bool doze(struct partitions *ps, unsigned ms)
 {
     struct timespec until;
+    bool roused;
 
     clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += ms * 1000000;
+    until.tv_sec += ms / 1000;
+    until.tv_nsec += ms % 1000 * 1000000;
     if (until.tv_nsec >= 1000000000) {
         until.tv_nsec -= 1000000000;
         until.tv_sec++;
     }
     mutex_lock(&ps->mutex);
+    if (ms > TICK_MS)
+        ASTOREX(&ps->rests_until_ms, clock_wall_ms() + ms - TICK_MS);
     if (!ps->stopping)
         pthread_cond_timedwait(&ps->maintenance_wake, &ps->mutex.m, &until);
+    roused = ms > TICK_MS && ALOADX(&ps->rests_until_ms) == 0;
+    ASTOREX(&ps->rests_until_ms, 0);
     mutex_unlock(&ps->mutex);
+    return roused;
 }
 
 /* One look at all partitions. True: something will be due soon. *ret_behind: there are expired keys left. */
@@ -152,7 +170,8 @@ static void *maintenance_main(void *arg)
         uint64_t now_us;
         bool expiry;
 
-        doze(ps, soon || behind || evicting ? TICK_MS : IDLE_MS);
+        if (doze(ps, soon || behind || evicting ? TICK_MS : MAX_OF(ALOADX(&ps->idle_ms), (unsigned)IDLE_MS)))
+            (void)doze(ps, TICK_MS); /* however many timers are set, there are fifty looks a second at most */
         now_us = clock_mono_us();
         expiry = behind || now_us - expired_us >= EXPIRE_MS * 1000;
         if (expiry) {

@@ -112,6 +112,8 @@ struct partitions {
     pthread_cond_t idle; /* a job ended */
     pthread_t maintenance;
     bool maintenance_started;
+    unsigned idle_ms;       /* atomic: between two looks at rest, if a test has set it */
+    int64_t rests_until_ms; /* atomic; set under mutex: a timer that ends before would be late. 0: none would */
     bool stopping; /* atomic; set under mutex */
     struct list snapshot_requests;
     bool snapshot_running;
@@ -226,6 +228,8 @@ int partition_load_snapshot(struct partition *p, int64_t *ret_from, int64_t *ret
 /* Before a writer's batch is appended, while expiry is behind. */
 void partition_expire_along(struct partition_guard *g);
 void maintenance_start(struct partitions *ps);
+/* A timer ends then: the thread must not rest beyond it. Any thread, also under a partition's lock. */
+void maintenance_due(struct partitions *ps, int64_t at_ms);
 
 /* evict.c */
 /* Before a writer's batch is appended, while the node has too much in memory. */

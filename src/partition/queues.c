@@ -63,6 +63,11 @@ static void letters(void *arg, uint64_t queue_id, uint64_t opened, bool exclusiv
         p->ps->o.queue_letters(p->ps->o.queue_ended_arg, partition_index(p), queue_id, opened, exclusive);
 }
 
+static void tick_sooner(void *arg, int64_t at_ms)
+{
+    maintenance_due(((struct partition_queues *)arg)->partition->ps, at_ms);
+}
+
 static int32_t epoch(void *arg)
 {
     return partition_epoch(((struct partition_queues *)arg)->partition);
@@ -126,6 +131,7 @@ void partition_queues_init(struct partition_queues *pq, struct partition *p,
         .ended = ended,
         .ask_claims = ask_claims,
         .letters = letters,
+        .tick_sooner = tick_sooner,
         .epoch = epoch,
         .background = background,
         .opened = opened,

@@ -85,6 +85,8 @@ struct queue_table_options {
     /* A queue has dead letters to be routed or carried (letters.h). Not again for this opening of it until
      * queue_letters_rest. Under the lock; may only post. */
     void (*letters)(void *arg, uint64_t queue_id, uint64_t opened, bool exclusive);
+    /* queue_table_next_tick has come forward to this time. Under the lock; may only wake. NULL: nobody sleeps. */
+    void (*tick_sooner)(void *arg, int64_t at_ms);
     int32_t (*epoch)(void *arg); /* of the partition. NULL: always 0 */
 };
 

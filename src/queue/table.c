@@ -161,8 +161,11 @@ void queue_mark_timed(struct queue *q, int64_t at_ms)
         q->timed = true;
         list_push_back(&q->table->timed, &q->timed_node);
     }
-    if (at_ms < atomic_load_explicit(&q->table->next_tick, memory_order_relaxed))
-        atomic_store_explicit(&q->table->next_tick, at_ms, memory_order_relaxed);
+    if (at_ms >= atomic_load_explicit(&q->table->next_tick, memory_order_relaxed))
+        return;
+    atomic_store_explicit(&q->table->next_tick, at_ms, memory_order_relaxed);
+    if (q->table->options.tick_sooner != NULL)
+        q->table->options.tick_sooner(q->table->options.arg, at_ms);
 }
 
 void queue_see_time(struct queue_table *t, int64_t now_ms)

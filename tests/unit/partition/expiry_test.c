@@ -39,6 +39,39 @@ Test(expiry, keeps_up_with_who_writes, .timeout = 60)
     rig_fini(&r);
 }
 
+/* Here the rest would last an hour. */
+Test(expiry, a_queues_timer_ends_the_rest_of_an_idle_node, .timeout = 120)
+{
+    struct queue_info info = {0};
+    struct partition_guard g;
+    struct queue_spec spec;
+    struct partition *p;
+    struct queue *q;
+    int64_t offset;
+    struct rig r;
+
+    rig_init(&r, 1);
+    rig_open(&r);
+    p = partitions_get(r.ps, 0);
+    ASTOREX(&r.ps->idle_ms, 3600000);
+    while (ALOADX(&r.ps->rests_until_ms) < clock_wall_ms() + 1800000)
+        usleep(1000);
+    queue_spec_init(&spec, 1);
+    partition_enter_background(p, 0, &g);
+    cr_assert_eq(queue_open(partition_queues(p), &spec, clock_wall_ms(), &q), 0);
+    cr_assert_eq(queue_publish(q, &(struct queue_message){.expiration_ms = 1}, clock_wall_ms(), &offset), 0);
+    cr_assert_eq(partition_leave(&g), 0);
+    for (int tries = 0; tries < 3000 && info.expired == 0; tries++) {
+        usleep(10000);
+        partition_enter_background(p, 0, &g);
+        queue_info(q, &info);
+        cr_assert_eq(partition_leave(&g), 0);
+    }
+    cr_assert_eq(info.expired, 1);
+    rig_close(&r);
+    rig_fini(&r);
+}
+
 Test(expiry, the_due_go_by_themselves_and_stay_gone, .timeout = 60)
 {
     struct rig r;
