@@ -141,7 +141,7 @@ void audit_describe(const struct topology *v, struct slice command, audit_descri
     }
     if (number == TOPO_CMD_USER_VERIFIERS) /* they only follow a change of the password */
         return;
-    if (number == TOPO_CMD_USER_PUT_CONFINED)
+    if (number == TOPO_CMD_USER_PUT_CONFINED || number == TOPO_CMD_USER_PUT_FOREIGN)
         name = topo_command_name(TOPO_CMD_USER_PUT);
     for (size_t i = 0; name[i] != '\0' && i + 1 < sizeof(action); i++)
         action[i] = (char)(name[i] == '_' ? '-' : tolower(name[i]));

@@ -5,7 +5,7 @@
  * From level 2 on (rule 10: written only when the topology is there): 'n' instead of 'N', 'S' the cluster's settings, 'R' a partition's record. From level 3 on 'u': a
  * user with rules; 'v': the verifiers of the user in front; 'A': a rule of the table (rule.h); 'p': a parameter.
  * 'F' instead of 'V', also from level 3 on: a virtual host whose firehose is on.
- * 'c', from level 3 on: the user in front is confined. */
+ * 'c', from level 3 on: the user in front is confined. 'h', from level 4 on: its foreign hash. */
 #include "base/err.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/partition.h"
@@ -74,6 +74,11 @@ EACH(users, topo_user, {
     if (o->confined) {
         buf_put_u8(b, 'c');
         buf_put_lslice(b, o->name);
+    }
+    if (o->foreign_hash.len != 0) {
+        buf_put_u8(b, 'h');
+        buf_put_lslice(b, o->name);
+        buf_put_lslice(b, o->foreign_hash);
     }
 })
 EACH(permissions, topo_permission, {
@@ -369,6 +374,20 @@ static int decode_confined(struct topo_state *s, struct reader *r)
     return 0;
 }
 
+static int decode_foreign_hash(struct topo_state *s, struct reader *r)
+{
+    const struct topo_user *u = topo_user_find(&s->v, reader_lslice(r));
+    struct slice hash = reader_lslice(r);
+    struct topo_user o;
+
+    if (u == NULL || !topo_is_foreign_hash(hash))
+        return ERR_CORRUPT;
+    o = *u;
+    o.foreign_hash = hash;
+    topo_insert_user(s, &o);
+    return 0;
+}
+
 static int decode_permission(struct topo_state *s, struct reader *r)
 {
     struct topo_permission o = {.user = reader_lslice(r)};
@@ -500,6 +519,7 @@ static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
     ['V'] = decode_vhost,           ['U'] = decode_user,       ['P'] = decode_permission, ['X'] = decode_exchange,
     ['Q'] = decode_queue,           ['B'] = decode_binding,    ['T'] = decode_topic,      ['C'] = decode_config,
     ['u'] = decode_user_with_rules, ['v'] = decode_verifiers,  ['c'] = decode_confined,
+    ['h'] = decode_foreign_hash,
 };
 
 int topo_state_read(struct topo_state *s, struct reader *r)

@@ -67,9 +67,14 @@ void topo_cmd_vhost_trace(struct buf *out, struct slice name, bool on)
 
 void topo_cmd_user_put(struct buf *out, const struct topo_user *u)
 {
-    put_named(out, u->confined ? TOPO_CMD_USER_PUT_CONFINED : TOPO_CMD_USER_PUT, u->name);
+    bool foreign = u->foreign_hash.len != 0;
+
+    put_named(out, foreign ? TOPO_CMD_USER_PUT_FOREIGN : u->confined ? TOPO_CMD_USER_PUT_CONFINED : TOPO_CMD_USER_PUT, u->name);
     buf_put(out, u->salt, 4);
-    buf_put(out, u->hash, 32);
+    if (foreign)
+        buf_put_lslice(out, u->foreign_hash);
+    else
+        buf_put(out, u->hash, 32);
     buf_put_lslice(out, u->tags);
 }
 

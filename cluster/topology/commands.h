@@ -78,7 +78,7 @@ void topo_cmd_vhost_delete(struct buf *out, struct slice name);
 /* Turns its firehose on or off. ERR_NOT_FOUND. */
 void topo_cmd_vhost_trace(struct buf *out, struct slice name, bool on);
 /* Adds or replaces, but for its rules: another password only takes those out of them, and nopass. hash = SHA-256(salt + password). */
-/* u->confined needs level 3, and counts only if the user is new. */
+/* u->confined needs level 3, and counts only if the user is new. u->foreign_hash needs level 4, and implies it. */
 void topo_cmd_user_put(struct buf *out, const struct topo_user *u);
 /* Redis' rules of a user, who is added when there is none. `was`: those that they were made from; ERR_MISMATCH: it has others by now. Without keep_password the one of USER_PUT is forgotten. From level 3 on. */
 void topo_cmd_user_rules(struct buf *out, struct slice name, struct slice was, struct slice rules, bool keep_password);

@@ -47,7 +47,7 @@ static void *copy(const void *object, size_t size, const uint16_t *strings, size
 #define AT(type, member) offsetof(struct type, member)
 
 COPY(topo_vhost, AT(topo_vhost, name))
-COPY(topo_user, AT(topo_user, name), AT(topo_user, tags), AT(topo_user, rules), AT(topo_user, verifiers))
+COPY(topo_user, AT(topo_user, name), AT(topo_user, foreign_hash), AT(topo_user, tags), AT(topo_user, rules), AT(topo_user, verifiers))
 COPY(topo_permission, AT(topo_permission, user), AT(topo_permission, vhost), AT(topo_permission, configure), AT(topo_permission, write),
      AT(topo_permission, read))
 COPY(topo_rule, AT(topo_rule, user), AT(topo_rule, name), AT(topo_rule, vhost), AT(topo_rule, exchange), AT(topo_rule, host))
@@ -133,6 +133,26 @@ void topo_rules_without_passwords(struct buf *out, struct slice rules)
     buf_put_slice(out, rules);
 }
 
+bool topo_is_foreign_hash(struct slice hash)
+{
+    return hash.len == TOPO_MD5_BYTES || hash.len == TOPO_SHA512_BYTES;
+}
+
+/* An OpenSSL that is limited to FIPS has no MD5: then no password fits. */
+static bool fits_foreign_hash(const struct topo_user *u, struct slice password)
+{
+    const EVP_MD *kind = u->foreign_hash.len == TOPO_MD5_BYTES ? EVP_md5() : EVP_sha512();
+    EVP_MD_CTX *ctx = EVP_MD_CTX_new();
+    uint8_t hash[EVP_MAX_MD_SIZE];
+    bool made = ctx != NULL && EVP_DigestInit_ex(ctx, kind, NULL) == 1 &&
+                EVP_DigestUpdate(ctx, u->salt, sizeof(u->salt)) == 1 &&
+                EVP_DigestUpdate(ctx, password.data, password.len) == 1 &&
+                EVP_DigestFinal_ex(ctx, hash, NULL) == 1;
+
+    EVP_MD_CTX_free(ctx);
+    return made && CRYPTO_memcmp(hash, u->foreign_hash.data, u->foreign_hash.len) == 0;
+}
+
 bool topo_user_password_ok(const struct topo_user *u, struct slice password)
 {
     char word[TOPO_PASSWORD_WORD + 1];
@@ -140,6 +160,8 @@ bool topo_user_password_ok(const struct topo_user *u, struct slice password)
 
     topo_password_hash(u->salt, password, hash);
     if (password.len != 0 && CRYPTO_memcmp(hash, u->hash, sizeof(hash)) == 0)
+        return true;
+    if (password.len != 0 && u->foreign_hash.len != 0 && fits_foreign_hash(u, password))
         return true;
     if (u->rules.len == 0)
         return false;

@@ -33,6 +33,7 @@ void topo_insert_config(struct topo_state *s, const struct topo_config_item *o);
 
 /* SHA-256(salt + password) into hash. */
 void topo_password_hash(const uint8_t salt[4], struct slice password, uint8_t hash[32]);
+bool topo_is_foreign_hash(struct slice hash); /* by its length */
 /* Appends a user's rules without the passwords in them, and without nopass. */
 void topo_rules_without_passwords(struct buf *out, struct slice rules);
 

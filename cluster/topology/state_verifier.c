@@ -125,6 +125,7 @@ int topo_apply_user_credential(struct topo_state *s, struct reader *r, struct to
     if (given.bytes.len != 0 || verifiers.len == 0) {
         memset(o.salt, 0, sizeof(o.salt));
         memset(o.hash, 0, sizeof(o.hash));
+        o.foreign_hash = SLICE_NONE;
         topo_rules_without_passwords(&rules, o.rules);
         o.rules = buf_slice(&rules);
     }

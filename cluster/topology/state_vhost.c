@@ -285,25 +285,30 @@ int topo_apply_vhost_trace(struct topo_state *s, struct reader *r, struct topo_r
  * ----------------------------------------------------------------------------------------------------------------
  */
 
-static int put_user(struct topo_state *s, struct reader *r, bool confined)
+static int put_user(struct topo_state *s, struct reader *r, enum topo_command kind)
 {
     struct topo_user o = {.name = reader_lslice(r)};
-    const uint8_t *salt = reader_take(r, sizeof(o.salt)), *hash = reader_take(r, sizeof(o.hash));
+    bool foreign = kind == TOPO_CMD_USER_PUT_FOREIGN;
+    const uint8_t *salt = reader_take(r, sizeof(o.salt));
+    const uint8_t *hash = foreign ? NULL : reader_take(r, sizeof(o.hash));
     const struct topo_user *old;
     struct buf rules = {0};
     bool same;
 
+    if (foreign)
+        o.foreign_hash = reader_lslice(r);
     o.tags = reader_lslice(r);
-    if (r->bad)
+    if (r->bad || (foreign && !topo_is_foreign_hash(o.foreign_hash)))
         return ERR_CORRUPT;
     if (o.name.len == 0 || o.name.len > NAME_MAX_BYTES)
         return ERR_INVALID;
     memcpy(o.salt, salt, sizeof(o.salt));
-    memcpy(o.hash, hash, sizeof(o.hash));
+    if (!foreign)
+        memcpy(o.hash, hash, sizeof(o.hash));
     old = topo_user_find(&s->v, o.name);
-    o.confined = old == NULL ? confined : old->confined;
+    o.confined = old == NULL ? kind != TOPO_CMD_USER_PUT : old->confined;
     same = old != NULL && memcmp(old->salt, o.salt, sizeof(o.salt)) == 0 &&
-           memcmp(old->hash, o.hash, sizeof(o.hash)) == 0;
+           memcmp(old->hash, o.hash, sizeof(o.hash)) == 0 && slice_eq(old->foreign_hash, o.foreign_hash);
     if (same)
         buf_put_slice(&rules, old->rules);
     else if (old != NULL)
@@ -317,13 +322,19 @@ static int put_user(struct topo_state *s, struct reader *r, bool confined)
 int topo_apply_user_put(struct topo_state *s, struct reader *r, struct topo_result *ret)
 {
     (void)ret;
-    return put_user(s, r, false);
+    return put_user(s, r, TOPO_CMD_USER_PUT);
 }
 
 int topo_apply_user_put_confined(struct topo_state *s, struct reader *r, struct topo_result *ret)
 {
     (void)ret;
-    return put_user(s, r, true);
+    return put_user(s, r, TOPO_CMD_USER_PUT_CONFINED);
+}
+
+int topo_apply_user_put_foreign(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    (void)ret;
+    return put_user(s, r, TOPO_CMD_USER_PUT_FOREIGN);
 }
 
 int topo_apply_user_rules(struct topo_state *s, struct reader *r, struct topo_result *ret)
@@ -350,6 +361,7 @@ int topo_apply_user_rules(struct topo_state *s, struct reader *r, struct topo_re
     if (old != NULL && keep_password) {
         memcpy(o.salt, old->salt, sizeof(o.salt));
         memcpy(o.hash, old->hash, sizeof(o.hash));
+        o.foreign_hash = old->foreign_hash;
     }
     topo_put_user(s, &o, old == NULL ? SLICE_NONE : old->verifiers, keep_password);
     return 0;

@@ -29,6 +29,9 @@ struct topo_user {
     struct slice name;
     uint8_t salt[4];
     uint8_t hash[32];  /* SHA-256(salt + password), as RabbitMQ stores it; zeros: no such password */
+    /* In the place of `hash`, from level 4 on: SHA-512 or MD5 of salt + password, which its length tells.
+     * Only a RabbitMQ makes these. */
+    struct slice foreign_hash;
     struct slice tags; /* "administrator,monitoring" */
     /* Redis' rules as ACL LIST shows them: "on #<SHA-256 of a password> ~* &* +@all"; empty: none were ever set. What stands in front of the first "(" and is no pattern holds for all protocols:
      * off, nopass and the passwords. The rest is RESP's. */
@@ -37,6 +40,8 @@ struct topo_user {
     /* It came by RabbitMQ's API or definitions, and has only what it is given in Redis and Kafka. */
     bool confined;
 };
+
+enum { TOPO_MD5_BYTES = 16, TOPO_SHA512_BYTES = 64 };
 
 struct topo_verifier {
     uint8_t mechanism; /* enum sasl_mechanism */

@@ -269,6 +269,7 @@ static int put_user(struct server *s, struct slice name, struct slice password, 
 {
     struct topology_proposal p = {0};
     struct topo_user now = {.name = name, .tags = tags};
+    uint8_t foreign[TOPO_SHA512_BYTES];
     int err;
 
     if (password.data != NULL) {
@@ -281,6 +282,8 @@ static int put_user(struct server *s, struct slice name, struct slice password, 
         if (u != NULL) {
             memcpy(now.salt, u->salt, sizeof(now.salt));
             memcpy(now.hash, u->hash, sizeof(now.hash));
+            if (u->foreign_hash.len != 0)
+                now.foreign_hash = slice_of(memcpy(foreign, u->foreign_hash.data, u->foreign_hash.len), u->foreign_hash.len);
         }
         topology_unpin(s->topology);
         if (u == NULL)

@@ -341,6 +341,38 @@ def definitions_move_by_gomsgctl_and_counts_outlive_a_kill():
         assert len(json.loads(copy)["bindings"]) == 200 and json.loads(copy)["original_cluster_name"] == "old"
 
 
+def hashes_of_each_algorithm_of_rabbitmq_log_in_and_are_exported():
+    def hashed(name, algorithm):
+        salted = base64.b64encode(b"salt" + hashlib.new(algorithm, b"saltword").digest()).decode()
+        named = "rabbit_password_hashing_" + algorithm
+        return {"name": name, "password_hash": salted, "hashing_algorithm": named, "tags": ["management"], "limits": {}}
+
+    def status(name, password):
+        return Api(node.ports["http"], name, password).ask("GET", "/whoami")[0]
+
+    users = [hashed(algorithm, algorithm) for algorithm in ("md5", "sha256", "sha512")]
+    old = {"name": "old", "password_hash": users[0]["password_hash"], "tags": "management"}  # before RabbitMQ 3.6
+    permissions = [{"user": u["name"], "vhost": "/", **ALL} for u in users]
+    file = {"users": [*users, old], "permissions": permissions}
+    with Node().start() as node:
+        ctl(node, "definitions", "import", "-", stdin=json.dumps(file))
+        for name in ("md5", "sha512"):
+            ctl(node, "user", "tags", name, "management")
+        node.kill()
+        node.start()
+        exported = json.loads(ctl(node, "definitions", "export", "-"))["users"]
+        assert all(u in exported for u in (*users, hashed("old", "md5"))), exported
+        for name in ("md5", "sha256", "sha512"):
+            Amqp(node.ports["amqp"], name, "word").close()
+            assert (status(name, "word"), status(name, "Word")) == (200, 401)
+        root = user(node, "root", "administrator")
+        root("PUT", "/users/md5", {**users[0], "password_hash": users[2]["password_hash"]}, 400)
+        root("PUT", "/users/default", users[2], 400)
+        root("PUT", "/users/md5", {"password": "other", "tags": "management"}, 204)
+        assert (status("md5", "word"), status("md5", "other")) == (401, 200)
+        assert root.get("/users/md5")["hashing_algorithm"] == users[1]["hashing_algorithm"]
+
+
 def streams_delays_and_the_firehose_are_shown():
     with Node().start() as node:
         api = user(node, "root", "administrator")
@@ -497,6 +529,7 @@ if __name__ == "__main__":
             a_slow_reader_holds_nobody_up,
             a_node_stops_while_requests_are_served_and_wait,
             definitions_move_by_gomsgctl_and_counts_outlive_a_kill,
+            hashes_of_each_algorithm_of_rabbitmq_log_in_and_are_exported,
             streams_delays_and_the_firehose_are_shown,
             counters_have_rates_that_follow_them,
             the_tls_port_serves_it,

@@ -1,4 +1,4 @@
-/* /api/users. A password_hash is RabbitMQ's: four bytes of salt and SHA-256(salt + password). */
+/* /api/users. A password_hash is RabbitMQ's: four bytes of salt and a digest of salt + password. */
 #include "base/rand.h"
 #include "cluster/login/verifiers.h"
 #include "cluster/topology/commands.h"
@@ -6,13 +6,33 @@
 #include "sasl/base64.h"
 #include "server/api/listing.h"
 
-#define HASHING "rabbit_password_hashing_sha256"
+#define HASHING "rabbit_password_hashing_"
+
+/* RabbitMQ's name of the algorithm whose digests have this length; NULL: it has none. */
+static const char *algorithm_of(size_t digest_bytes)
+{
+    switch (digest_bytes) {
+    case TOPO_MD5_BYTES:
+        return HASHING "md5";
+    case 32:
+        return HASHING "sha256";
+    case TOPO_SHA512_BYTES:
+        return HASHING "sha512";
+    default:
+        return NULL;
+    }
+}
+
+static struct slice digest_of(const struct topo_user *u)
+{
+    return u->foreign_hash.len != 0 ? u->foreign_hash : slice_of(u->hash, sizeof(u->hash));
+}
 
 static bool has_hash(const struct topo_user *u)
 {
     static const uint8_t none[sizeof(u->hash)];
 
-    return memcmp(u->hash, none, sizeof(none)) != 0;
+    return u->foreign_hash.len != 0 || memcmp(u->hash, none, sizeof(none)) != 0;
 }
 
 static json_t *hash_json(const struct topo_user *u)
@@ -22,7 +42,7 @@ static json_t *hash_json(const struct topo_user *u)
 
     if (has_hash(u)) {
         buf_put(&bytes, u->salt, sizeof(u->salt));
-        buf_put(&bytes, u->hash, sizeof(u->hash));
+        buf_put_slice(&bytes, digest_of(u));
         base64_put(&text, buf_slice(&bytes));
     }
     hash = api_text(buf_slice(&text));
@@ -45,7 +65,7 @@ json_t *api_user_json(const struct topology *v, const struct topo_user *u)
         topo_parameter_find(v, PARAMETER_USER_LIMITS, u->name, PARAMETER_NAME_OF_LIMITS);
 
     return json_pack("{s:o, s:o, s:s, s:o, s:o}", "name", api_text(u->name), "password_hash", hash_json(u),
-                     "hashing_algorithm", HASHING, "tags", tags_json(u), "limits",
+                     "hashing_algorithm", algorithm_of(digest_of(u).len), "tags", tags_json(u), "limits",
                      limits == NULL ? json_object() : parameter_value(limits));
 }
 
@@ -134,19 +154,28 @@ void api_hash_password(struct api_request *r)
     api_answer(r, 200, json_pack("{s:o}", "ok", hash_json(&u)));
 }
 
-static bool read_hash(struct api_request *r, const json_t *definition, struct slice text, struct topo_user *u)
+/* Files from before RabbitMQ 3.6 have MD5 and name no algorithm. u->foreign_hash borrows from `bytes`. */
+static bool read_hash(struct api_request *r, const json_t *definition, struct slice text, struct topo_user *u,
+                      struct buf *bytes)
 {
-    struct slice algorithm = api_slice(json_object_get(definition, "hashing_algorithm"));
-    struct buf bytes = {0};
-    bool good = base64_read(&bytes, text, BASE64_PADDED) && bytes.len == sizeof(u->salt) + sizeof(u->hash) &&
-                (algorithm.len == 0 || slice_eq(algorithm, SLICE_LIT(HASHING)));
+    struct slice named = api_slice(json_object_get(definition, "hashing_algorithm")), digest = SLICE_NONE;
+    const char *algorithm;
 
-    if (good) {
-        memcpy(u->salt, bytes.data, sizeof(u->salt));
-        memcpy(u->hash, bytes.data + sizeof(u->salt), sizeof(u->hash));
-    }
-    buf_fini(&bytes);
-    return good || api_bad(r, "the password_hash of user '%.*s' is not base64 of a " HASHING, SHOWN(u->name));
+    if (base64_read(bytes, text, BASE64_PADDED) && bytes->len > sizeof(u->salt))
+        digest = slice_of(bytes->data + sizeof(u->salt), bytes->len - sizeof(u->salt));
+    algorithm = algorithm_of(digest.len);
+    if (algorithm == NULL || (named.len != 0 && !slice_eq(named, slice_str(algorithm))))
+        return api_bad(
+            r,
+            "the password_hash of user '%.*s' is not base64 of a hash by its hashing_algorithm: " HASHING
+            "sha256, _sha512 or _md5",
+            SHOWN(u->name));
+    memcpy(u->salt, bytes->data, sizeof(u->salt));
+    if (topo_is_foreign_hash(digest))
+        u->foreign_hash = digest;
+    else
+        memcpy(u->hash, digest.data, sizeof(u->hash));
+    return true;
 }
 
 /* A user that has no hash, and gets none, keeps its salt: so its passwords of Redis and Kafka stay. */
@@ -160,7 +189,7 @@ static void keep_salt(struct api_request *r, struct topo_user *u)
 }
 
 static bool read_password(struct api_request *r, const json_t *definition, struct topo_user *u,
-                          struct slice *ret_clear)
+                          struct buf *bytes, struct slice *ret_clear)
 {
     struct slice hash = SLICE_NONE;
 
@@ -170,7 +199,7 @@ static bool read_password(struct api_request *r, const json_t *definition, struc
     if (ret_clear->len != 0 && hash.len != 0)
         return api_bad(r, "both_password_and_password_hash_are_provided");
     if (hash.len != 0)
-        return read_hash(r, definition, hash, u);
+        return read_hash(r, definition, hash, u, bytes);
     if (ret_clear->len != 0)
         hash_password(*ret_clear, u);
     else
@@ -222,19 +251,20 @@ bool api_put_user(struct api_request *r, struct slice name, const json_t *defini
     const json_t *limits = json_object_get(definition, "limits");
     struct topo_user u = {.name = name, .confined = true};
     struct slice password = SLICE_NONE;
-    struct buf tags = {0}, command = {0};
+    struct buf tags = {0}, hash = {0}, command = {0};
     bool good;
 
     if (name.len == 0 || name.len > 255 || memchr(name.data, 0, name.len) != NULL)
         return api_bad(r, "a user's name has 1 to 255 bytes, none of them NUL");
-    good =
-        read_tags(r, definition, &tags) && read_password(r, definition, &u, &password) && may_be_made(r, &u);
+    good = read_tags(r, definition, &tags) && read_password(r, definition, &u, &hash, &password) &&
+           may_be_made(r, &u);
     if (good) {
         u.tags = buf_slice(&tags);
         topo_cmd_user_put(&command, &u);
         good = api_propose(r, &command) && (password.len == 0 || put_verifiers(r, &u, password));
     }
     buf_fini(&tags);
+    buf_fini(&hash);
     return good && (json_object_size(limits) == 0 ||
                     api_put_parameter(r, PARAMETER_USER_LIMITS, name, PARAMETER_NAME_OF_LIMITS, limits));
 }

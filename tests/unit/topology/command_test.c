@@ -21,7 +21,7 @@ static const uint8_t uuid[16] = "0123456789abcde";
 static void encode(enum topo_command kind, struct buf *b)
 {
     const struct slice s = SLICE_LIT("name"), slash = SLICE_LIT("/");
-    struct topo_node n = {.level = EFFECT_LEVEL_MAX, .name = s, .rack = s};
+    struct topo_node n = {.level = 3, .name = s, .rack = s};
     struct topo_replica_set set = {.count = 2, .nodes = {1, 2}};
     struct topo_partition_change change = {.version = 1, .leader = 1, .replicas = set, .insync = set};
     struct topo_insync_request insync = {.node = 1, .node_epoch = 1, .insync = set};
@@ -47,6 +47,7 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_VHOST_DELETE: topo_cmd_vhost_delete(b, slash); break;
     case TOPO_CMD_USER_PUT: topo_cmd_user_put(b, &user); break;
     case TOPO_CMD_USER_PUT_CONFINED: topo_cmd_user_put(b, &(struct topo_user){.name = s, .confined = true}); break;
+    case TOPO_CMD_USER_PUT_FOREIGN: topo_cmd_user_put(b, &(struct topo_user){.name = s, .foreign_hash = slice_of(uuid, 16)}); break;
     case TOPO_CMD_USER_DELETE: topo_cmd_user_delete(b, SLICE_LIT("guest")); break;
     case TOPO_CMD_USER_RULES: topo_cmd_user_rules(b, SLICE_LIT("guest"), SLICE_NONE, SLICE_LIT("on ~* &* +@all"), true); break;
     case TOPO_CMD_USER_VERIFIERS: topo_cmd_user_verifiers(b, SLICE_LIT("guest"), SLICE_LIT("\1\1a\1b")); break;
@@ -112,7 +113,8 @@ static void apply(struct topo_state *s, enum topo_command kind)
 static void form(struct topo_state *s)
 {
     apply(s, TOPO_CMD_FORM);
-    apply(s, TOPO_CMD_NODE_ENTER); /* raises the level */
+    apply(s, TOPO_CMD_NODE_ENTER);
+    s->v.level = EFFECT_LEVEL_MAX; /* the node of the examples stays at 3, so that their sums do */
     apply(s, TOPO_CMD_CONFIG_PUT);
     apply(s, TOPO_CMD_TOPIC_CREATE);
 }
@@ -176,6 +178,7 @@ static const struct {
     {TOPO_CMD_VHOST_TRACE, 0xc57d5d9f},
     {TOPO_CMD_USER_PUT, 0x60c78b09},
     {TOPO_CMD_USER_PUT_CONFINED, 0xa7ed4d48},
+    {TOPO_CMD_USER_PUT_FOREIGN, 0x82857e2c},
     {TOPO_CMD_USER_DELETE, 0xf238604b},
     {TOPO_CMD_USER_RULES, 0xf86e73cc},
     {TOPO_CMD_USER_VERIFIERS, 0x902f8c21},
@@ -204,7 +207,7 @@ static const struct {
     {TOPO_CMD_PARTITION_INSYNC, 0x8ee773b0},
     {TOPO_CMD_PARTITION_DAMAGED, 0xc669e04c},
 };
-static const uint32_t snapshots[] = {0, 0x5f5e52a2, 0x02c2bd3e, 0xfd1c8f37}; /* by level */
+static const uint32_t snapshots[] = {0, 0x5f5e52a2, 0x02c2bd3e, 0xfd1c8f37, 0xa1baf860}; /* by level */
 
 static uint32_t sum_of_snapshot(struct topo_state *s, uint32_t level)
 {
@@ -240,7 +243,7 @@ Test(command, what_is_written_stays_as_it_is)
     apply(&s, TOPO_CMD_EXCHANGE_DECLARE);
     s.v.level = 2; /* a queue that is declared later is in no snapshot of the lower levels */
     apply(&s, TOPO_CMD_QUEUE_DECLARE);
-    s.v.level = EFFECT_LEVEL_MAX;
+    s.v.level = 3;
     apply(&s, TOPO_CMD_NODE_ENTER); /* the same one again: an epoch later */
     buf_clear(&b);
     topo_cmd_bind(&b, &(struct topo_binding){.source_id = 2,
@@ -250,9 +253,14 @@ Test(command, what_is_written_stays_as_it_is)
                                              .routing_key = SLICE_LIT("key"),
                                              .args = SLICE_LIT("args")});
     cr_assert_eq(topo_state_apply(&s, buf_slice(&b), &(struct topo_result){0}), 0);
-    for (uint32_t level = 1; level <= EFFECT_LEVEL_MAX; level++)
+    for (uint32_t level = 1; level <= EFFECT_LEVEL_MAX; level++) {
+        if (level == 4) {
+            s.v.level = level;
+            apply(&s, TOPO_CMD_USER_PUT_FOREIGN);
+        }
         cr_expect_eq(sum_of_snapshot(&s, level), snapshots[level], "of level %u: 0x%08x", level,
                      sum_of_snapshot(&s, level));
+    }
     buf_fini(&b);
     topo_state_free(&s);
 }

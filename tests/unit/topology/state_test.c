@@ -316,6 +316,43 @@ Test(state, a_verifier_lasts_while_its_password_does, .init = setup, .fini = tea
     cr_assert_eq(verifiers_of(&s, ada), 0);
 }
 
+Test(state, a_foreign_hash_is_a_password_until_another_comes, .init = setup, .fini = teardown)
+{
+    const struct slice ada = slice_str("ada"), word = slice_str("age digest"), rules = slice_str("on +@all");
+    const struct slice md5 = SLICE_LIT("\xf9\x6b\x69\x7d\x7c\xb7\x93\x8d\x52\x5a\x2f\x31\xaa\xf1\x61\xd0");
+    struct topo_user u = {.name = ada, .foreign_hash = md5};
+    struct topo_state copy = {0};
+    struct buf bytes = {0};
+
+    memcpy(u.salt, "mess", 4); /* RFC 1321, A.5: "message digest" */
+    s.v.level = 3;
+    topo_cmd_user_put(&b, &u);
+    cr_assert_eq(apply(), ERR_UNSUPPORTED);
+    s.v.level = 4;
+    topo_cmd_user_put(&b, &(struct topo_user){.name = ada, .foreign_hash = word});
+    cr_assert_eq(topo_state_apply(&s, buf_slice(&b), &res), ERR_CORRUPT);
+    buf_clear(&b);
+    topo_cmd_user_put(&b, &u);
+    cr_assert_eq(apply(), 0);
+    topo_cmd_user_rules(&b, ada, SLICE_NONE, rules, true);
+    cr_assert_eq(apply(), 0);
+    topo_state_encode(&s.v, &bytes);
+    cr_assert_eq(topo_state_decode(&copy, buf_slice(&bytes)), 0);
+    cr_assert(topo_user_find(&copy.v, ada)->confined);
+    cr_assert_null(topo_login(&copy.v, ada, word, false));
+    cr_assert_not_null(topo_login(&copy.v, ada, md5, false));
+    topo_state_free(&copy);
+    buf_fini(&bytes);
+    topo_cmd_user_rules(&b, ada, rules, rules, false);
+    cr_assert_eq(apply(), 0);
+    cr_assert_not_null(topo_login(&s.v, ada, word, false));
+    topo_cmd_user_put(&b, &u);
+    cr_assert_eq(apply(), 0);
+    topo_cmd_user_credential(&b, ada, 2, slice_str("Kafka's"));
+    cr_assert_eq(apply(), 0);
+    cr_assert_eq(topo_user_find(&s.v, ada)->foreign_hash.len, 0);
+}
+
 Test(state, truncated_and_unknown_commands_are_refused, .init = setup, .fini = teardown)
 {
     struct buf whole = {0};
