@@ -2,7 +2,10 @@
 management plugin, too: GOMSG_HTTP_PORT=15672 compat-tests/run --real --amqp HOST:PORT --only amqp -k http_api."""
 
 import contextlib
+import json
 import os
+import shutil
+import tempfile
 from urllib.parse import quote
 
 import pika
@@ -262,6 +265,20 @@ def users_and_permissions(target):
 
 
 @test
+def empty_patterns_are_read_back_as_they_were_given(target):
+    with vhost_of(target) as (api, v), user_of(target, api, "", v) as u:
+        topic = {"exchange": "amq.topic", "write": "", "read": "^$"}
+        api("PUT", f"/topic-permissions/{v}/{u.user}", topic, 201)
+        same(api.get(f"/topic-permissions/{v}/{u.user}"), [{"user": u.user, "vhost": v, **topic}])
+        with connect(target, u.user, "word", v) as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            channel.basic_publish("amq.topic", "", b"")
+            refusal = raises(pika.exceptions.ChannelClosedByBroker, None, channel.basic_publish, "amq.topic", "k", b"")
+            same(refusal.reply_code, 403)
+
+
+@test
 def policies_limits_and_parameters(target):
     with vhost_of(target) as (api, v), user_of(target, api, "") as u:
         policy = {"pattern": "^q", "definition": {"max-length": 5}}
@@ -316,6 +333,32 @@ def definitions_go_from_vhost_to_vhost(target):
         for _ in range(2):
             api("POST", f"/definitions/{v}", exported, 204)
             same(lists(api.get(f"/definitions/{v}")), lists(exported))
+
+
+@test
+def rabbitmqadmin_declares_publishes_gets_exports_and_imports(target):
+    if shutil.which("rabbitmqadmin") is None:
+        raise Skip("rabbitmqadmin is not installed")
+    with vhost_of(target) as (api, v), tempfile.TemporaryDirectory() as folder:
+        where = ["-H", target.host, "-P", os.environ["GOMSG_HTTP_PORT"], "-u", api.user, "-p", api.user, "-V", v]
+        file = os.path.join(folder, "definitions.json")
+
+        def admin(words):
+            return command(["rabbitmqadmin", *where, "-f", "raw_json", *words.split()])
+
+        admin("declare exchange name=x type=topic")
+        admin('declare queue name=q arguments={"x-max-length":5}')
+        admin("declare binding source=x destination=q routing_key=a.*")
+        admin(f"export {file}")
+        admin("delete queue name=q")
+        admin("delete exchange name=x")
+        admin(f"import {file}")
+        same(admin("publish exchange=x routing_key=a.b payload=hello").strip(), b"Message published")
+        same([m["payload"] for m in json.loads(admin("get queue=q"))], ["hello"])
+        same([(q["name"], q["arguments"]["x-max-length"]) for q in json.loads(admin("list queues"))], [("q", 5)])
+        admin('declare queue name=q arguments={"x-max-length":5}')
+        admin("purge queue name=q")
+        same(json.loads(admin("get queue=q")), [])
 
 
 @test

@@ -9,7 +9,9 @@
 #include "server/internal.h"
 
 #define EVERYTHING SLICE_LIT(".*")
-#define NOTHING SLICE_LIT("^$") /* RabbitMQ's word for it */
+/* An empty pattern of topics, which RabbitMQ reads as ^$. A rule needs a name, and tools such as Terraform
+ * want to read back which of the two they gave. */
+#define NOTHING "(^$)"
 #define NO_SUCH_RULE "there is no such rule; acl list shows those that are"
 
 /* Proposes the command unless `wrong` says why not, and frees it. */
@@ -406,6 +408,16 @@ static bool show_topic_rule(const struct topo_rule *r, void *arg)
     return true;
 }
 
+static json_t *as_given(json_t *row)
+{
+    static const char *const columns[] = {"write", "read"};
+
+    for (size_t i = 0; i < ARRAY_LEN(columns); i++)
+        if (strcmp(json_string_value(json_object_get(row, columns[i])), NOTHING) == 0)
+            json_object_set_new(row, columns[i], json_string(""));
+    return row;
+}
+
 json_t *admin_permission_list_topic(struct server *s, unsigned argc, const struct slice *argv,
                                     struct buf *why)
 {
@@ -416,7 +428,7 @@ json_t *admin_permission_list_topic(struct server *s, unsigned argc, const struc
     topo_each_rule(topology_pin(s->topology), show_topic_rule, &t);
     topology_unpin(s->topology);
     for (void *at = json_object_iter(t.rows); at != NULL; at = json_object_iter_next(t.rows, at))
-        json_array_append(rows, json_object_iter_value(at));
+        json_array_append(rows, as_given(json_object_iter_value(at)));
     json_decref(t.rows);
     return rows;
 }
@@ -452,7 +464,7 @@ json_t *admin_permission_set_topic(struct server *s, unsigned argc, const struct
     wrong = clear_topics(s, argc, argv, &p.command);
     for (unsigned i = 3; i < 5 && wrong == NULL; i++) {
         r.operations = i == 3 ? MAY_WRITE : MAY_READ;
-        r.name = argv[i].len == 0 ? NOTHING : argv[i];
+        r.name = argv[i].len == 0 ? SLICE_LIT(NOTHING) : argv[i];
         wrong = edit_table(true, &r, &p.command);
     }
     return carry_out(s, &p, wrong, why);

@@ -316,12 +316,12 @@ def what_one_face_writes_the_others_show():
         admin("permission set ada / ^c .* ^c")
         admin("permission set-topic ada / amq.topic ^{username}$", "")
         admin("acl add ada read routing-key:eu.* on amq.topic")
-        assert [(p["write"], p["read"]) for p in admin("permission list-topic")] == [("^{username}$", r"^eu\.|^$")]
+        assert [(p["write"], p["read"]) for p in admin("permission list-topic")] == [("^{username}$", r"^eu\.|(^$)")]
         assert admin.rules("ada") == [
             r"deny write topic:a\*",
             "allow read group:g.*",
             "allow read routing-key:eu.* on amq.topic in /",
-            "allow read routing-key:~^$ on amq.topic in /",
+            "allow read routing-key:~(^$) on amq.topic in /",
             "allow write routing-key:~^{username}$ on amq.topic in /",
             "allow read,write key:a:*",
             "allow read,write channel:news",
