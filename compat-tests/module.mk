@@ -40,6 +40,8 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/apps/bullmq/run %D%/apps/bullmq/app.js %D%/apps/bullmq/package.json %D%/apps/bullmq/package-lock.json \
 	%D%/apps/celery/run %D%/apps/celery/app.py %D%/apps/celery/tasks.py %D%/apps/celery/clients.txt \
 	%D%/apps/celery-amqp/run %D%/apps/celery-amqp/app.py %D%/apps/celery-amqp/tasks.py %D%/apps/celery-amqp/clients.txt \
+	%D%/apps/rabbit-hole/run %D%/apps/rabbit-hole/app.go %D%/apps/rabbit-hole/resources.go %D%/apps/rabbit-hole/scrape.go \
+	%D%/apps/rabbit-hole/go.mod %D%/apps/rabbit-hole/go.sum \
 	%D%/apps/rq/run %D%/apps/rq/app.py %D%/apps/rq/jobs.py %D%/apps/rq/clients.txt \
 	%D%/apps/sidekiq/run %D%/apps/sidekiq/app.rb %D%/apps/sidekiq/jobs.rb \
 	%D%/apps/django/run %D%/apps/django/app.py %D%/apps/django/clients.txt \

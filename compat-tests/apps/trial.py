@@ -1,6 +1,7 @@
 """An application's library against a Redis or a RabbitMQ: what each NAME/run beside this file shares.
 
 The program gets HOST PORT, prints `ok NAME` or `not ok NAME` for each of its checks, and ends with 1 if one failed.
+RabbitMQ's management API is at $GOMSG_HTTP_PORT, for $GOMSG_HTTP_LOGIN (guest:guest); a new gomsgd sets both.
 """
 
 import argparse
@@ -25,6 +26,13 @@ def run(argv: list[str], host: str, port: int) -> str | None:
     except subprocess.TimeoutExpired:
         return "it did not end within %d s" % LIMIT_S
     return "it ended with %d" % code if code else None
+
+
+def name_the_api(node: Gomsgd, build: str) -> None:
+    """GoMsg's guest administers nothing."""
+    add = [os.path.join(build, "gomsgctl"), "-d", os.path.join(node.dir, "data"), "user", "add", "manager", "manager"]
+    subprocess.run([*add, "administrator"], stdout=subprocess.DEVNULL, check=True)
+    os.environ.update(GOMSG_HTTP_PORT=str(node.ports["http"]), GOMSG_HTTP_LOGIN="manager:manager")
 
 
 def main(doc: str | None, here: str, program: Callable[[Packages], list[str] | None], protocol: str = "resp") -> None:
@@ -52,6 +60,8 @@ def main(doc: str | None, here: str, program: Callable[[Packages], list[str] | N
         node = Gomsgd(os.path.join(build, "gomsgd"))
         try:
             node.start()
+            if protocol == "amqp":
+                name_the_api(node, build)
             wrong = run(argv, "127.0.0.1", node.ports[protocol])
         finally:
             ended = node.stop()

@@ -7,7 +7,7 @@ import sys
 
 
 class Packages:
-    """`here` has the pins (clients.txt; package.json and its lock) and the sources, `where` gets them."""
+    """`here` has the pins (clients.txt; package.json and its lock; go.mod) and the sources, `where` gets them."""
 
     def __init__(self, here: str, where: str) -> None:
         self.here, self.where = here, where
@@ -50,3 +50,10 @@ class Packages:
         if not self.install("node", "npm", command, ["package.json", "package-lock.json"]):
             return None
         return ["node", self.source(program)]
+
+    def go(self, *sources: str) -> list[str] | None:
+        """How to run the Go program of these files with the modules of go.mod."""
+        if not self.install("go", "go", ["go", "mod", "download"], ["go.mod", "go.sum"]):
+            return None
+        subprocess.run(["go", "build", "-o", "app", *map(self.source, sources)], cwd=self.where, check=True)
+        return [os.path.join(self.where, "app")]

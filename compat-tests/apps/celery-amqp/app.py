@@ -1,13 +1,17 @@
 """Celery over AMQP: app.py HOST PORT starts workers, sends tasks, and asserts what came of them."""
 
+import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 import uuid
 from collections.abc import Callable
+from typing import Any
 
 if "KIND" not in os.environ:  # Celery is configured once a process
     ended = [subprocess.call([sys.executable, *sys.argv], env={**os.environ, "KIND": k}) for k in ("classic", "quorum")]
@@ -93,6 +97,33 @@ def remote_control() -> None:
     assert list(answer.values()) == [{"ok": "pong"}]
 
 
+def flower() -> None:
+    """It knows workers and tasks by their events, and the lengths of queues by the management API."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+
+    def page(path: str) -> Any:
+        try:
+            with urllib.request.urlopen("http://127.0.0.1:%d/api/%s" % (port, path), timeout=LIMIT_S) as answer:
+                return json.load(answer)
+        except OSError:
+            return {}
+
+    login = os.environ.get("GOMSG_HTTP_LOGIN", "guest:guest")
+    api = "--broker_api=http://%s@%s:%s/api/" % (login, sys.argv[1], os.environ["GOMSG_HTTP_PORT"])
+    argv = [sys.executable, "-m", "celery", "-A", "tasks", "flower", "--address=127.0.0.1", "--port=%d" % port, api]
+    env = {**os.environ, "FLOWER_UNAUTHENTICATED_API": "true"}
+    with open(os.path.join(HERE, "flower.log"), "ab") as log:
+        process = subprocess.Popen(argv, cwd=HERE, stdout=log, stderr=log, env=env)
+    try:
+        until(lambda: page("workers?refresh=true"))
+        until(lambda: add.delay(1, 2).get(timeout=LIMIT_S) and page("tasks?state=SUCCESS"))
+        until(lambda: [(q["name"], q.get("consumers")) for q in page("queues/length")["active_queues"]] == [(QUEUE, 1)])
+    finally:
+        process.kill()
+        process.wait()
+
+
 def comes_again(kill: Callable[[int], None]) -> None:
     with tempfile.TemporaryDirectory() as folder:
         path = os.path.join(folder, "pid")
@@ -117,6 +148,8 @@ def a_killed_worker() -> None:
 
 def main() -> int:
     checks = [priorities, results, eta, retries, rejections, remote_control, a_killed_process_of_the_pool]
+    if "GOMSG_HTTP_PORT" in os.environ:
+        checks.append(flower)
     failed = 0
     try:
         for check in [*checks, a_killed_worker, a_delayed_task_without_a_queue_holds_up_no_other]:
