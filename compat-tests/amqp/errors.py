@@ -226,11 +226,10 @@ class Raw:
             same((kind, got_channel, struct.unpack(">HH", payload[:4])), (1, channel, want))
             return payload[4:]
 
-    def login(self, tune=(0, 0, 0)):
+    def login(self, tune=(0, 0, 0), mechanism=b"PLAIN", response=b"\0guest\0guest"):
         self.sock.sendall(b"AMQP\x00\x00\x09\x01")
         self.method(0, (10, 10))
-        response = b"\0guest\0guest"
-        self.frame(1, 0, struct.pack(">HHI", 10, 11, 0) + b"\x05PLAIN" + struct.pack(">I", len(response)) + response + b"\x05en_US")
+        self.frame(1, 0, struct.pack(">HHI", 10, 11, 0) + bytes([len(mechanism)]) + mechanism + struct.pack(">I", len(response)) + response + b"\x05en_US")
         channel_max, frame_max, heartbeat = struct.unpack(">HIH", self.method(0, (10, 30)))
         self.tuned = channel_max, frame_max, heartbeat
         self.frame(1, 0, struct.pack(">HHHIH", 10, 31, tune[0] or channel_max, tune[1] or frame_max, tune[2]))
@@ -319,6 +318,20 @@ def content_without_a_method(t):
     r.frame(1, 1, struct.pack(">HHH", 60, 40, 0) + b"\x00\x01q\x00")  # publish, then another method instead of its header
     r.frame(1, 1, struct.pack(">HHIHB", 60, 10, 0, 1, 0))
     same(r.closed_with(), (505, "UNEXPECTED_FRAME - expected content header for class 60, got non content header frame instead"))
+
+
+@test
+def what_old_clients_send_is_answered(t):
+    r = Raw(t)
+    r.login(mechanism=b"AMQPLAIN", response=b"\x05LOGINS\0\0\0\x05guest\x08PASSWORDS\0\0\0\x05guest")
+    r.open_channel()
+    r.frame(1, 1, struct.pack(">HH", 30, 10) + b"\x05/data\x1e")  # access.request
+    same(r.method(1, (30, 11)), b"\0\1")
+    r.frame(1, 1, struct.pack(">HHB", 60, 100, 1))  # basic.recover-async, which has no answer
+    r.frame(1, 1, struct.pack(">HHB", 20, 20, 1))  # channel.flow
+    same(r.method(1, (20, 21)), b"\1")
+    r.frame(1, 1, struct.pack(">HHB", 20, 20, 0))
+    same(r.closed_with(), (540, "NOT_IMPLEMENTED - active=false"))
 
 
 @test

@@ -104,6 +104,10 @@ def direct_reply_to_refusals(t):
         ch.basic_publish("", "x", b"", pika.BasicProperties(reply_to="amq.rabbitmq.reply-to"))
         exc = raises(exceptions.ChannelClosedByBroker, None, ch.basic_qos, prefetch_count=1)
         same((exc.reply_code, exc.reply_text), (406, "PRECONDITION_FAILED - fast reply consumer does not exist"))
+    with Opened(t) as ch:
+        ch.basic_consume("amq.rabbitmq.reply-to", print, auto_ack=True)
+        exc = raises(exceptions.ChannelClosedByBroker, None, ch.basic_consume, "amq.rabbitmq.reply-to", print, auto_ack=True)
+        same((exc.reply_code, exc.reply_text), (406, "PRECONDITION_FAILED - reply consumer already set"))
 
 
 @test

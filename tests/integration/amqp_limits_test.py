@@ -144,6 +144,18 @@ def the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes():
             assert len(confirmed_to(c, c.sent)) == limit
 
 
+def a_full_disk_blocks_publishers():
+    with Node().start() as node:
+        Amqp(node.ports["amqp"]).declare("q")
+        node.stop()
+        node.args.append("--log.disk_reserve=%d" % (1 << 55))
+        node.start()
+        c = Notified(node.ports["amqp"])
+        c.confirm_select()
+        c.publish("q", b"m")
+        assert c.expect(10, 60) == shortstr("low on disk")
+
+
 if __name__ == "__main__":
     run_tests(
         [
@@ -152,5 +164,6 @@ if __name__ == "__main__":
             the_key_of_dead_letters_needs_the_topic_permission,
             anonymous_is_guest_until_that_has_another_password,
             the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes,
+            a_full_disk_blocks_publishers,
         ]
     )

@@ -1,5 +1,5 @@
-"""Dead letters and delayed messages through kill -9, power cuts, failover and handover: nothing is lost, and
-nothing comes twice."""
+"""Dead letters and delayed messages through kill -9, power cuts, cut networks, failover and handover: nothing is
+lost, and nothing comes twice."""
 
 import collections
 import glob
@@ -139,7 +139,7 @@ def a_policy_sends_on_what_is_there_and_permissions_are_asked():
 
 
 def a_chain_over_all_nodes_loses_and_repeats_nothing():
-    with formed() as cluster:
+    with formed(loopback=None) as cluster:  # with a network that can be cut, where this machine has one
         a, b, d = cluster.living()
         first, second, end = (queue_led_by(cluster, n, p) for n, p in ((a, "first"), (b, "second"), (d, "end")))
         stream, full = queue_led_by(cluster, a, "stream"), queue_led_by(cluster, a, "full")
@@ -166,12 +166,19 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
             eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), 20)
             node.resume()
 
+        def cut(node, via):
+            cluster.net.split([node.index], [n.index for n in cluster.living() if n is not node])
+            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), 20)
+            cluster.net.heal()
+
         def hand_over(node, via):
             for queue in (first, second, end):
                 move_leader(cluster, queue, via if cluster.leader_of_queue(queue) is not via else node)
 
         ids = {n: x["node"] for n in (a, b, d) for x in a.ctl("cluster", "nodes") if x["name"] == n.name}
         faults = [(kill, second), (pause, end), (hand_over, first), (kill, first)]
+        if not cluster.loopback:
+            faults += [(cut, second), (cut, end)]
         for i, (fault, queue) in enumerate(faults):
             node = cluster.leader_of_queue(queue)
             via = next(n for n in (a, b, d) if n is not node)
