@@ -117,9 +117,9 @@ static bool doze(struct partitions *ps, unsigned ms)
         until.tv_sec++;
     }
     mutex_lock(&ps->mutex);
-    if (ms > TICK_MS)
-        ASTOREX(&ps->rests_until_ms, clock_wall_ms() + ms - TICK_MS);
-    if (!ps->stopping)
+    roused = ms > TICK_MS && ALOADX(&ps->rests_until_ms) == 0; /* during the last look */
+    ASTOREX(&ps->rests_until_ms, ms > TICK_MS && !roused ? clock_wall_ms() + ms - TICK_MS : 0);
+    if (!ps->stopping && !roused)
         pthread_cond_timedwait(&ps->maintenance_wake, &ps->mutex.m, &until);
     roused = ms > TICK_MS && ALOADX(&ps->rests_until_ms) == 0;
     ASTOREX(&ps->rests_until_ms, 0);
@@ -178,6 +178,7 @@ static void *maintenance_main(void *arg)
             expired_us = now_us;
             behind = false;
         }
+        ASTORE(&ps->rests_until_ms, INT64_MAX); /* a timer may be set where the look has been already */
         soon = look(ps, expiry, &behind);
         evicting = partitions_evict_round(ps);
         if (now_us - snapshots_us >= (little ? SNAPSHOT_SOON_MS : SNAPSHOT_MS) * 1000) {

@@ -113,7 +113,7 @@ struct partitions {
     pthread_t maintenance;
     bool maintenance_started;
     unsigned idle_ms;       /* atomic: between two looks at rest, if a test has set it */
-    int64_t rests_until_ms; /* atomic; set under mutex: a timer that ends before would be late. 0: none would */
+    int64_t rests_until_ms; /* atomic: a timer that ends before would be late. 0: none would */
     bool stopping; /* atomic; set under mutex */
     struct list snapshot_requests;
     bool snapshot_running;
