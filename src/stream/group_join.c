@@ -248,6 +248,8 @@ void group_complete_join(struct groups *gs, struct group *g, uint64_t now_ms)
         group_set_text(&g->protocol, chosen == NULL ? slice_str("") : slice_str(chosen));
     }
     g->state = GROUP_COMPLETING;
+    if (longest == 0) /* nobody named a rebalance timeout, and nobody can sync in no time */
+        longest = (uint32_t)group_member_find(g, slice_str(g->leader))->session_timeout_ms;
     g->sync_deadline_ms = now_ms + MAX_OF(longest, 1u);
     LIST_FOREACH (n, &g->members) {
         struct group_member *m = LIST_ENTRY(n, struct group_member, node);

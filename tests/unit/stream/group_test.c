@@ -46,6 +46,7 @@ static void on_synced(void *wait, struct group *g, struct group_member *m, enum 
 static const struct group_ops ops = {on_joined, on_synced};
 static struct groups gs;
 static struct group *g;
+static int32_t rebalance_timeout_ms = 10000;
 
 static void begin(uint32_t delay)
 {
@@ -77,7 +78,7 @@ join_as(const char *member, const char *instance, const char *fresh, const char 
         .client_id = S("client"),
         .client_host = S("/host"),
         .new_member_id = S(fresh),
-        .rebalance_timeout_ms = 10000,
+        .rebalance_timeout_ms = rebalance_timeout_ms,
         .session_timeout_ms = 6000,
         .protocol_type = S("consumer"),
         .names = names,
@@ -252,6 +253,20 @@ Test(group, all_members_that_never_sync_are_dropped_at_once)
     cr_assert_eq(group_heartbeat(&gs, g, S("a"), SLICE_NONE, 1, 5000), GROUP_OK);
     cr_assert_eq(group_heartbeat(&gs, g, S("b"), SLICE_NONE, 1, 5000), GROUP_OK);
     group_tick(&gs, g, 10200);
+    cr_assert_eq(g->state, GROUP_EMPTY);
+    end();
+}
+
+Test(group, without_a_rebalance_timeout_there_is_a_session_to_sync)
+{
+    struct answer a = {0};
+
+    begin(0);
+    rebalance_timeout_ms = 0;
+    cr_assert_eq(join("", "a", &a, 0), GROUP_OK);
+    group_tick(&gs, g, 5999);
+    cr_assert_eq(group_heartbeat(&gs, g, S("a"), SLICE_NONE, 1, 5999), GROUP_OK);
+    group_tick(&gs, g, 6000);
     cr_assert_eq(g->state, GROUP_EMPTY);
     end();
 }
