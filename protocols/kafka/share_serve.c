@@ -169,6 +169,24 @@ static int find_span(struct share_session *ss, struct stream *st, int64_t limit)
     }
 }
 
+/* A part is read once for an answer, so the span grows until it has the records that were asked for. */
+static int find_enough(struct share_session *ss, struct stream *st, int64_t limit)
+{
+    struct share_read *r = &ss->read;
+
+    for (;;) {
+        int err = find_span(ss, st, limit);
+
+        if (err != 0 || r->span.len == 0 || r->span.next >= limit ||
+            r->span.next - r->from >= ss->records_left ||
+            ss->read_bytes >= MIN_OF((size_t)READ_BYTES_MAX, (size_t)ss->bytes_left))
+            return err;
+        log_span_release(&r->span);
+        r->span = (struct log_span){.fd = -1};
+        ss->read_bytes = MIN_OF(2 * ss->read_bytes, (size_t)READ_BYTES_MAX);
+    }
+}
+
 static void read_run(struct bg_job *job)
 {
     struct share_session *ss = CONTAINER_OF(job, struct share_session, read.job);
@@ -211,7 +229,7 @@ static enum progress read_batches(struct share_session *ss, struct share_part *p
     r->from = from;
     r->by_time = false;
     r->span = (struct log_span){.fd = -1};
-    err = find_span(ss, st, limit);
+    err = find_enough(ss, st, limit);
     if (err == ERR_OFFSET_RANGE) /* the log's start has just moved */
         return SAME_PART;
     if (err != 0 && err != ERR_TOO_LARGE)

@@ -122,6 +122,16 @@ def records_are_held_by_one_member_until_it_says_what_became_of_them():
         assert again.ack((14, 14, ACCEPT)) == 0, "the end of its earlier session has not released it"
 
 
+def the_first_fetch_brings_as_many_records_as_it_asks_for():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        k.create_topic("t", 1)
+        for _ in range(6):
+            assert k.produce("t", 0, batch([bytes(2000)] * 10))[0] == 0
+        (a,) = sessions(node, "a")
+        assert (a.fetch(most=50), a.fetch(most=50)) == ([(0, 49, 1)], [(50, 59, 1)])
+
+
 def a_damaged_header_hides_no_record():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -386,6 +396,7 @@ if __name__ == "__main__":
     run_tests([
         members_share_partitions_and_keep_their_type,
         records_are_held_by_one_member_until_it_says_what_became_of_them,
+        the_first_fetch_brings_as_many_records_as_it_asks_for,
         a_damaged_header_hides_no_record,
         bad_requests_are_refused,
         locks_end_unless_they_are_renewed_and_are_bounded,
