@@ -21,7 +21,7 @@ enum {
 
 #define HERE_MAX 1000 /* partitions that are answered on the worker */
 #define ERRANDS_MAX 20000 /* of a DeleteRecords; its client asks again for the rest */
-#define START_SEEN_LEVEL 3
+#define START_SEEN_LEVEL 4
 
 struct offsets_job {
     struct kafka_async async;
