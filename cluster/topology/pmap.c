@@ -200,6 +200,8 @@ static bool each(const struct pmap_node *n, struct slice prefix, bool from_first
     while (n != NULL) {
         int cmp = from_first && to_last ? 0 : slice_cmp(slice_of(n->key, MIN_OF(n->key_len, prefix.len)), prefix);
 
+        __builtin_prefetch(n->value); /* a walk through a large map waits for memory */
+        __builtin_prefetch(n->right);
         if (cmp == 0 && !(each(n->left, prefix, from_first, true, fn, arg) && fn(node_key(n), n->value, arg)))
             return false;
         from_first |= cmp == 0;

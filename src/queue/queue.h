@@ -214,6 +214,8 @@ static inline bool queue_spec_acts_alone(const struct queue_spec *s)
 
 struct queue *queue_find(const struct queue_table *t,
                          uint64_t id); /* NULL: not open (or does not exist: the topology knows) */
+/* Has these queues fetched from memory side by side, for a caller that goes through very many. */
+void queue_foresee(const struct queue_table *t, const uint64_t *ids, size_t count);
 /* Opens, recovering from checkpoint and log if it has one. Already open: that queue, its spec unchanged.
  * ERR_AGAIN: its log is long, so it is being opened on a background thread; ask again when `opened` was called.
  * ERR_CORRUPT, ERR_IO, ERR_LEVEL (the reason in diag): no queue. */

@@ -109,6 +109,22 @@ struct queue *queue_find(const struct queue_table *t, uint64_t id)
     return q;
 }
 
+static void fetch_ahead(const void *object, size_t size)
+{
+    for (size_t at = 0; object != NULL && at < size; at += 64)
+        __builtin_prefetch((const uint8_t *)object + at);
+}
+
+void queue_foresee(const struct queue_table *t, const uint64_t *ids, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        __builtin_prefetch(&t->buckets[bucket_of(t, ids[i])]);
+    for (size_t i = 0; i < count; i++)
+        fetch_ahead(t->buckets[bucket_of(t, ids[i])], sizeof(struct queue));
+    for (size_t i = 0; i < count; i++)
+        fetch_ahead(queue_find(t, ids[i]), sizeof(struct queue));
+}
+
 static void insert(struct queue_table *t, struct queue *q)
 {
     uint32_t b;

@@ -5,7 +5,7 @@ libserver_a_SOURCES = \
 	%D%/policies.c %D%/queues.c %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 libserver_a_SOURCES += \
-	%D%/api/api.h %D%/api/binding.c %D%/api/changes.c %D%/api/clients.c %D%/api/counts.c \
+	%D%/api/api.h %D%/api/binding.c %D%/api/by_id.c %D%/api/by_id.h %D%/api/changes.c %D%/api/clients.c %D%/api/counts.c \
 	%D%/api/dispatch.c %D%/api/exchange.c %D%/api/export.c %D%/api/health.c %D%/api/import.c \
 	%D%/api/listing.c %D%/api/listing.h %D%/api/message.c %D%/api/node.c %D%/api/overview.c \
 	%D%/api/parameter.c %D%/api/permission.c %D%/api/queue.c %D%/api/reports.c %D%/api/reports.h \

@@ -9,7 +9,7 @@
 #include "cluster/topology/stream_queue.h"
 #include "server/api/reports.h"
 
-enum { OPEN_FOR_US = 100000, AGAIN_US = 2000 };
+enum { OPEN_FOR_US = 100000, AGAIN_US = 2000, AHEAD = 16 };
 enum {
     MEMBERS = sizeof(struct api_count) / sizeof(uint64_t),
     SINGLES = offsetof(struct api_count, now) / sizeof(uint64_t),
@@ -159,6 +159,13 @@ static bool count_queue(struct counting *c, struct partition *p, uint64_t id)
     return true;
 }
 
+/* With very many queues, most of the time goes into waiting for memory. */
+static void foresee(struct counting *c, struct partition *p, const uint64_t *ids, size_t count)
+{
+    api_notes_foresee(api_notes_of(c->server), ids, count);
+    queue_foresee(partition_queues(p), ids, count);
+}
+
 /* False: some are left in its ids. */
 static bool count_partition(struct counting *c, uint32_t index)
 {
@@ -172,6 +179,8 @@ static bool count_partition(struct counting *c, uint32_t index)
         (void)topology_pin(c->server->topology);
         partition_enter_background(p, 0, &g);
         do {
+            if (i % AHEAD == 0)
+                foresee(c, p, ids + i, MIN_OF(count - i, (size_t)AHEAD));
             if (!count_queue(c, p, ids[i]))
                 ids[left++] = ids[i];
         } while (++i < count && !partition_is_wanted(p));
@@ -238,21 +247,12 @@ static uint64_t id_in(struct slice record)
     return reader_uvarint(&r);
 }
 
-static struct slice *place_of(const struct api_counts *c, uint64_t id)
-{
-    size_t at = (size_t)(id * 0x9e3779b97f4a7c15u >> 32) & c->mask;
-
-    while (c->places[at].len != 0 && id_in(c->places[at]) != id)
-        at = (at + 1) & c->mask;
-    return &c->places[at];
-}
-
 static void take_report(struct api_counts *c, struct slice bytes)
 {
     for (struct reader r = reader_of(bytes); reader_left(&r) > 0;) {
         struct slice record = reader_lslice(&r);
 
-        *place_of(c, id_in(record)) = record;
+        api_by_id_put(&c->records, id_in(record), record);
     }
 }
 
@@ -260,7 +260,7 @@ void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct 
 {
     struct buf question = {0};
     struct api_reports *reports = &ret->reports;
-    size_t records = 0, places = 2;
+    size_t records = 0;
 
     *ret = (struct api_counts){0};
     if (ids != NULL && count == 0)
@@ -274,17 +274,14 @@ void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct 
     for (unsigned i = 0; i < reports->count; i++)
         for (struct reader r = reader_of(buf_slice(&reports->of[i].bytes)); reader_left(&r) > 0; records++)
             (void)reader_lslice(&r);
-    while (places <= records + records / 4)
-        places *= 2;
-    ret->places = mem_calloc(places, sizeof(*ret->places));
-    ret->mask = places - 1;
+    api_by_id_init(&ret->records, records);
     for (unsigned i = 0; i < reports->count; i++)
         take_report(ret, buf_slice(&reports->of[i].bytes));
 }
 
 bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret)
 {
-    struct reader r = reader_of(c->places == NULL ? SLICE_NONE : *place_of(c, id));
+    struct reader r = reader_of(api_by_id_find(&c->records, id));
     uint64_t members[MEMBERS] = {0};
 
     for (size_t i = 0; i < MEMBERS && reader_left(&r) > 0; i++)
@@ -295,7 +292,7 @@ bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *
 
 void api_counts_fini(struct api_counts *c)
 {
-    mem_free(c->places);
+    api_by_id_fini(&c->records);
     api_reports_fini(&c->reports);
 }
 

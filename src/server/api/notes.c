@@ -9,10 +9,9 @@ enum { REST_FACTOR = 500, REST_MAX_US = 60000000 };
 
 struct note {
     uint64_t at_us;
-    uint64_t next_id;                /* queues from this one on were declared later */
-    struct buf queues;               /* struct api_noted */
-    const struct api_noted **places; /* owned: a hash table of these, by id */
-    size_t mask;
+    uint64_t next_id;  /* queues from this one on were declared later */
+    struct buf queues; /* struct api_noted */
+    struct api_by_id by_id;
     struct buf flows; /* of amqp_front_flows */
 };
 
@@ -25,7 +24,7 @@ struct api_notes {
 static void note_fini(struct note *note)
 {
     buf_fini(&note->queues);
-    mem_free(note->places);
+    api_by_id_fini(&note->by_id);
     buf_fini(&note->flows);
 }
 
@@ -48,26 +47,14 @@ void api_notes_free(struct api_notes *n)
     mem_free(n);
 }
 
-static const struct api_noted **place_of(const struct note *note, uint64_t id)
-{
-    size_t at = (size_t)(id * 0x9e3779b97f4a7c15u >> 32) & note->mask;
-
-    while (note->places[at] != NULL && note->places[at]->id != id)
-        at = (at + 1) & note->mask;
-    return &note->places[at];
-}
-
 static void place_queues(struct note *note)
 {
     const struct api_noted *queues = (const struct api_noted *)(void *)note->queues.data;
-    size_t count = note->queues.len / sizeof(*queues), places = 2;
+    size_t count = note->queues.len / sizeof(*queues);
 
-    while (places <= 2 * count)
-        places *= 2;
-    note->places = mem_calloc(places, sizeof(*note->places));
-    note->mask = places - 1;
+    api_by_id_init(&note->by_id, count);
     for (size_t i = 0; i < count; i++)
-        *place_of(note, queues[i].id) = &queues[i];
+        api_by_id_put(&note->by_id, queues[i].id, slice_of(&queues[i], sizeof(*queues)));
 }
 
 uint64_t api_notes_take(struct api_notes *n, struct server *s)
@@ -93,7 +80,7 @@ uint64_t api_notes_take(struct api_notes *n, struct server *s)
 /* A queue that was opened again has begun to count again. One that is new began at nothing. */
 static bool find_in(const struct note *note, const struct api_noted *now, struct api_levels *ret)
 {
-    const struct api_noted *then = *place_of(note, now->id);
+    const struct api_noted *then = (const void *)api_by_id_find(&note->by_id, now->id).data;
 
     if (then != NULL ? then->opened != now->opened : now->id < note->next_id)
         return false;
@@ -111,6 +98,14 @@ uint64_t api_notes_of_queue(struct api_notes *n, const struct api_noted *now, st
             span_ms = (now_us - n->of[i].at_us) / 1000;
     mutex_unlock(&n->lock);
     return span_ms;
+}
+
+void api_notes_foresee(struct api_notes *n, const uint64_t *ids, size_t count)
+{
+    mutex_lock(&n->lock);
+    for (size_t i = 0; i < 2 * count; i++)
+        api_by_id_foresee(&n->of[i % 2].by_id, ids[i / 2]);
+    mutex_unlock(&n->lock);
 }
 
 json_t *api_notes_of_node(struct api_notes *n, struct server *s)

@@ -10,6 +10,7 @@
 #ifndef GM_SERVER_API_REPORTS_H
 #define GM_SERVER_API_REPORTS_H
 
+#include "server/api/by_id.h"
 #include "server/api/listing.h"
 #include "server/api/rates.h"
 
@@ -42,9 +43,8 @@ struct api_count {
 };
 struct api_counts {
     struct api_reports reports;
-    struct slice *places; /* owned; by id: records in the reports; empty: free */
-    size_t mask;
-    uint64_t next_id; /* queues from this one on were declared after the question */
+    struct api_by_id records; /* in the reports */
+    uint64_t next_id;         /* queues from this one on were declared after the question */
 };
 /* `ids` NULL: of all queues. */
 void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct api_counts *ret);
@@ -88,6 +88,7 @@ void api_notes_free(struct api_notes *n);
 uint64_t api_notes_take(struct api_notes *n, struct server *s); /* returns the us until the next is due */
 /* Returns how many ms ago it was as *ret says; 0: that is not known. */
 uint64_t api_notes_of_queue(struct api_notes *n, const struct api_noted *now, struct api_levels *ret);
+void api_notes_foresee(struct api_notes *n, const uint64_t *ids, size_t count);  /* these are asked next */
 json_t *api_notes_of_node(struct api_notes *n, struct server *s);                /* its message_stats */
 void api_notes_of_flows(struct api_notes *n, struct server *s, struct buf *out); /* its report */
 

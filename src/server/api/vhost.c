@@ -64,7 +64,7 @@ static bool add_vhost(const struct topo_vhost *vhost, void *arg)
     json_object_set_new(row, PROTECTED, json_boolean(is_protected(vs->view, vhost->name)));
     json_object_set_new(row, "tracing", json_boolean(vhost->traced));
     json_object_set(row, "cluster_state", vs->states);
-    if (vs->counts.places != NULL) {
+    if (vs->counts.records.places != NULL) {
         api_counts_add(&vs->counts, vs->view, vhost->name, &sum);
         api_totals_put(&sum, &(struct row){.object = row});
         api_totals_put_events(&sum, &(struct row){.object = row});
