@@ -25,8 +25,8 @@ void amqp_channel_free(struct amqp_channel *ch)
     mem_free(ch);
 }
 
-static void put_by_source(const struct amqp_channel *ch, const struct queue_handle *h, struct queue_handle *handles,
-                          size_t *ends, size_t count)
+static void put_by_source(const struct amqp_channel *ch, const struct queue_handle *h,
+                          struct queue_handle *handles, size_t *ends, size_t count)
 {
     const struct amqp_source *src = &ch->sources[h->consumer];
 
@@ -69,7 +69,8 @@ static struct queue_handle *unsettled_by_source(const struct amqp_channel *ch)
 }
 
 /* Requeues what one source still has unsettled, in one go. */
-static int requeue_source(struct amqp_channel *ch, struct amqp_source *src, const struct queue_handle *handles)
+static int requeue_source(struct amqp_channel *ch, struct amqp_source *src,
+                          const struct queue_handle *handles)
 {
     struct partition_guard g;
     int err = amqp_session_enter_upkeep(ch->session, src->partition, &g);

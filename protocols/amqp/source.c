@@ -16,7 +16,8 @@ bool amqp_source_room(struct amqp_channel *ch)
     if (first_free(ch) < SOURCES_MAX)
         return true;
     amqp_fail(ch, AMQP_PRECONDITION_FAILED,
-              "reached maximum (%u) of consumers and queues with unacknowledged messages per channel", SOURCES_MAX);
+              "reached maximum (%u) of consumers and queues with unacknowledged messages per channel",
+              SOURCES_MAX);
     return false;
 }
 
