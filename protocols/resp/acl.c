@@ -304,7 +304,7 @@ const char *acl_refuse_called(struct exec *x)
 
     if (why == ACL_ALLOWED)
         return NULL;
-    n = snprintf(a->text, sizeof(a->text), "-NOPERM ACL failure in script: ");
+    n = snprintf(a->text, sizeof(a->text), "ACL failure in script: ");
     acl_explain(a->text + n, sizeof(a->text) - (size_t)n, acl_name(x->s), x->cmd, why, NULL);
     return a->text;
 }

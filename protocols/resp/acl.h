@@ -35,7 +35,7 @@ const struct acl_rules *acl_find(struct resp_worker *w, struct slice name);
 bool acl_refuse(struct exec *x);
 /* The same when EXEC comes to it, since rules may have changed. */
 bool acl_refuse_queued(struct exec *x);
-/* The same for a command of a script: NULL, or the error, with a dash in front, until the next one. */
+/* The same for a command of a script: NULL, or the text of the error, until the next one. */
 const char *acl_refuse_called(struct exec *x);
 /* Whether the command may read keys that no argument names. */
 bool acl_reads_all(const struct exec *x);

@@ -221,7 +221,7 @@ Test(acl, a_user_may_do_what_the_rules_say_in_every_way_to_do_it)
     expect(&r, "DEL a1\r\n", "-NOPERM User ada has no permissions to run the 'del' command\r\n");
     expect(&r, "EXEC\r\n", "-EXECABORT Transaction discarded because of previous errors.\r\n");
     expect(&r, "EVAL \"return redis.pcall('del', KEYS[1])\" 1 a1\r\n",
-           "-NOPERM ACL failure in script: User ada has no permissions to run the 'del' command\r\n");
+           "-ERR ACL failure in script: User ada has no permissions to run the 'del' command\r\n");
     expect(&r, "EVAL \"return {redis.acl_check_cmd('get', 'a'), redis.acl_check_cmd('get', 'b')}\" 0\r\n",
            "*2\r\n:1\r\n$-1\r\n");
     expect(&r, "RESET\r\n", "+RESET\r\n");
