@@ -620,11 +620,12 @@ static void serve(struct kafka_session *s, const struct kafka_request *rq, struc
 {
     bool urgent;
     size_t bytes = fetch_evaluate(s, f, &urgent);
+    bool due = urgent || time_is_up || f->max_wait_ms <= 0 || (int64_t)bytes >= f->min_bytes;
 
-    /* Each round seeks at least one part more; those that the first left out wait for the next request. */
-    if (f->cold && (!f->sought || (int64_t)bytes < MAX_OF(f->min_bytes, 1)))
+    /* Each round seeks at least one part more; those left out when it is due wait for the next request. */
+    if (f->cold && (!f->sought || bytes == 0 || !due))
         seek(s, rq, f);
-    else if (urgent || time_is_up || f->max_wait_ms <= 0 || (int64_t)bytes >= f->min_bytes)
+    else if (due)
         answer_or_warm(s, rq, f);
     else
         wait_for_news(s, rq, f);

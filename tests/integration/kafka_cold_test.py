@@ -23,10 +23,10 @@ def stored(node):
     return index
 
 
-def ask(c, offset, wait_ms, min_bytes):
+def ask(c, *offsets, wait_ms, min_bytes, max_bytes=1 << 20):
     """Sends Fetch v4."""
-    part = struct.pack(">iiqi", 1, 0, offset, 100_000)
-    c.request(1, 4, struct.pack(">iiiibi", -1, wait_ms, min_bytes, 1 << 20, 0, 1) + c.string("t") + part)
+    parts = struct.pack(">i", len(offsets)) + b"".join(struct.pack(">iqi", 0, at, 100_000) for at in offsets)
+    c.request(1, 4, struct.pack(">iiiibi", -1, wait_ms, min_bytes, max_bytes, 0, 1) + c.string("t") + parts)
 
 
 def others_are_served_while_an_index_is_read():
@@ -41,6 +41,16 @@ def others_are_served_while_an_index_is_read():
         assert VALUES[20] in c.response()
 
 
+def a_fetch_whose_time_is_up_seeks_no_more_than_fills_it():
+    with Node("--log.segment_bytes=1048576") as node:
+        index = stored(node)
+        index.unlink()
+        os.mkfifo(index)  # a disk that never answers
+        c = Kafka(node.ports["kafka"])
+        ask(c, 70, 70, 20, wait_ms=0, min_bytes=1 << 20, max_bytes=30_000)
+        assert VALUES[70] in c.response()
+
+
 def what_left_the_page_cache_comes_whole():
     with Node("--log.segment_bytes=1048576") as node:
         for path in stored(node).parent.iterdir():
@@ -53,6 +63,7 @@ if __name__ == "__main__":
     run_tests(
         [
             others_are_served_while_an_index_is_read,
+            a_fetch_whose_time_is_up_seeks_no_more_than_fills_it,
             what_left_the_page_cache_comes_whole,
         ]
     )
