@@ -280,7 +280,8 @@ def a_former_member_leaves_no_state_to_a_deleted_group():
 
 def a_first_fetch_that_a_deletion_overtakes_leaves_no_state():
     """Behind its enrolment the fetch reads a large batch of one partition before it comes to the other."""
-    need_kcat()
+    if not need_kcat():
+        return
     with Node(*SMALL, "--kafka.message_max_bytes=64MiB").start() as node, tempfile.NamedTemporaryFile() as large:
         k = Client(node)
         k.create_topic("t", 2)
@@ -341,7 +342,10 @@ def the_bar_on_joining_outlives_its_coordinator():
         began = time.time()
         assert alter(Client(home), "g", "t", {index: 0}) != 0
         k = restart(home, far)
-        assert beat(k, "g", "a", names=["t"])[0] == LOADING or time.time() > began + 30
+        code = beat(k, "g", "a", names=["t"])[0]
+        assert code == LOADING or time.time() > began + 30
+        if code == 0:  # the bar has run out, and only an empty group is altered
+            assert beat(k, "g", "a", -1)[0] == 0
         eventually(lambda: alter(k, "g", "t", {index: 0}) == 0, 20)
         assert beat(restart(home), "g", "a", names=["t"])[0] == 0, "it was lifted"
 
