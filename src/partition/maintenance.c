@@ -221,6 +221,9 @@ void maintenance_stop(struct partitions *ps)
     pthread_cond_broadcast(&ps->maintenance_wake);
     mutex_unlock(&ps->mutex);
     pthread_join(ps->maintenance, NULL);
+    mutex_lock(&ps->mutex);
+    ASTOREX(&ps->rests_until_ms, 0); /* there is nobody to wake any more */
+    mutex_unlock(&ps->mutex);
     pthread_cond_destroy(&ps->maintenance_wake);
     ps->maintenance_started = false;
 }
