@@ -33,7 +33,7 @@ static bool entry_is(const void *entry, const void *arg)
 
 void kv_forms_default(struct kv_forms *f)
 {
-    static const struct kv_forms defaults = {128, 64, 128, 64, 512, 128, 64, 100, 4096, 5, 10, 1, 0, 8192, -2};
+    static const struct kv_forms defaults = {512, 64, 128, 64, 512, 128, 64, 100, 4096, 5, 10, 1, 0, 8192, -2};
     uint32_t *to = (uint32_t *)f;
 
     for (unsigned i = 0; i < sizeof(*f) / sizeof(*to); i++)

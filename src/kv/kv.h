@@ -50,7 +50,7 @@ bool kv_ctx_ready(struct kv_ctx *c);
 
 /* Up to where hashes, sets and sorted sets keep their compact form, which OBJECT ENCODING tells, and what eviction goes by; 0: the default. */
 struct kv_forms {
-    uint32_t hash_listpack_max_entries, hash_listpack_max_value;                               /* 128, 64 */
+    uint32_t hash_listpack_max_entries, hash_listpack_max_value;                               /* 512, 64 */
     uint32_t set_listpack_max_entries, set_listpack_max_value, set_intset_max_entries;         /* 128, 64, 512 */
     uint32_t zset_listpack_max_entries, zset_listpack_max_value;                               /* 128, 64 */
     uint32_t stream_node_max_entries, stream_node_max_bytes;                                   /* 100, 4096: a block of a stream; 0 later on: no limit */
