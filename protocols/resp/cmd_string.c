@@ -24,13 +24,13 @@ static bool reply_string(struct exec *x, struct kv_ctx *kv, struct slice key)
             aside_start(x);
             return true;
         }
-        metrics_add(METRIC_KEYSPACE_HITS, 1);
+        notify_read(x->w->front, kv, key, true);
         x->r.refusable = true;
         reply_bulk(&x->r, value);
         return !x->r.starved;
     }
     if (err == ERR_NOT_FOUND) {
-        metrics_add(METRIC_KEYSPACE_MISSES, 1);
+        notify_read(x->w->front, kv, key, false);
         reply_null(&x->r);
         return true;
     }

@@ -608,12 +608,30 @@ void exec_count(struct exec *x, uint64_t ns, size_t mark)
     count_call(x, ns, mark);
 }
 
+void exec_note_reads(struct exec *x)
+{
+    struct command_keys keys;
+
+    if ((x->cmd->flags & (CMD_READONLY | CMD_NOSCRIPT)) != CMD_READONLY || x->cmd->id == COMMAND_GET || x->guards_count == 0 ||
+        !command_keys(x->cmd, x->argv, x->argc, &keys))
+        return;
+    EACH_KEY(i, &keys) {
+        struct kv_ctx *kv = exec_kv(x, x->argv[i]);
+        uint8_t uses = kv->uses;
+
+        kv->uses = KV_USES_UNTOLD; /* whether it is a use is for the command to say */
+        notify_read(x->w->front, kv, x->argv[i], kv_key_type(kv, x->argv[i]) != KV_NONE);
+        kv->uses = uses;
+    }
+}
+
 uint64_t exec_call(struct exec *x, uint64_t began)
 {
     size_t mark = x->r.out->len;
     uint64_t ended;
 
     x->r.refusable = !(x->cmd->flags & CMD_WRITE);
+    exec_note_reads(x);
     x->cmd->handler(x);
     ended = clock_ticks();
     if (GM_UNLIKELY(x->r.starved)) {

@@ -72,6 +72,8 @@ uint32_t exec_index_of_key(struct exec *x, struct slice key);
 
 /* What a command within a script would add is more than its partitions' logs take at once; true: an error was written. */
 bool exec_refuse_large(struct exec *x);
+/* Before the handler: hits and misses of a command that only reads. GET tells its own, without a second look. */
+void exec_note_reads(struct exec *x);
 /* Runs the handler and counts; EXEC uses it for its commands. `began`: clock_ticks() of when the command was begun; returns that of when it ended. */
 uint64_t exec_call(struct exec *x, uint64_t began);
 /* Counts a command that ran for ns; its reply begins at `mark`. */

@@ -316,14 +316,13 @@ static int redis_replicate_commands(lua_State *L)
 }
 
 /* What a script changed is in the log for all replicas; anything else would make them differ. */
+/* Redis saves itself work by it. Here every change is in the log all the same: replicas hold one state. */
 static int redis_set_repl(lua_State *L)
 {
     if (lua_gettop(L) != 1)
         return fail(L, true, "redis.set_repl() requires two arguments.");
     if ((lua_tointeger(L, 1) & ~3) != 0)
         return fail(L, true, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
-    if (lua_tointeger(L, 1) != 3)
-        return fail(L, true, "Only REPL_ALL is supported: every change is in the log and on all replicas.");
     return 0;
 }
 

@@ -10,10 +10,10 @@
 static const struct {
     char letter;
     uint32_t kind;
-} kinds[] = {{'g', NOTIFY_GENERIC}, {'$', NOTIFY_STRING}, {'l', NOTIFY_LIST},    {'s', NOTIFY_SET},
-             {'h', NOTIFY_HASH},    {'z', NOTIFY_ZSET},   {'x', NOTIFY_EXPIRED}, {'e', NOTIFY_EVICTED},
-             {'t', NOTIFY_STREAM},  {'d', 1 << 11},       {'n', NOTIFY_NEW},     {'K', NOTIFY_KEYSPACE},
-             {'E', NOTIFY_KEYEVENT}};
+} kinds[] = {{'g', NOTIFY_GENERIC},  {'$', NOTIFY_STRING}, {'l', NOTIFY_LIST},    {'s', NOTIFY_SET},
+             {'h', NOTIFY_HASH},     {'z', NOTIFY_ZSET},   {'x', NOTIFY_EXPIRED}, {'e', NOTIFY_EVICTED},
+             {'t', NOTIFY_STREAM},   {'d', 1 << 11},       {'n', NOTIFY_NEW},     {'K', NOTIFY_KEYSPACE},
+             {'E', NOTIFY_KEYEVENT}, {'m', NOTIFY_MISS}};
 
 #define ALL (((1u << 12) - 1) & ~(uint32_t)(NOTIFY_KEYSPACE | NOTIFY_KEYEVENT))
 
@@ -26,8 +26,6 @@ const char *notify_parse(struct slice letters, uint32_t *ret)
         for (unsigned k = 0; k < ARRAY_LEN(kinds); k++)
             if (kinds[k].letter == letters.data[i])
                 kind = kinds[k].kind;
-        if (letters.data[i] == 'm')
-            return "misses (m) are not told here";
         if (kind == 0)
             return "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";
         *ret |= kind;

@@ -20,7 +20,8 @@ enum {
     NOTIFY_EXPIRED = 1 << 8,
     NOTIFY_EVICTED = 1 << 9,
     NOTIFY_STREAM = 1 << 10,
-    NOTIFY_NEW = 1 << 12, /* not one of "A" */
+    NOTIFY_NEW = 1 << 12, /* these two are not of "A" */
+    NOTIFY_MISS = 1 << 13,
 };
 
 void notify_publish(struct resp_front *f, uint32_t db, const char *event, struct slice key);
@@ -35,7 +36,14 @@ static inline void notify(struct resp_front *f, const struct kv_ctx *kv, unsigne
     if (notify_wanted(f, kind))
         notify_publish(f, kv->db, event, key);
 }
-/* The same of what takes something away: a key that is gone with it is told, too. */
+/* A key was looked for by a reader: INFO's hits and misses, too. */
+static inline void notify_read(struct resp_front *f, const struct kv_ctx *kv, struct slice key, bool found)
+{
+    metrics_add(found ? METRIC_KEYSPACE_HITS : METRIC_KEYSPACE_MISSES, 1);
+    if (!found)
+        notify(f, kv, NOTIFY_MISS, "keymiss", key);
+}
+/* As notify, of what takes something away: a key that is gone with it is told, too. */
 void notify_gone(struct resp_front *f, struct kv_ctx *kv, struct slice key);
 static inline void notify_taken(struct resp_front *f, struct kv_ctx *kv, unsigned kind, const char *event,
                                 struct slice key)

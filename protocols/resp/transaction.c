@@ -766,8 +766,10 @@ void transaction_run_beside(struct exec *x, struct transaction *tx)
         inner.argv = q->argv;
         inner.argc = q->argc;
         inner.r.refusable = !(q->cmd->flags & CMD_WRITE);
-        if (exec_holds_keys(&inner))
+        if (exec_holds_keys(&inner)) {
+            exec_note_reads(&inner);
             q->cmd->handler(&inner);
+        }
         if (x->guards_count != 0 && x->guards[0].followed)
             retell_command(&inner);
         if (inner.r.starved) {

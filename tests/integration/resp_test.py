@@ -657,6 +657,39 @@ def keys_make_room_for_others_and_stay_away_after_a_kill():
         assert c.call("DBSIZE") == left and c.call("GET", "used") == b"1"
 
 
+def hits_and_misses_of_every_reader_are_counted_and_told():
+    with Node() as node:
+        node.start()
+        c, told = Resp(node.ports["resp"]), Resp(node.ports["resp"])
+        c.call("CONFIG", "SET", "notify-keyspace-events", "Em")
+        assert c.call("CONFIG", "GET", "notify-keyspace-events")[1] == b"Em"
+        assert told.call("SUBSCRIBE", "__keyevent@0__:keymiss")[2] == 1
+        c.pipeline([("SET", "s", 1), ("HSET", "h", "f", 1), ("DEL", "never"), ("CONFIG", "RESETSTAT")])
+        c.pipeline([("GET", "s"), ("GET", "a"), ("HGET", "h", "none"), ("HGET", "b", "f"), ("MGET", "s", "c"), ("MULTI",), ("LLEN", "d"), ("EXEC",),
+                    ("EVAL_RO", "return redis.call('ZCARD', KEYS[1])", 1, "e")])
+        assert [told.reply()[2] for _ in range(5)] == [b"a", b"b", b"c", b"d", b"e"]
+        assert re.findall(rb"keyspace_(?:hits|misses):(\d+)", c.call("INFO", "stats")) == [b"3", b"5"]
+
+
+def a_hash_of_512_fields_keeps_their_order():
+    with Node() as node:
+        node.start()
+        c, fields = Resp(node.ports["resp"]), [b"f%d" % i for i in range(512)]
+        c.call("HSET", "h", *(word for field in fields for word in (field, 1)))
+        assert (c.call("HKEYS", "h"), c.call("OBJECT", "ENCODING", "h")) == (fields, b"listpack")
+        assert (c.call("HSET", "h", "more", 1), c.call("OBJECT", "ENCODING", "h")) == (1, b"hashtable")
+
+
+def what_a_script_wants_unreplicated_is_kept_all_the_same():
+    with Node() as node:
+        node.start()
+        script = "redis.set_repl(redis.REPL_NONE) return redis.call('INCR', KEYS[1])"
+        assert Resp(node.ports["resp"]).call("EVAL", script, 1, "k") == 1
+        node.kill()
+        node.start()
+        assert Resp(node.ports["resp"]).call("GET", "k") == b"1"
+
+
 def subscriptions_are_confirmed_whatever_client_reply_says():
     """As Redis has it: they are pushes, which CLIENT REPLY holds none of back."""
     with Node() as node:
@@ -715,5 +748,7 @@ if __name__ == "__main__":
                long_strings_are_answered_in_their_place, every_command_may_stand_in_a_transaction, a_pipeline_answers_each_command_in_its_place,
                a_hyperloglog_is_the_same_after_a_kill, newer_commands_are_whole_after_a_kill,
                keys_make_room_for_others_and_stay_away_after_a_kill, subscriptions_are_confirmed_whatever_client_reply_says,
+               hits_and_misses_of_every_reader_are_counted_and_told, a_hash_of_512_fields_keeps_their_order,
+               what_a_script_wants_unreplicated_is_kept_all_the_same,
                shutdown_ends_the_node_in_order, databases_keep_their_places_after_a_kill,
                a_transaction_may_change_users_functions_and_databases, what_clients_ask_about_a_node_is_told])
