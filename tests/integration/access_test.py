@@ -229,7 +229,7 @@ def is_done(node, kind, user, request, kafka):
         return request(kafka) != REFUSALS[kind]
     if kind in ("key", "channel", "command", "verb"):
         said = refusal(request, redis(node, user))
-        assert said is None or "NOPERM" in said, said
+        assert said is None or "NOPERM" in said or "ERR ACL failure in script" in said, said
     else:
         said = refusal(lambda: request(Rabbit(node, user, "v")))
         assert said is None or f"refused for user '{user}'" in said, said
