@@ -1,7 +1,7 @@
 /* The Redis sends its file as it would to a replica; its keys are imported. Meanwhile and from then on it
  * tells what it writes: each key that changed is copied again, whole, which needs no command to be understood
  * and is right however often it is done. When the applications have stopped writing there, the last changes
- * are copied, and both sides count their keys. */
+ * are copied, and both sides are compared: the numbers of their keys, and checksums. */
 #include "ctl/follow.h"
 
 #include <errno.h>
@@ -17,21 +17,30 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "ctl/checksum.h"
 #include "ctl/client.h"
 #include "ctl/import.h"
 #include "ctl/render.h"
 #include "ctl/replica.h"
 #include "kv/kv.h"
 
-enum { AT_ONCE = 200, NAP_MS = 20, FAMILIES_MAX = 1000, FAMILIES_SHOWN = 40 };
+enum {
+    AT_ONCE = 200,
+    NAP_MS = 20,
+    FAMILIES_MAX = 1000,
+    FAMILIES_SHOWN = 40,
+    KEYS_NAMED = 10,
+    NAME_MAX_BYTES = 200
+};
 
 struct follow {
     const char *address;
     struct replica *replica;
     redisContext *redis; /* for what is asked here */
     struct intake intake;
-    uint32_t db;     /* that is selected there */
-    bool absolute;   /* it knows PEXPIRETIME */
+    uint32_t db;   /* that is selected there */
+    bool absolute; /* it knows PEXPIRETIME */
+    bool once, no_checksum;
     uint64_t copied; /* keys that changed */
 };
 
@@ -187,32 +196,84 @@ static bool follow(struct follow *f)
     return ok;
 }
 
-/* ---- counting ---- */
+/* ---- comparing ---- */
+
+enum { THERE, HERE, SUM_THERE, SUM_HERE, DIFFERING, FIGURES };
 
 /* Keys by what stands in front of their first colon. */
 struct families {
-    json_t *counts; /* name: [there, here] */
+    json_t *counts; /* name: an array of FIGURES */
     size_t side;    /* that is counted now */
     unsigned databases;
+    struct checksum *checksum; /* owned; NULL: values are not read now */
+    uint64_t differing;        /* keys */
+    struct buf named;          /* the first of them */
 };
 
-static void count_key(struct families *s, struct slice key)
+static json_t *family_of(struct families *s, struct slice key)
 {
     const uint8_t *colon = memchr(key.data, ':', key.len);
     char *name = colon == NULL ? mem_strdup("(no colon)")
                                : render_name(slice_of(key.data, (size_t)(colon - key.data) + 1));
-    json_t *counts = json_object_get(s->counts, name), *n;
+    json_t *counts = json_object_get(s->counts, name);
 
     if (counts == NULL && json_object_size(s->counts) >= FAMILIES_MAX)
         counts = json_object_get(s->counts, "(others)");
     if (counts == NULL) {
-        counts = json_pack("[i, i]", 0, 0);
+        counts = json_pack("[i, i, i, i, i]", 0, 0, 0, 0, 0);
         json_object_set_new(s->counts, json_object_size(s->counts) >= FAMILIES_MAX ? "(others)" : name,
                             counts);
     }
-    n = json_array_get(counts, s->side);
-    json_integer_set(n, json_integer_value(n) + 1);
     mem_free(name);
+    return counts;
+}
+
+static uint64_t figure(const json_t *family, size_t which)
+{
+    return (uint64_t)json_integer_value(json_array_get(family, which));
+}
+
+static void add(json_t *family, size_t which, uint64_t n)
+{
+    json_integer_set(json_array_get(family, which), (json_int_t)(figure(family, which) + n));
+}
+
+static void count_key(struct families *s, unsigned db, const struct checksum_key *k)
+{
+    json_t *family = family_of(s, k->name);
+    char *name;
+
+    add(family, s->side, 1);
+    add(family, SUM_THERE, k->there);
+    add(family, SUM_HERE, k->here);
+    if (k->there == k->here)
+        return;
+    add(family, DIFFERING, 1);
+    if (s->differing++ >= KEYS_NAMED)
+        return;
+    name = render_name(slice_of(k->name.data, MIN_OF(k->name.len, (size_t)NAME_MAX_BYTES)));
+    buf_printf(&s->named, " %s", name);
+    if (db != 0)
+        buf_printf(&s->named, " (database %u)", db);
+    mem_free(name);
+}
+
+static bool count_page(struct families *s, redisContext *c, unsigned db, const redisReply *page)
+{
+    struct checksum_key keys[CHECKSUM_KEYS_MAX];
+
+    for (size_t at = 0; at < page->elements; at += ARRAY_LEN(keys)) {
+        size_t n = MIN_OF(page->elements - at, ARRAY_LEN(keys));
+
+        for (size_t i = 0; i < n; i++)
+            keys[i] = (struct checksum_key){
+                .name = slice_of(page->element[at + i]->str, page->element[at + i]->len)};
+        if (s->checksum != NULL && !checksum_keys(s->checksum, c, db, keys, n))
+            return false;
+        for (size_t i = 0; i < n; i++)
+            count_key(s, db, &keys[i]);
+    }
+    return true;
 }
 
 static bool select_database(redisContext *c, unsigned db)
@@ -224,25 +285,32 @@ static bool select_database(redisContext *c, unsigned db)
     return ok;
 }
 
-static bool count_keys(struct families *s, redisContext *c)
+/* False: it was said why. */
+static bool count_keys(struct families *s, redisContext *c, const char *whose)
 {
     char *cursor = mem_strdup("0");
     bool ok = true;
 
-    for (unsigned db = 0; db < s->databases && select_database(c, db) && ok; db++) {
+    for (unsigned db = 0; db < s->databases && ok && select_database(c, db); db++) {
         do {
             redisReply *r = redisCommand(c, "SCAN %s COUNT 1000", cursor);
 
             ok = r != NULL && r->type == REDIS_REPLY_ARRAY && r->elements == 2;
-            for (size_t i = 0; ok && i < r->element[1]->elements; i++)
-                count_key(s, slice_of(r->element[1]->element[i]->str, r->element[1]->element[i]->len));
+            if (!ok)
+                fprintf(stderr, "gomsgctl: the keys of %s cannot be counted: %s\n", whose,
+                        r == NULL        ? c->errstr
+                        : r->str != NULL ? r->str
+                                         : "an answer that was not expected");
+            ok = ok && count_page(s, c, db, r->element[1]);
             mem_free(cursor);
             cursor = mem_strdup(ok ? r->element[0]->str : "0");
             freeReplyObject(r);
         } while (ok && strcmp(cursor, "0") != 0);
     }
     mem_free(cursor);
-    return ok;
+    if (ok && c->err != 0)
+        fprintf(stderr, "gomsgctl: the keys of %s cannot be counted: %s\n", whose, c->errstr);
+    return ok && c->err == 0;
 }
 
 static bool count_here(void *arg, const struct ctl_options *o)
@@ -250,7 +318,7 @@ static bool count_here(void *arg, const struct ctl_options *o)
     struct families *s = arg;
     int code;
     redisContext *c = client_connect(o, false, &code);
-    bool ok = c != NULL && count_keys(s, c);
+    bool ok = c != NULL && count_keys(s, c, "this server");
 
     redisFree(c);
     return ok;
@@ -264,66 +332,89 @@ static int by_count(const void *a, const void *b)
     return x < y ? 1 : x > y ? -1 : 0;
 }
 
-/* The families with the most keys, and all together. */
+static json_t *row_of(const struct families *s, const char *name, const json_t *family)
+{
+    json_t *row = json_pack("{s:s, s:O, s:O}", "family", name, "there", json_array_get(family, THERE), "here",
+                            json_array_get(family, HERE));
+
+    if (s->checksum == NULL)
+        return row;
+    json_object_set_new(row, "there_checksum",
+                        json_sprintf("%016llx", (unsigned long long)figure(family, SUM_THERE)));
+    json_object_set_new(row, "here_checksum",
+                        json_sprintf("%016llx", (unsigned long long)figure(family, SUM_HERE)));
+    json_object_set(row, "differing", json_array_get(family, DIFFERING));
+    return row;
+}
+
+/* The families with the most keys, those that differ, and all together. */
 static json_t *rows_of(const struct families *s, bool *ret_missing)
 {
     json_t **all = mem_calloc(json_object_size(s->counts) + 1, sizeof(json_t *)), *rows = json_array(),
-           *counts;
-    json_int_t there = 0, here = 0;
+           *total = json_pack("[i, i, i, i, i]", 0, 0, 0, 0, 0), *counts;
     const char *name;
     size_t n = 0;
 
     json_object_foreach(s->counts, name, counts)
     {
-        json_int_t one = json_integer_value(json_array_get(counts, 0)),
-                   other = json_integer_value(json_array_get(counts, 1));
-
-        there += one;
-        here += other;
-        all[n++] = json_pack("{s:s, s:I, s:I}", "family", name, "there", one, "here", other);
+        for (size_t i = 0; i < FIGURES; i++)
+            add(total, i, figure(counts, i));
+        all[n++] = row_of(s, name, counts);
     }
     qsort(all, n, sizeof(all[0]), by_count);
     for (size_t i = 0; i < n; i++) {
-        if (i < FAMILIES_SHOWN)
+        if (i < FAMILIES_SHOWN || json_integer_value(json_object_get(all[i], "differing")) != 0)
             json_array_append(rows, all[i]);
         json_decref(all[i]);
     }
-    json_array_append_new(rows,
-                          json_pack("{s:s, s:I, s:I}", "family", "all keys", "there", there, "here", here));
+    json_array_append_new(rows, row_of(s, "all keys", total));
     mem_free(all);
-    *ret_missing = here < there;
+    *ret_missing = figure(total, HERE) < figure(total, THERE);
+    json_decref(total);
     return rows;
 }
 
-/* False: here are fewer keys than there, or they could not be counted, which was said. */
+#define COUNTS "family:FAMILY:s|there:REDIS:n|here:HERE:n"
+#define CHECKSUMS "|there_checksum:REDIS-SUM:s|here_checksum:HERE-SUM:s|differing:DIFFERING:n"
+
+/* False: here are fewer keys than there, or some differ, or they could not be read, which was said.
+ *
+ * The Redis is counted last, so that a key that expires in between is not missed here. The checksums are of
+ * its keys on both sides: others may be here rightly, as those of another master. */
 static bool compare(struct follow *f, const struct ctl_options *o)
 {
     struct families s = {.counts = json_object(),
+                         .side = HERE,
                          .databases = nodes_are_cluster(f->intake.nodes) ? 1 : KV_DATABASES};
-    bool ok = count_keys(&s, f->redis), missing = false;
+    bool ok = nodes_each_leader(f->intake.nodes, count_here, &s), missing = false;
     json_t *rows;
 
-    s.side = 1;
-    if (!ok)
-        said(f, NULL);
-    ok = ok && nodes_each_leader(f->intake.nodes, count_here, &s);
+    s.side = THERE;
+    s.checksum = f->no_checksum ? NULL : checksum_new(&f->intake, f->address);
+    ok = ok && renew(f) && count_keys(&s, f->redis, f->address);
     if (ok) {
         rows = rows_of(&s, &missing);
         if (o->json)
             render_as_json(rows);
         else
-            render_table(rows, "family:FAMILY:s|there:REDIS:n|here:HERE:n", o->style);
+            render_table(rows, f->no_checksum ? COUNTS : COUNTS CHECKSUMS, o->style);
         json_decref(rows);
     }
     if (missing)
         fprintf(stderr, "gomsgctl: here are fewer keys than in %s\n", f->address);
+    if (s.differing != 0)
+        fprintf(stderr, "gomsgctl: keys of %s that differ or are missing here: %llu:%.*s%s\n", f->address,
+                (unsigned long long)s.differing, (int)s.named.len, (const char *)s.named.data,
+                s.differing > KEYS_NAMED ? " ..." : "");
+    checksum_free(s.checksum);
+    buf_fini(&s.named);
     json_decref(s.counts);
-    return ok && !missing;
+    return ok && !missing && s.differing == 0;
 }
 
 /* ---- the whole ---- */
 
-static bool move(struct follow *f, const struct ctl_options *o, bool once)
+static bool move(struct follow *f, const struct ctl_options *o)
 {
     const struct sigaction act = {.sa_handler = stop, .sa_flags = SA_RESTART | SA_RESETHAND};
     struct import_file file;
@@ -336,10 +427,10 @@ static bool move(struct follow *f, const struct ctl_options *o, bool once)
     if (f->replica == NULL || !replica_follow(f->replica) || !import_map(fd, f->address, &file) ||
         !import_check(&file) || !import_send(&f->intake, &file))
         return false;
-    stopping = once;
+    stopping = f->once;
     sigaction(SIGINT, &act, NULL);
     sigaction(SIGTERM, &act, NULL);
-    if (!once)
+    if (!f->once)
         fprintf(stderr,
                 "gomsgctl: the keys of %s are here, and so is what changes from now on; when the "
                 "applications have stopped writing there: Ctrl-C, or kill -INT %d\n",
@@ -348,10 +439,10 @@ static bool move(struct follow *f, const struct ctl_options *o, bool once)
         return false;
     signal(SIGINT, SIG_DFL);
     signal(SIGTERM, SIG_DFL);
-    fprintf(stderr,
-            "gomsgctl: all is here, with %llu changes: the applications may go on here; counting the keys of "
-            "both\n",
-            (unsigned long long)f->copied);
+    fprintf(stderr, "gomsgctl: all is here, with %llu changes: %s\n", (unsigned long long)f->copied,
+            f->no_checksum
+                ? "the applications may go on here; counting the keys of both"
+                : "comparing the values of both; a key that is written before that ends will differ");
     if (replica_has_news(f->replica))
         fprintf(stderr, "gomsgctl: functions have changed in %s meanwhile: load them here, too\n",
                 f->address);
@@ -365,9 +456,12 @@ int import_redis_main(const struct ctl_options *o, int argc, char *const *argv)
 
     if (f.redis == NULL)
         return code;
+    for (int i = 0; i < argc - 1; i++) {
+        f.once |= strcmp(argv[i], "--once") == 0;
+        f.no_checksum |= strcmp(argv[i], "--no-checksum") == 0;
+    }
     if (intake_open(&f.intake, o, true, &code)) {
-        code = move(&f, o, strcmp(argv[0], "--once") == 0) && f.intake.reasons_count == 0 ? EXIT_DONE
-                                                                                          : EXIT_REFUSED;
+        code = move(&f, o) && f.intake.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
         intake_tell_left_out(&f.intake);
         intake_close(&f.intake);
     }

@@ -4,7 +4,7 @@
 
 #include "ctl/line.h"
 
-/* argv behind "import redis": --once, and HOST:PORT. Returns the exit code. */
+/* argv behind "import redis": --once, --no-checksum, and HOST:PORT. Returns the exit code. */
 int import_redis_main(const struct ctl_options *o, int argc, char *const *argv);
 
 #endif

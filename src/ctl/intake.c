@@ -63,8 +63,8 @@ static const char *words_of(const char *error)
     return strncmp(error, "ERR ", 4) == 0 ? error + 4 : error;
 }
 
-/* Tags beside the kinds: of collections in parts, of DEL and FUNCTION. */
-enum { PARTS = RDB_KINDS, DELETED, LIBRARY };
+/* Tags beside the kinds: of collections in parts, of DEL, FUNCTION and EXISTS. */
+enum { PARTS = RDB_KINDS, DELETED, LIBRARY, FOUND };
 
 static void take_answer(void *arg, const struct nodes_answer *a)
 {
@@ -75,7 +75,7 @@ static void take_answer(void *arg, const struct nodes_answer *a)
         m->fatal = mem_strdup(words_of(a->error));
     if (a->tag == PARTS)
         parts_answer(&m->parts, a);
-    else if (a->tag == DELETED && a->error == NULL)
+    else if (a->tag == FOUND || (a->tag == DELETED && a->error == NULL))
         return;
     else if (a->tag == LIBRARY && a->error == NULL)
         m->taken.libraries++;
@@ -155,6 +155,13 @@ bool intake_delete(struct intake *m, uint32_t db, struct slice key)
     struct slice argv[] = {SLICE_LIT("DEL"), key};
 
     return !has_database(m, db) || nodes_send(m->nodes, db, DELETED, argv, 2);
+}
+
+bool intake_find(struct intake *m, uint32_t db, struct slice key)
+{
+    struct slice argv[] = {SLICE_LIT("EXISTS"), key};
+
+    return nodes_send(m->nodes, db, FOUND, argv, 2) && nodes_finish(m->nodes);
 }
 
 bool intake_library(struct intake *m, struct slice code)

@@ -38,6 +38,8 @@ void intake_close(struct intake *m);
 bool intake_key(struct intake *m, const struct rdb_item *item);
 bool intake_delete(struct intake *m, uint32_t db, struct slice key);
 bool intake_library(struct intake *m, struct slice code); /* of functions */
+/* Waits until a leader answers for the key, which nodes_leader_of knows then. False: given up, as was said. */
+bool intake_find(struct intake *m, uint32_t db, struct slice key);
 void intake_leave_out(struct intake *m, uint32_t db, struct slice key, const char *why);
 /* Facts on standard output, and what was left out on standard error. */
 void intake_tell(const struct intake *m, const struct ctl_options *o);

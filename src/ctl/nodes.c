@@ -424,6 +424,11 @@ static struct leader *leader_of(struct nodes *n, struct slice key)
     return &n->leaders[n->cluster ? n->of_slot[placement_slot(key)] : 0];
 }
 
+const struct ctl_options *nodes_leader_of(struct nodes *n, struct slice key)
+{
+    return &leader_of(n, key)->options;
+}
+
 /* Behind a refusal: waits a moment and finds out who leads now. */
 static void look_again(struct nodes *n)
 {

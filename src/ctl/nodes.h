@@ -37,5 +37,7 @@ bool nodes_finish(struct nodes *n);
 
 /* Where to find the leaders: calls fn with options that lead to each of them, until it returns false. */
 bool nodes_each_leader(struct nodes *n, bool (*fn)(void *arg, const struct ctl_options *o), void *arg);
+/* Options that lead to the leader of a key, as far as it is known; borrowed. */
+const struct ctl_options *nodes_leader_of(struct nodes *n, struct slice key);
 
 #endif

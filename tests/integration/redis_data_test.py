@@ -261,6 +261,63 @@ def a_running_redis_is_followed_until_it_is_left() -> None:
         assert all_databases(ours) == all_databases(redis)
 
 
+def import_after(node: Node, redis: Resp, changes: list[tuple[Any, ...]], *flags: str) -> tuple[int, Any, str]:
+    """Exit code, rows by family and messages of an import behind whose back the node's keys are changed."""
+    where = "%s:%d" % redis.sock.getpeername()[:2]
+    command = [os.path.join(BUILD, "gomsgctl"), "-d", node.data, "--json", "import", "redis", *flags, where]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as moving:
+        assert moving.stderr is not None
+        try:
+            assert any("changes from now on" in line for line in moving.stderr)
+            ours = Resp(node.ports["resp"])
+            for change in changes:
+                ours.call(*change)
+        finally:
+            moving.send_signal(signal.SIGINT)
+        out, said = moving.communicate()
+    return moving.returncode, {row["family"]: row for row in json.loads(out)}, said
+
+
+def values_that_differ_are_found_though_the_counts_agree() -> None:
+    with Redis() as redis, Node() as node:
+        fill(redis)
+        pairs = [n for i in range(700) for n in (i / 7, i)]
+        redis.call("SET", "string:1", "x" * 200000)
+        redis.call("RPUSH", "list:1", *range(700))
+        redis.call("SADD", "set:1", *range(700))
+        redis.call("HSET", "hash:1", *pairs)
+        redis.call("HSET", "swapped:1", "a", 1, "b", 2)
+        redis.call("ZADD", "zset:1", *pairs)
+        redis.pipeline([("XADD", "stream:1", f"1-{i}", "f", i) for i in range(700)])
+        redis.call("SET", "time:1", 1, "EX", 100000)
+        redis.call("SET", "gone:1", 1, "EX", 100000)
+        node.start()
+        code, rows, said = import_after(node, redis, [])
+        assert code == 0 and all(row["there_checksum"] == row["here_checksum"] for row in rows.values()), (rows, said)
+        changes: list[tuple[Any, ...]] = [
+            ("SETRANGE", "string:1", 199999, "y"),
+            ("LSET", "list:1", 699, "other"),
+            ("SREM", "set:1", 5),
+            ("HSET", "hash:1", 0.0, "other"),
+            ("HSET", "swapped:1", "a", 2, "b", 1),
+            ("ZINCRBY", "zset:1", 1e-9, 699),
+            ("XDEL", "stream:1", "1-698"),
+            ("PERSIST", "time:1"),
+            ("RENAME", "gone:1", "gone:2"),
+        ]
+        code, rows, said = import_after(node, redis, changes)
+        assert code == 1 and all(row["there"] == row["here"] for row in rows.values()), (rows, said)
+        differing = {name for name, row in rows.items() if row["there_checksum"] != row["here_checksum"]}
+        assert differing == {change[1][:-1] for change in changes} | {"all keys"}, rows
+        assert rows["all keys"]["differing"] == len(changes) and all(change[1] in said for change in changes), said
+        code, rows, said = import_after(node, redis, changes, "--no-checksum")
+        assert code == 0 and set(rows["all keys"]) == {"family", "there", "here"}, (rows, said)
+        # Neither a key that only the node has nor keys that expire all the while are a difference.
+        redis.pipeline([("SET", f"brief:{i}", i, "PX", 1 + i // 4) for i in range(8000)])
+        code, rows, said = import_after(node, redis, [("SET", "string:ours", 1)])
+        assert code == 0 and rows["all keys"]["differing"] == 0, (rows, said)
+
+
 def a_damaged_file_changes_nothing() -> None:
     with Node() as node, tempfile.TemporaryDirectory() as folder:
         node.start()
@@ -329,6 +386,7 @@ if __name__ == "__main__":
             commands_and_parameters_of_redis_are_known,
             a_file_of_redis_is_imported_and_one_for_it_is_exported,
             a_running_redis_is_followed_until_it_is_left,
+            values_that_differ_are_found_though_the_counts_agree,
             a_damaged_file_changes_nothing,
         ]
     )
