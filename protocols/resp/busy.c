@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "config/config.h"
 #include "protocols/resp/away.h"
+#include "protocols/resp/debugger.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/lua_state.h"
 #include "protocols/resp/pause.h"
@@ -209,6 +210,8 @@ void busy_look(struct lua_home *h)
         1000000 * (uint64_t)(f->o.config != NULL ? CONFIG_GET(f->o.config, resp_busy_reply_threshold_ms)
                                                  : THRESHOLD_MS);
 
+    if (GM_UNLIKELY(h->debugger != NULL) && debugger_is_forked(h->debugger))
+        return; /* the loop is the parent's */
     if (r == NULL) {
         if (GM_LIKELY(now - h->began_ns < MIN_OF(threshold_ns, ALONE_NS)))
             return;

@@ -13,6 +13,7 @@
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/debugger.h"
 #include "protocols/resp/feed.h"
 #include "protocols/resp/latency.h"
 #include "protocols/resp/migrate.h"
@@ -752,6 +753,8 @@ static void after_refusal(struct exec *x, size_t mark)
 {
     if (x->cmd != NULL && x->cmd->id == COMMAND_EXEC)
         abort_exec(x, mark);
+    if (x->cmd != NULL && x->cmd->id == COMMAND_SCRIPT_DEBUG)
+        debugger_refused(x);
     session_count_error(x->w, x->r.out->data + mark + 1, x->r.out->len - mark - 1);
     migrate_abandon(x->s);
     if (x->cmd != NULL)

@@ -9,7 +9,7 @@
 #include "protocols/resp/acl.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/lua_state.h"
+#include "protocols/resp/debugger.h"
 #include "protocols/resp/script.h"
 
 void lua_push_error(lua_State *L, const char *text, size_t len)
@@ -193,8 +193,12 @@ static int call(lua_State *L, bool raise)
                       .slot = h->x->slot,
                       .in_exec = true,
                       .in_script = true};
+    if (GM_UNLIKELY(h->debugger != NULL))
+        debugger_note_command(h->debugger, h->argv, n);
     why = refuse(h, &x);
     if (why != NULL) {
+        if (h->debugger != NULL)
+            debugger_note_refusal(h->debugger, why);
         if (x.cmd != NULL)
             metrics_count(h->w->front->rejected, x.cmd->id, 1);
         lua_push_error(L, why, strlen(why));
@@ -205,6 +209,8 @@ static int call(lua_State *L, bool raise)
     if (!exec_refuse_large(&x))
         exec_call(&x, clock_ticks());
     CHECK(x.outcome == EXEC_DONE);
+    if (GM_UNLIKELY(h->debugger != NULL))
+        debugger_note_reply(h->debugger, buf_slice(&h->out));
     if (h->out.len == 0)
         return 0;
     lua_settop(L, 0); /* as many arguments as Lua allows leave no room for the answer */
@@ -329,13 +335,20 @@ static int redis_set_repl(lua_State *L)
 
 static int redis_breakpoint(lua_State *L)
 {
-    lua_pushboolean(L, false);
+    struct debugger *d = lua_home_of(L)->debugger;
+
+    if (d != NULL)
+        debugger_break(d);
+    lua_pushboolean(L, d != NULL);
     return 1;
 }
 
 static int redis_debug(lua_State *L)
 {
-    (void)L;
+    struct debugger *d = lua_home_of(L)->debugger;
+
+    if (d != NULL)
+        debugger_note_values(d, L);
     return 0;
 }
 

@@ -6,6 +6,7 @@
 #include "base/budget.h"
 #include "base/mem.h"
 #include "protocols/resp/busy.h"
+#include "protocols/resp/debugger.h"
 #include "protocols/resp/functions.h"
 #include "protocols/resp/script.h"
 
@@ -222,8 +223,10 @@ static int safe_pcall(lua_State *L)
  * within the hook, where Lua calls no hook: nothing could end a handler that ran there. */
 static int handle_unless_killed(lua_State *L)
 {
+    const struct lua_home *h = lua_home_of(L);
+
     lua_settop(L, 1);
-    if (is_killed(lua_home_of(L)))
+    if (is_killed(h) || (h->debugger != NULL && debugger_is_raising(h->debugger)))
         return 1;
     lua_pushvalue(L, lua_upvalueindex(1));
     lua_insert(L, 1);

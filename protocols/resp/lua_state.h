@@ -41,6 +41,7 @@ struct lua_home {
     bool limited;              /* memory beyond LUA_MEMORY_MAX is refused */
     bool spent;                /* not to be used again */
     struct long_run *long_run; /* owned: of a script that runs long (busy.c); NULL mostly */
+    struct debugger *debugger; /* borrowed: of the script that runs; NULL mostly */
     size_t memory;
     size_t kept;    /* of it, what the last collection left */
     size_t claimed; /* grown by since the budget was asked */

@@ -70,6 +70,13 @@ libresp_a_SOURCES = \
 	%D%/commands.def \
 	%D%/databases.c \
 	%D%/databases.h \
+	%D%/debugger.c \
+	%D%/debugger.h \
+	%D%/debugger_commands.c \
+	%D%/debugger_fork.c \
+	%D%/debugger_private.h \
+	%D%/debugger_show.c \
+	%D%/debugger_wire.c \
 	%D%/dump.h \
 	%D%/dump_stream.c \
 	%D%/error.c \

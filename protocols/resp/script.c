@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/debugger.h"
 #include "protocols/resp/functions.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/lua_state.h"
@@ -565,7 +566,12 @@ void script_execute(struct exec *x, struct lua_home *h, const struct script_entr
         return;
     if (monitor_wanted(x->w->front)) /* in front of its commands */
         monitor_show(x);
-    run(x, h, e, keys);
+    if (GM_LIKELY(x->s->debug == DEBUG_OFF) || e->is_function) {
+        run(x, h, e, keys);
+    } else if (debugger_begin(x, h)) {
+        run(x, h, e, keys);
+        debugger_end(x, h);
+    }
 }
 
 static void eval(struct exec *x,
@@ -586,14 +592,24 @@ static void eval(struct exec *x,
         drop_home(x->w);
 }
 
-void cmd_eval(struct exec *x)
+static void eval_text(struct exec *x)
 {
     eval(x, by_text);
 }
 
+void cmd_eval(struct exec *x)
+{
+    if (GM_UNLIKELY(x->s->debug != DEBUG_OFF))
+        debugger_eval(x, eval_text);
+    else
+        eval_text(x);
+}
+
 void cmd_evalsha(struct exec *x)
 {
-    if (x->argv[1].len == SHA1_HEX)
+    if (GM_UNLIKELY(x->s->debug != DEBUG_OFF))
+        debugger_eval(x, eval_text); /* which refuses it */
+    else if (x->argv[1].len == SHA1_HEX)
         eval(x, by_sha);
     else /* before the number of keys is looked at */
         by_sha(x, NULL, x->argv[1]);
@@ -627,16 +643,6 @@ void cmd_script_load(struct exec *x)
     }
     know(x->w->front->scripts, sha, x->argv[2], true);
     reply_bulk_str(&x->r, sha);
-}
-
-void cmd_script_debug(struct exec *x)
-{
-    if (exec_arg_is(x, 2, "no"))
-        reply_ok(&x->r); /* it is off */
-    else if (exec_arg_is(x, 2, "yes") || exec_arg_is(x, 2, "sync"))
-        reply_error(&x->r, "ERR there is no debugger for scripts here: MONITOR shows their commands");
-    else
-        reply_error(&x->r, "ERR Use SCRIPT DEBUG YES/SYNC/NO");
 }
 
 void cmd_script_exists(struct exec *x)

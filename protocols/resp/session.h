@@ -108,6 +108,7 @@ struct session {
     bool readonly;        /* READONLY: replicas may answer reads */
     uint16_t listening_port; /* what a follower said by REPLCONF */
     uint8_t rdb;          /* RDB_…: what REPLCONF asked for, as a file from SYNC */
+    uint8_t debug;        /* enum debug_mode: how its next EVAL runs (debugger.h) */
     struct login login;
 };
 
@@ -188,6 +189,7 @@ struct resp_front {
     uint32_t pause_mode;               /* atomic; enum pause_mode, and PAUSE_HELD */
     uint32_t away, sleepers;           /* atomic; workers within a long command, and those in DEBUG SLEEP (away.h) */
     uint32_t busy_count;               /* atomic; busy.h */
+    uint32_t debug_children;           /* atomic; debugger_fork.c */
     uint32_t min_replicas;             /* atomic; min-replicas-to-write */
     bool stopping;                     /* atomic; resp_front_stop */
     uint8_t databases[KV_DATABASES];   /* atomic; databases.h */

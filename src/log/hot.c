@@ -74,6 +74,7 @@ void hot_promote(struct log *l)
         __atomic_sub_fetch(&s->hot_count, 1, __ATOMIC_RELAXED);
         return;
     }
+    madvise(map, len, MADV_DONTFORK); /* a forked debugger of scripts must not reach the file */
     h = mem_zalloc(sizeof(*h));
     h->refs = 1;
     h->log = l;

@@ -53,6 +53,7 @@ integration_tests = \
 	%D%/redis_data_test.py \
 	%D%/resp_server_test.py \
 	%D%/redis_follower_test.py \
+	%D%/resp_debugger_test.py \
 	%D%/resp_keyspace_test.py \
 	%D%/resp_test.py
 TESTS += $(integration_tests)

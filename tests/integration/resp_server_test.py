@@ -244,7 +244,7 @@ def errors_of_scripts_are_counted_once():
         assert c.call("EVAL", "return setmetatable({}, {__index = function() return 5 end}).x", 0) == 5
         raising = "error(setmetatable({}, {__index = function() error('again') end}))"
         assert ask(c, "EVAL", raising, 0).startswith("ERR unknown error")
-        assert "no debugger" in ask(c, "SCRIPT", "DEBUG", "YES") and c.call("DEBUG", "HELP")
+        assert "YES/SYNC/NO" in ask(c, "SCRIPT", "DEBUG", "PERHAPS") and c.call("DEBUG", "HELP")
         assert b" qbuf=26 " in c.call("CLIENT", "INFO")
 
 
