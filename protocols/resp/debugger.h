@@ -29,6 +29,8 @@ void debugger_end(struct exec *x, struct lua_home *h);
 bool debugger_is_forked(const struct debugger *d);
 /* The hook raises an error at every line now. */
 bool debugger_is_raising(const struct debugger *d);
+/* True: the command of the script is answered and must not run. */
+bool debugger_answers(const struct debugger *d, struct exec *x);
 void debugger_note_command(struct debugger *d, const struct slice *argv, uint32_t argc);
 void debugger_note_refusal(struct debugger *d, const char *why);
 void debugger_note_reply(struct debugger *d, struct slice reply);

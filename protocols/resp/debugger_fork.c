@@ -71,6 +71,15 @@ static void stop_telling(struct resp_front *f)
     __atomic_store_n(&f->notify, 0, __ATOMIC_RELAXED);
 }
 
+/* The same for messages, whose locks are often held on a busy node. */
+bool debugger_answers(const struct debugger *d, struct exec *x)
+{
+    if (!d->forked || (x->cmd->id != COMMAND_PUBLISH && x->cmd->id != COMMAND_SPUBLISH))
+        return false;
+    reply_int(&x->r, 0);
+    return true;
+}
+
 void debugger_still_alive(void)
 {
     alarm(STUCK_MAX_S);

@@ -206,7 +206,7 @@ static int call(lua_State *L, bool raise)
         session_count_error(h->w, (const uint8_t *)why, strlen(why));
         return pass_on(L, raise);
     }
-    if (!exec_refuse_large(&x))
+    if (!exec_refuse_large(&x) && (GM_LIKELY(h->debugger == NULL) || !debugger_answers(h->debugger, &x)))
         exec_call(&x, clock_ticks());
     CHECK(x.outcome == EXEC_DONE);
     if (GM_UNLIKELY(h->debugger != NULL))

@@ -27,7 +27,7 @@ return b
 HAVOC = """redis.call('set', KEYS[1], 'changed')
 redis.call('set', '{k}large', string.rep('x', 8 * 1024 * 1024))
 for i = 1, 2000 do redis.call('xadd', '{k}stream', '*', 'f', i) end
-redis.call('publish', 'news', 'from the debugger')
+assert(redis.call('publish', 'news', 'from the debugger') == 0)
 local seen = redis.call('get', KEYS[1])
 redis.call('flushall')
 return {seen, redis.call('exists', KEYS[1])}
