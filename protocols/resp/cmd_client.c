@@ -6,6 +6,7 @@
 #include "cluster/topology/topology.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/databases.h"
+#include "protocols/resp/debugger.h"
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/monitor.h"
@@ -265,9 +266,18 @@ static void kill_one(struct gather *g, struct session *s)
         s->kill_me = true;
 }
 
+static void kill_debugged(struct conn *c, void *arg)
+{
+    struct gather *g = arg;
+
+    g->count += debugger_kill(c, buf_slice(&g->filter.user), g->filter.ids, g->filter.ids_count);
+}
+
 static void kill_visit(struct gather *g, struct resp_worker *w)
 {
     visit_all(g, w, kill_one);
+    if (g->filter.type <= 1 && g->filter.addr.len == 0 && g->filter.laddr.len == 0)
+        worker_each_conn(w->worker, kill_debugged, g);
 }
 
 static void kill_finish(struct gather *g, struct session *s)

@@ -25,7 +25,8 @@ void cmd_script_debug(struct exec *x)
 
 void debugger_refused(struct exec *x)
 {
-    if (x->s->debug == DEBUG_OFF && x->argc == 3 && (exec_arg_is(x, 2, "yes") || exec_arg_is(x, 2, "sync")))
+    if (x->s->debug != DEBUG_FORKED && x->argc == 3 &&
+        (exec_arg_is(x, 2, "yes") || exec_arg_is(x, 2, "sync")))
         x->s->debug = DEBUG_REFUSED;
 }
 

@@ -25,6 +25,10 @@ bool debugger_begin(struct exec *x, struct lua_home *h);
 /* The script's reply was written. A child does not return. */
 void debugger_end(struct exec *x, struct lua_home *h);
 
+/* CLIENT KILL, for each connection of a worker. True: it stands for a forked session of this user (empty: any)
+ * and one of these clients (none: any), which ends. */
+bool debugger_kill(struct conn *c, struct slice user, const uint64_t *ids, uint32_t ids_count);
+
 /* The rest is for a script that has a debugger. */
 bool debugger_is_forked(const struct debugger *d);
 /* The hook raises an error at every line now. */

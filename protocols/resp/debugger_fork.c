@@ -108,6 +108,8 @@ void debugger_exit(struct debugger *d)
 struct child {
     struct resp_front *front; /* borrowed */
     pid_t pid;                /* not above 0: the fork has failed */
+    uint64_t client_id;
+    char *user; /* owned */
 };
 
 static ssize_t watch_input(struct conn *c, const uint8_t *data, size_t len)
@@ -117,11 +119,19 @@ static ssize_t watch_input(struct conn *c, const uint8_t *data, size_t len)
     return (ssize_t)len;
 }
 
+static bool user_is_deleted(const struct child *child)
+{
+    struct topology_store *t = child->front->o.topology;
+
+    return t != NULL && strcmp(child->user, "default") != 0 &&
+           topo_user_find(topology_view(t), slice_str(child->user)) == NULL;
+}
+
 static void watch_tick(struct conn *c, uint64_t now_us)
 {
     const struct child *child = c->session;
 
-    if (now_us > c->opened_us + LIFE_MAX_US)
+    if (child->pid > 0 && (now_us > c->opened_us + LIFE_MAX_US || user_is_deleted(child)))
         kill(child->pid, SIGKILL); /* it is reaped when its socket closes, behind its memory */
 }
 
@@ -136,6 +146,7 @@ static void watch_closed(struct conn *c, int reason)
             continue;
     }
     __atomic_sub_fetch(&child->front->debug_children, 1, __ATOMIC_RELAXED);
+    mem_free(child->user);
     mem_free(child);
 }
 
@@ -147,6 +158,18 @@ static const struct conn_ops watch_ops = {
     .closed = watch_closed,
     .input_max = 1,
 };
+
+bool debugger_kill(struct conn *c, struct slice user, const uint64_t *ids, uint32_t ids_count)
+{
+    const struct child *child = c->ops == &watch_ops ? c->session : NULL;
+    bool named = ids_count == 0;
+
+    if (child == NULL || child->pid <= 0 || (user.len != 0 && !slice_eq(user, slice_str(child->user))))
+        return false;
+    for (uint32_t i = 0; i < ids_count; i++)
+        named = named || ids[i] == child->client_id;
+    return named && kill(child->pid, SIGKILL) == 0;
+}
 
 /* NULL: there are no descriptors. *ret_fd is the child's end. */
 static struct conn *watch_new(struct resp_worker *w, int *ret_fd)
@@ -199,6 +222,8 @@ bool debugger_fork(struct exec *x)
         return false;
     }
     child = watch->session;
+    child->client_id = x->s->c->id;
+    child->user = mem_strdup(x->s->user != NULL ? x->s->user : "default");
     child->pid = fork();
     if (child->pid == 0) {
         isolate(conn_fd(x->s->c), to_parent, parent);

@@ -398,14 +398,14 @@ static bool enter_all(struct exec *x)
 }
 
 /* In a cluster a script has the partition of its keys; on a node alone all of them, unless it surely needs
- * only some. */
+ * only some. Who debugs it may ask for any. */
 static bool enter(struct exec *x, const struct script_entry *c, uint32_t keys)
 {
     uint32_t n = 0;
 
     if (cluster_on(x->w->front) && keys > 0)
         return exec_enter_keys(x, &(struct command_keys){.first = 3, .last = 2 + keys, .step = 1});
-    if (cluster_on(x->w->front) || !(c->flags & FLAG_OWN_KEYS))
+    if (cluster_on(x->w->front) || !(c->flags & FLAG_OWN_KEYS) || x->s->debug != DEBUG_OFF)
         return enter_all(x);
     for (uint32_t i = 0; i < keys; i++)
         n = exec_index_add(x, n, exec_index_of_key(x, x->argv[3 + i]));

@@ -182,6 +182,30 @@ def children_are_few_and_end_with_their_client_or_node() -> None:
             sessions.append(begin(client(node), "YES"))
 
 
+def a_forked_session_ends_when_it_is_killed_or_its_user_deleted() -> None:
+    with small_node() as node:
+        node.start()
+        admin = client(node)
+        admin.call("ACL", "SETUSER", "ada", "on", ">a long password", "~*", "+@all")
+        other = begin(client(node), "YES")
+        for end in ("CLIENT KILL ID {}", "CLIENT KILL USER ada", "ACL DELUSER ada"):
+            c = client(node)
+            c.call("AUTH", "ada", "a long password")
+            words = end.format(c.call("CLIENT", "ID")).split()
+            begin(c, "YES")
+            assert admin.call(*words) == 1 and c.at_end()
+            eventually(lambda: len(children(node)) == 1, WAIT)
+        assert say(other, "p KEYS") == ['<value> {"k"}']
+
+
+def any_key_can_be_looked_at() -> None:
+    with small_node() as node:
+        node.start()
+        client(node).call("MSET", *"aabbccdd")
+        c = begin(client(node), "YES", "return redis.call('get', KEYS[1])")
+        assert [say(c, f"r get {key}")[1] for key in "abcd"] == [f'<reply> "{key}"' for key in "abcd"]
+
+
 def a_script_that_cannot_be_debugged_does_not_run() -> None:
     write = "return redis.call('set', 'k', 'v')"
     with small_node() as node:
@@ -204,6 +228,11 @@ def a_script_that_cannot_be_debugged_does_not_run() -> None:
         assert "NOPERM" in str(ask(c, "SCRIPT", "DEBUG", "YES"))
         assert "not run" in str(ask(c, "EVAL", write, 0))
         assert c.call("EVAL", write, 0) == b"OK"
+        c = client(node)
+        c.call("SCRIPT", "DEBUG", "SYNC")
+        c.call("AUTH", "bob", "a long password")
+        assert "NOPERM" in str(ask(c, "SCRIPT", "DEBUG", "YES"))
+        assert "not run" in str(ask(c, "EVAL", write, 0))
 
 
 def the_client_stays_within_sandbox_rules_and_bounds() -> None:
@@ -291,6 +320,8 @@ if __name__ == "__main__":
             a_forked_session_leaves_no_trace,
             no_node_of_a_cluster_hears_of_a_forked_session,
             children_are_few_and_end_with_their_client_or_node,
+            a_forked_session_ends_when_it_is_killed_or_its_user_deleted,
+            any_key_can_be_looked_at,
             a_script_that_cannot_be_debugged_does_not_run,
             the_client_stays_within_sandbox_rules_and_bounds,
             a_sync_session_is_a_long_script,
