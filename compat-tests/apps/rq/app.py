@@ -82,7 +82,7 @@ def retries() -> None:
 def scheduled() -> None:
     q, key = queue(), "list-" + uuid.uuid4().hex
     sent = time.time()
-    job = q.enqueue_in(timedelta(seconds=1), jobs.note, "late", meta={"list": key})
+    job = q.enqueue_in(timedelta(seconds=2), jobs.note, "late", meta={"list": key})  # rq cuts it to a whole second
     assert q.scheduled_job_registry.get_job_ids() == [job.id] and len(q) == 0
     while job.get_status() != "finished":
         assert time.time() - sent < LIMIT_S, job.get_status()
