@@ -193,8 +193,8 @@ static void look_for_crashed(void)
         if (!p->alive || waitid(P_PID, (id_t)p->pid, &info, WEXITED | WNOHANG | WNOWAIT) < 0 ||
             info.si_pid == 0)
             continue;
-        printf("VIOLATION at %.6f s: %s was ended by signal %d\n", (double)(sh->now - BEGIN_NS) / 1e9,
-               p->name, info.si_status);
+        printf("VIOLATION at %.6f s: %s %s %d\n", (double)(sh->now - BEGIN_NS) / 1e9, p->name,
+               info.si_code == CLD_EXITED ? "exited with" : "was ended by signal", info.si_status);
         fflush(stdout);
         __real__exit(1);
     }

@@ -340,7 +340,9 @@ static long futex(uint32_t *word, int op, uint32_t value, const struct timespec 
     }
 }
 
-long __wrap_syscall(long number, ...)
+/* As the C library does, it takes six arguments, whatever the caller gave: the last may be any word of
+ * the stack. */
+__attribute__((no_sanitize_address)) long __wrap_syscall(long number, ...)
 {
     va_list ap;
     long a[6];
