@@ -177,7 +177,10 @@ void errand_perform(struct kafka_front *f, struct errand_result *r, bool open, s
     }
     err = partition_enter(p, KV_DB_INTERNAL, NULL, &g);
     if (err == 0 && r->order.kind >= ERRAND_SHARE_ENROL) {
-        r->code = share_errand_step(f, &g, r, open);
+        if (r->order.kind >= ERRAND_GROUP_RESET)
+            r->code = group_errand_step(f, &g, &r->order);
+        else
+            r->code = share_errand_step(f, &g, r, open);
         err = kafka_group_leave(f, &g, partition_index(p), NULL);
     } else if (err == 0) {
         r->code = step(f, &g, r);

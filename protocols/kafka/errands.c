@@ -301,7 +301,7 @@ static bool is_for_other_nodes(const struct errand_order *o)
 {
     if (o->kind <= ERRAND_MARK)
         return o->marker.producer_id >= 0;
-    return o->kind >= ERRAND_SHARE_ENROL && o->kind <= ERRAND_START_SEEN && o->offset >= 0;
+    return o->kind >= ERRAND_SHARE_ENROL && o->kind <= ERRAND_GROUP_DELETE && o->offset >= 0;
 }
 
 static void serve(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)

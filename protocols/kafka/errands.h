@@ -26,6 +26,10 @@ enum errand_kind {
     ERRAND_SHARE_SET,   /* the same: it begins anew at the offset */
     ERRAND_SHARE_ERASE, /* the leader of our partition `target.index`: the topic; id 0: all */
     ERRAND_START_SEEN,  /* `follower`, while it is in sync: the target starts at the offset, or behind */
+    /* The group's coordinator, if the group is empty. The offset is 1 for a share group. */
+    ERRAND_GROUP_RESET, /* the target's name is a list of offsets; a share group is barred instead */
+    ERRAND_GROUP_UNBAR,
+    ERRAND_GROUP_DELETE,
 };
 
 struct errand_order {
@@ -89,5 +93,7 @@ void errand_open_stream(struct kafka_front *f, const struct topo_topic *t, uint3
 /* Fills in the result, which holds once `commit` is done. `open`: a stream that is not open is to
  * be opened. */
 void errand_perform(struct kafka_front *f, struct errand_result *r, bool open, struct log_commit *commit);
+/* Inside the group's partition: group_tending.c. Returns its code. */
+int16_t group_errand_step(struct kafka_front *f, struct partition_guard *g, const struct errand_order *order);
 
 #endif
