@@ -234,6 +234,16 @@ const char *metrics_help(enum metric id)
     return counters[id].help;
 }
 
+const struct metrics_family *metrics_family_find(const char *name, const char *const_labels)
+{
+    unsigned count = __atomic_load_n(&family_count, __ATOMIC_ACQUIRE);
+
+    for (const struct metrics_family *f = families; f < families + count; f++)
+        if (strcmp(f->name, name) == 0 && strcmp(f->const_labels != NULL ? f->const_labels : "", const_labels) == 0)
+            return f;
+    return NULL;
+}
+
 uint64_t metrics_family_read(const struct metrics_family *f, unsigned index)
 {
     const struct metrics_slot *s;

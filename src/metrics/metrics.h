@@ -196,6 +196,8 @@ void metrics_gauges_clear(void);
 /* ---- reading ---- */
 uint64_t metrics_read(enum metric id);
 const char *metrics_name(enum metric id);
+/* By the name and the constant labels ("": none) that it was registered with; NULL: it is not, or not yet. */
+const struct metrics_family *metrics_family_find(const char *name, const char *const_labels);
 uint64_t metrics_family_read(const struct metrics_family *f, unsigned index);
 /* Sums the histogram of one index into *ret (zeroed first). */
 void metrics_family_read_hist(const struct metrics_family *f, unsigned index, struct hist *ret);

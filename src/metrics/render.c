@@ -3,13 +3,13 @@
  *
  * A latency family is shown twice: as a histogram, whose few boundaries make rates and aggregation over nodes
  * possible, and as quantiles since the start, computed from the fine buckets, which answer at a glance. */
-#include <math.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "metrics/registry.h"
+#include "metrics/text.h"
 
 /* Upper bounds of the histogram shown, ns: 1, 2.5 and 5 a decade, from 1 us to 10 s. */
 static const uint64_t bounds_ns[] = {
@@ -19,34 +19,10 @@ static const uint64_t bounds_ns[] = {
 };
 static const double quantiles[] = {0.5, 0.9, 0.99, 0.999};
 
-static void put_value(struct buf *out, double v)
-{
-    if (isnan(v))
-        buf_put_str(out, "NaN\n");
-    else if (isinf(v))
-        buf_put_str(out, v > 0 ? "+Inf\n" : "-Inf\n");
-    else if (v == floor(v) && fabs(v) < 9e15)
-        buf_printf(out, "%.0f\n", v);
-    else
-        buf_printf(out, "%.9g\n", v);
-}
-
 static void put_head(struct buf *out, const char *name, const char *suffix, const char *help,
                      const char *type)
 {
     buf_printf(out, "# HELP %s%s %s\n# TYPE %s%s %s\n", name, suffix, help, name, suffix, type);
-}
-
-static void put_label_value(struct buf *out, const char *v)
-{
-    for (; *v != '\0'; v++) {
-        if (*v == '\\' || *v == '"')
-            buf_put_u8(out, '\\');
-        if (*v == '\n')
-            buf_put_str(out, "\\n");
-        else
-            buf_put_u8(out, (uint8_t)*v);
-    }
 }
 
 /* name{const,label="value" — without the closing brace. */
@@ -56,7 +32,7 @@ static void put_series(struct buf *out, const struct metrics_family *f, const ch
     if (f->const_labels != NULL)
         buf_printf(out, "%s,", f->const_labels);
     buf_printf(out, "%s=\"", f->label);
-    put_label_value(out, f->values[index]);
+    metrics_put_escaped(out, slice_str(f->values[index]));
     buf_put_str(out, "\"");
 }
 
@@ -139,7 +115,7 @@ static void render_families(struct buf *out)
         }
         if (!all[i].is_hist)
             continue;
-        put_head(out, all[i].name, "_quantiles", all[i].help, "gauge");
+        put_head(out, all[i].name, "_quantiles", all[i].help, "untyped"); /* a gauge may not have their label */
         for (unsigned k = i; k < n; k++) {
             if (strcmp(all[k].name, all[i].name) == 0)
                 render_hist_values(out, &all[k], true);
@@ -169,7 +145,7 @@ static void render_gauges(struct buf *out)
             buf_printf(out, "%s{%s} ", g[i].name, g[i].labels);
         else
             buf_printf(out, "%s ", g[i].name);
-        put_value(out, g[i].read(g[i].arg));
+        metrics_put_value(out, g[i].read(g[i].arg));
     }
     metrics_gauges_done();
     mem_free(g);
