@@ -1,5 +1,6 @@
 /* The channels of a session: a sorted array. */
 #include "base/mem.h"
+#include "metrics/metrics.h"
 #include "protocols/amqp/limits.h"
 #include "protocols/amqp/session.h"
 
@@ -45,6 +46,7 @@ struct amqp_channel *amqp_channel_new(struct amqp_session *s, uint16_t number)
     s->channels[i] = ch;
     s->channel_count++;
     amqp_count(&s->aw->count.channels, 1);
+    metrics_add(METRIC_AMQP_CHANNELS_OPENED, 1);
     return ch;
 }
 
@@ -62,4 +64,6 @@ void amqp_channel_unlink(struct amqp_channel *ch)
     if (s->last == ch)
         s->last = NULL;
     amqp_count(&s->aw->count.channels, (uint64_t)-1);
+    metrics_add(METRIC_AMQP_CHANNELS_CLOSED, 1);
+    metrics_add(METRIC_AMQP_PUBLISHERS_CLOSED, ch->events[AMQP_EVENT_PUBLISH] != 0);
 }

@@ -9,6 +9,7 @@
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/trace.h"
 #include "protocols/amqp/tx.h"
+#include "protocols/amqp/usage.h"
 
 /* ---- routes -------------------------------------------------------------------------------------------- */
 
@@ -267,11 +268,16 @@ int amqp_content_publish(struct amqp_channel *ch)
 
     if (route == NULL)
         return 0;
+    if (GM_UNLIKELY(ch->events[AMQP_EVENT_PUBLISH] == 0))
+        metrics_add(METRIC_AMQP_PUBLISHERS_OPENED, 1);
     amqp_count_event(ch, AMQP_EVENT_PUBLISH, 1);
+    amqp_usage_publish(c->body.len, route->unroutable ? 0 : route->count);
     amqp_flow_count(s->aw, route);
     s->published = true;
-    if (ch->confirming)
+    if (ch->confirming) {
         ch->published++;
+        metrics_add(METRIC_AMQP_TO_CONFIRM, 1);
+    }
     if (route->unroutable && !(c->exchange.len == 0 && amqp_reply_is_name(c->routing_key) && amqp_reply_send(s, c))) {
         amqp_count_event(ch, c->mandatory ? AMQP_EVENT_RETURN : AMQP_EVENT_DROP, 1);
         if (c->mandatory)

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/parameter.h"
+#include "metrics/metrics.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/forward.h"
@@ -185,6 +186,7 @@ static int declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
         int err = w->proposal.err;
 
         w->answered = w->proposed = false;
+        metrics_add(METRIC_QUEUES_CREATED, err == 0);
         if (m->exclusive)
             amqp_exclusive_declared(s, err, w->proposal.id);
         if (err == ERR_LIMIT)
@@ -230,6 +232,7 @@ int amqp_on_queue_declare(struct amqp_channel *ch, const struct amqp_queue_decla
     clean.queue = amqp_clean_name(ch->session, AMQP_QUEUE, m->queue, text);
     amqp_queue_type_default(ch->session, &clean, &arguments);
     r = declare(ch, &clean);
+    metrics_add(METRIC_QUEUES_DECLARED, r != AMQP_AGAIN && !m->passive);
     buf_fini(&arguments);
     return r;
 }

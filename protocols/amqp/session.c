@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "cluster/topology/parameter.h"
 #include "io/stranger.h"
+#include "metrics/metrics.h"
 #include "protocols/amqp/alarm.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
@@ -67,6 +68,7 @@ int amqp_session_open(struct conn *c)
     io_timer_init(&s->beat, beat);
     c->session = s;
     amqp_count(&s->aw->count.connections, 1);
+    metrics_add(METRIC_AMQP_CONNECTIONS_OPENED, 1);
     return 0;
 }
 
@@ -83,6 +85,7 @@ static void session_free(struct amqp_session *s)
     buf_fini(&s->client_properties);
     buf_fini(&s->exclusive);
     amqp_count(&s->aw->count.connections, (uint64_t)-1);
+    metrics_add(METRIC_AMQP_CONNECTIONS_CLOSED, 1);
     MAGIC_FINI(s, AMQP_SESSION_MAGIC);
     mem_free(s);
 }

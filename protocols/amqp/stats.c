@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "metrics/metrics.h"
+#include "protocols/amqp/usage.h"
 
 static const char *const methods[] = {
 #define CLIENT(c, cid, m, mid, sync, fields) #c "." #m,
@@ -28,6 +29,7 @@ void amqp_stats_register(void)
 {
     if (metrics.latency == NULL) /* a front end made again goes on with them */
         metrics_protocol_register(&metrics, "amqp", "method", methods, AMQP_STATS, codes, ARRAY_LEN(codes));
+    amqp_usage_register();
 }
 
 static int stat_of(uint32_t id)
