@@ -144,6 +144,11 @@ uint64_t budget_limit(void)
     return LOAD(budget.limit);
 }
 
+uint64_t budget_data_limit(void)
+{
+    return LOAD(budget.data_limit);
+}
+
 uint64_t budget_used(void)
 {
     return LOAD(budget.seen) + LOAD(budget.claimed);

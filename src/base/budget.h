@@ -22,6 +22,7 @@ uint64_t budget_of_system(void);
 void budget_set(uint64_t bytes);
 void budget_look(void);
 uint64_t budget_limit(void);
+uint64_t budget_data_limit(void); /* above it, memory is short */
 uint64_t budget_used(void);
 
 /* Seven eighths are taken (of much memory, all but 1 GiB): what adds data is refused; the rest is for

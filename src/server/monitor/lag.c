@@ -1,0 +1,167 @@
+/* kafka_consumergroup_*: a node tells of the groups that it coordinates (protocols/kafka/group_census.h),
+ * and asks the leaders of their topic partitions where those end. */
+#include <stdlib.h>
+
+#include "metrics/text.h"
+#include "protocols/kafka/group_census.h"
+#include "server/groups.h"
+#include "server/monitor/monitor.h"
+
+enum { COMMITTED, LAG, COLUMNS };
+
+static const struct metrics_column members_column = {"kafka_consumergroup_members", "Members of a group"};
+static const struct metrics_column offset_columns[] = {
+    [COMMITTED] = {"kafka_consumergroup_current_offset", "The offset that a group has committed"},
+    [LAG] = {"kafka_consumergroup_lag", "Offsets from there to the high watermark"},
+};
+static const struct metrics_column sum_columns[] = {
+    [COMMITTED] = {"kafka_consumergroup_current_offset_sum", "Committed offsets, summed over a topic"},
+    [LAG] = {"kafka_consumergroup_lag_sum", "Lags, summed over a topic"},
+};
+
+struct lags {
+    struct metrics_table members, offsets, sums;
+    struct buf places; /* struct groups_place: by group, topic and index */
+    struct buf owners; /* struct slice: the group of each */
+};
+
+static int by_place(const void *left, const void *right)
+{
+    const struct groups_place *a = left, *b = right;
+
+    if (a->topic_id != b->topic_id)
+        return a->topic_id < b->topic_id ? -1 : 1;
+    return (a->index > b->index) - (a->index < b->index);
+}
+
+/* All of a group or none, since its sums need them all. */
+static void keep_places(struct lags *all, struct slice group, struct buf *found)
+{
+    struct groups_place *places = (void *)found->data;
+    size_t count = found->len / sizeof(*places);
+    bool room = all->places.len / sizeof(*places) < all->offsets.rows_max;
+
+    if (count != 0)
+        qsort(places, count, sizeof(*places), by_place);
+    for (size_t i = 0; i < count; i++) {
+        if (i != 0 && by_place(&places[i - 1], &places[i]) == 0)
+            continue;
+        all->offsets.omitted += !room;
+        if (room) {
+            buf_put(&all->places, &places[i], sizeof(*places));
+            buf_put(&all->owners, &group, sizeof(group));
+        }
+    }
+}
+
+static void read_places(struct lags *all, struct reader *r, struct slice group, bool share)
+{
+    struct groups_place p = {.share_group = share ? group : SLICE_NONE};
+    struct buf found = {0};
+
+    while ((p.topic_id = reader_uvarint(r)) != 0) {
+        p.topic = reader_lslice(r);
+        p.index = (uint32_t)reader_uvarint(r);
+        p.committed = reader_varint(r);
+        (void)reader_uvarint(r); /* its member */
+        if (share || p.committed >= 0)
+            buf_put(&found, &p, sizeof(p));
+    }
+    keep_places(all, group, &found);
+    buf_fini(&found);
+}
+
+static void read_group(struct lags *all, struct reader *r)
+{
+    enum { TEXTS_OF_A_MEMBER = 4 };
+    struct slice group = reader_lslice(r), type = reader_lslice(r);
+    int64_t members;
+
+    (void)reader_lslice(r); /* protocol type */
+    (void)reader_lslice(r); /* state */
+    (void)reader_varint(r); /* generation */
+    members = (int64_t)reader_uvarint(r);
+    for (int64_t i = 0; i < members * TEXTS_OF_A_MEMBER; i++)
+        (void)reader_lslice(r);
+    if (metrics_table_has_room(&all->members)) {
+        metrics_put_label(&all->members.labels, "consumergroup", group);
+        metrics_table_add(&all->members, &members);
+    }
+    read_places(all, r, group, slice_eq(type, SLICE_LIT("share")));
+}
+
+/* A sum with a part that is not known is not known. */
+static int64_t add_known(int64_t sum, int64_t part)
+{
+    if (sum == METRICS_NO_VALUE || part == METRICS_NO_VALUE)
+        return METRICS_NO_VALUE;
+    return part > INT64_MAX - sum ? INT64_MAX : sum + part;
+}
+
+/* The places of one group in one topic. */
+static void add_topic(struct lags *all, struct slice group, const struct groups_place *places, size_t count)
+{
+    int64_t sums[COLUMNS] = {0};
+
+    for (const struct groups_place *p = places; p < places + count; p++) {
+        int64_t row[COLUMNS] = {[COMMITTED] = p->committed < 0 ? METRICS_NO_VALUE : p->committed,
+                                [LAG] = p->lag < 0 ? METRICS_NO_VALUE : p->lag};
+
+        for (size_t i = 0; i < COLUMNS; i++)
+            sums[i] = add_known(sums[i], row[i]);
+        if (!metrics_table_has_room(&all->offsets))
+            continue;
+        metrics_put_label(&all->offsets.labels, "consumergroup", group);
+        metrics_put_label(&all->offsets.labels, "topic", p->topic);
+        metrics_put_label_number(&all->offsets.labels, "partition", p->index);
+        metrics_table_add(&all->offsets, row);
+    }
+    if (metrics_table_has_room(&all->sums)) {
+        metrics_put_label(&all->sums.labels, "consumergroup", group);
+        metrics_put_label(&all->sums.labels, "topic", places->topic);
+        metrics_table_add(&all->sums, sums);
+    }
+}
+
+static void add_offsets(struct server *s, struct lags *all)
+{
+    struct groups_place *places = (void *)all->places.data;
+    const struct slice *owners = (const void *)all->owners.data;
+    size_t count = all->places.len / sizeof(*places);
+
+    (void)server_groups_measure(s, places, count, -1); /* what is not told stays unknown */
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        while (end < count && owners[end].data == owners[first].data &&
+               places[end].topic_id == places[first].topic_id)
+            end++;
+        add_topic(all, owners[first], places + first, end - first);
+    }
+}
+
+void monitor_survey_groups(struct server *s, struct monitor_findings *f)
+{
+    struct lags all = {
+        .members = {.columns = &members_column, .column_count = 1, .rows_max = f->objects_max},
+        .offsets = {.columns = offset_columns, .column_count = COLUMNS, .rows_max = f->objects_max},
+        .sums = {.columns = sum_columns, .column_count = COLUMNS, .rows_max = f->objects_max},
+    };
+    struct buf census = {0};
+
+    if (f->objects_max == 0)
+        return;
+    kafka_group_census(s->kafka, SLICE_NONE, &census);
+    for (struct reader r = reader_of(buf_slice(&census)); reader_left(&r) != 0;) {
+        (void)reader_uvarint(&r); /* the partition */
+        while (reader_u8(&r) != 0)
+            read_group(&all, &r);
+    }
+    add_offsets(s, &all);
+    f->omitted[MONITOR_GROUPS] = all.members.omitted;
+    f->omitted[MONITOR_OFFSETS] = all.offsets.omitted;
+    metrics_table_put(&all.members, &f->text);
+    metrics_table_put(&all.offsets, &f->text);
+    metrics_table_put(&all.sums, &f->text);
+    buf_fini(&all.places);
+    buf_fini(&all.owners);
+    buf_fini(&census);
+}
