@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""What answers of the management API take on a node with very many queues.
+"""What answers of the management API and of /metrics take on a node with very many queues.
 
-    many_queues.py [--queues 100000] [--rounds 5]
+    many_queues.py [--queues 100000] [--rounds 5] [--named 0]
 
 Printed are, a request: the medians of its time and of the server's processor time, the size of the
 answer, and the most memory that the server has had so far. Run it in a build directory. Not part of
@@ -24,6 +24,7 @@ from node import Gomsgd
 
 LOGIN = {"Authorization": "Basic " + base64.b64encode(b"bench:bench").decode()}
 PATHS = [
+    "/metrics",
     "queues/%2F/q5",
     "queues?page=1",
     "queues?page=1&name=q9.*9&use_regex=true",
@@ -37,9 +38,9 @@ PATHS = [
 
 
 def ask(node: Gomsgd, path: str, body: str | None = None) -> bytes:
-    """A GET, or with a body a POST."""
+    """A GET, or with a body a POST. A path without a slash in front is under /api."""
     connection = http.client.HTTPConnection("127.0.0.1", node.ports["http"], timeout=300)
-    connection.request("GET" if body is None else "POST", f"/api/{path}", body, LOGIN)
+    connection.request("GET" if body is None else "POST", path if path[0] == "/" else f"/api/{path}", body, LOGIN)
     answer = connection.getresponse()
     said = answer.read()
     connection.close()
@@ -48,10 +49,11 @@ def ask(node: Gomsgd, path: str, body: str | None = None) -> bytes:
     return said
 
 
-def fill(node: Gomsgd, count: int) -> None:
+def fill(node: Gomsgd, count: int, named: str) -> None:
     """Returns when all queues are open."""
     ctl = ["./gomsgctl", "-d", f"{node.dir}/data"]
     subprocess.run([*ctl, "user", "add", "bench", "bench", "administrator"], stdout=subprocess.DEVNULL, check=True)
+    subprocess.run([*ctl, "config", "set", "http.metrics_objects", named], stdout=subprocess.DEVNULL, check=True)
     queues = [{"name": f"q{i}", "vhost": "/", "durable": True} for i in range(count)]
     ask(node, "definitions", json.dumps({"queues": queues}))
     while "messages" not in json.loads(ask(node, "overview"))["queue_totals"]:
@@ -71,11 +73,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--queues", type=int, default=100_000)
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--named", default="0", help="http.metrics_objects")
     args = parser.parse_args()
     node = Gomsgd(str(Path("gomsgd").resolve()))
     try:
         node.start()
-        fill(node, args.queues)
+        fill(node, args.queues, args.named)
         print(f"{'':48}{'ms':>8}{'cpu ms':>8}{'MB':>8}{'peak MiB':>10}")
         for path in PATHS:
             took, cpu, size = map(statistics.median, zip(*(measure(node, path) for _ in range(args.rounds))))

@@ -1,0 +1,137 @@
+# Alerts for GoMsg, scraped as the job gomsg. The last two need http.metrics_objects.
+groups:
+  - name: gomsg
+    rules:
+      - alert: GomsgDown
+        expr: up{job="gomsg"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          description: "Look at the service and its diagnostics, and at gomsgctl cluster nodes."
+      - alert: GomsgNotReady
+        expr: gomsg_up == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not begun to serve"
+          description: "/readyz says what the node waits for."
+      - alert: GomsgWithoutMajority
+        expr: gomsg_cluster_lease == 0 and gomsg_up == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not hear from a majority"
+          description: "Check the other nodes and the network between them."
+      - alert: GomsgPartitionsOffline
+        expr: max by (job) (gomsg_cluster_partitions_offline > 0 and gomsg_cluster_lease == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions without a leader: {{ $value }}"
+          description: "gomsgctl cluster health names them."
+      - alert: GomsgWritesRefused
+        expr: >-
+          max by (job) (gomsg_cluster_partitions_below_min_insync > 0
+          and gomsg_cluster_lease == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions with too few replicas for level quorum: {{ $value }}"
+          description: "Bring a node back; gomsgctl cluster health names the partitions."
+      - alert: GomsgReplicasOutOfSync
+        expr: gomsg_replicas_out_of_sync > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Followers of {{ $labels.instance }} are not in sync"
+          description: "gomsgctl cluster partitions shows which."
+      - alert: GomsgDamage
+        expr: gomsg_partitions_failed + gomsg_replicas_damaged + gomsg_logs_suspect > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data"
+          description: "gomsgctl doctor says what is damaged, and what to do."
+      - alert: GomsgQueuesFailed
+        expr: gomsg_queues_failed > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Queues of {{ $labels.instance }} do not work"
+          description: "gomsgctl queues shows their errors."
+      - alert: GomsgDiskFull
+        expr: rabbitmq_alarms_free_disk_space_watermark{job="gomsg"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full"
+          description: "Free space, shorten retention, or purge queues."
+      - alert: GomsgDiskFillsUp
+        expr: >-
+          predict_linear(gomsg_disk_free_bytes[1h], 4 * 3600)
+          < rabbitmq_disk_space_available_limit_bytes
+          and gomsg_uptime_seconds > 1200
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full in four hours"
+          description: "Free space, shorten retention, or purge queues."
+      - alert: GomsgMemoryShort
+        expr: rabbitmq_alarms_memory_used_watermark{job="gomsg"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes for lack of memory"
+          description: "Delete keys, set an eviction policy, or raise node.memory_limit."
+      - alert: GomsgFewDescriptors
+        expr: rabbitmq_process_open_fds{job="gomsg"} / rabbitmq_process_max_fds > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is running out of file descriptors"
+          description: "Raise LimitNOFILE, or look for clients that leak connections."
+      - alert: GomsgSlowDisk
+        expr: >-
+          avg_over_time(gomsg_log_sync_last_seconds[5m]) > 1
+          and rate(gomsg_log_sync_rounds_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} takes over a second to sync"
+          description: "Look at the device and at what else uses it."
+      - alert: GomsgCertificateExpires
+        expr: >-
+          min by (job, instance) (gomsg_tls_certificate_expiry_timestamp_seconds)
+          - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within two weeks"
+          description: "Replace it and send SIGHUP."
+      - alert: GomsgSurveyStuck
+        expr: gomsg_metrics_survey_age_seconds > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot count its keys and queues"
+          description: "Look at its disk, and at gomsgctl doctor."
+      - alert: GomsgQueueWithoutConsumer
+        expr: >-
+          rabbitmq_queue_messages_ready{job="gomsg", queue!=""} > 1000
+          and rabbitmq_queue_consumers == 0
+          and delta(rabbitmq_queue_messages_ready[15m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} grows and has no consumer"
+          description: "Start its consumers, or give it a limit."
+      - alert: GomsgConsumerLagGrows
+        expr: >-
+          kafka_consumergroup_lag_sum{job="gomsg"} > 10000
+          and deriv(kafka_consumergroup_lag_sum[15m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} falls behind in {{ $labels.topic }}"
+          description: "gomsgctl groups lag shows the partitions and their members."

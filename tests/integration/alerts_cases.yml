@@ -1,0 +1,299 @@
+# promtool test rules: each alert fires for the node a, and not for b, which comes close.
+rule_files:
+  - ../../conf/monitoring/alerts.yml
+tests:
+  - interval: 1m
+    input_series:
+      - series: up{job="gomsg", instance="a"}
+        values: 0x60
+      - series: up{job="gomsg", instance="b"}
+        values: 1x60
+    alert_rule_test:
+      - alertname: GomsgDown
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: critical}
+            exp_annotations:
+              summary: "a does not answer"
+              description: "Look at the service and its diagnostics, and at gomsgctl cluster nodes."
+  - interval: 1m
+    input_series:
+      - series: gomsg_up{job="gomsg", instance="a"}
+        values: 0x60
+      - series: gomsg_up{job="gomsg", instance="b"}
+        values: 0x5 1x55
+    alert_rule_test:
+      - alertname: GomsgNotReady
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a has not begun to serve"
+              description: "/readyz says what the node waits for."
+  - interval: 1m
+    input_series:
+      - series: gomsg_cluster_lease{job="gomsg", instance="a"}
+        values: 0x60
+      - series: gomsg_cluster_lease{job="gomsg", instance="b"}
+        values: 1x60
+      - series: gomsg_up{job="gomsg", instance="a"}
+        values: 1x60
+      - series: gomsg_up{job="gomsg", instance="b"}
+        values: 1x60
+    alert_rule_test:
+      - alertname: GomsgWithoutMajority
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: critical}
+            exp_annotations:
+              summary: "a does not hear from a majority"
+              description: "Check the other nodes and the network between them."
+  - interval: 1m
+    input_series:
+      - series: gomsg_cluster_partitions_offline{job="gomsg", instance="a"}
+        values: 2x60
+      - series: gomsg_cluster_partitions_offline{job="gomsg", instance="b"}
+        values: 8x60
+      - series: gomsg_cluster_lease{job="gomsg", instance="a"}
+        values: 1x60
+      - series: gomsg_cluster_lease{job="gomsg", instance="b"}
+        values: 0x60
+    alert_rule_test:
+      - alertname: GomsgPartitionsOffline
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, severity: critical}
+            exp_annotations:
+              summary: "Partitions without a leader: 2"
+              description: "gomsgctl cluster health names them."
+  - interval: 1m
+    input_series:
+      - series: gomsg_cluster_partitions_below_min_insync{job="gomsg", instance="a"}
+        values: 3x60
+      - series: gomsg_cluster_partitions_below_min_insync{job="gomsg", instance="b"}
+        values: 8x60
+      - series: gomsg_cluster_lease{job="gomsg", instance="a"}
+        values: 1x60
+      - series: gomsg_cluster_lease{job="gomsg", instance="b"}
+        values: 0x60
+    alert_rule_test:
+      - alertname: GomsgWritesRefused
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, severity: critical}
+            exp_annotations:
+              summary: "Partitions with too few replicas for level quorum: 3"
+              description: "Bring a node back; gomsgctl cluster health names the partitions."
+  - interval: 1m
+    input_series:
+      - series: gomsg_replicas_out_of_sync{job="gomsg", instance="a"}
+        values: 1x60
+      - series: gomsg_replicas_out_of_sync{job="gomsg", instance="b"}
+        values: 0x55 1x5
+    alert_rule_test:
+      - alertname: GomsgReplicasOutOfSync
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "Followers of a are not in sync"
+              description: "gomsgctl cluster partitions shows which."
+  - interval: 1m
+    input_series:
+      - series: gomsg_partitions_failed{job="gomsg", instance="a"}
+        values: 0x60
+      - series: gomsg_partitions_failed{job="gomsg", instance="b"}
+        values: 0x60
+      - series: gomsg_replicas_damaged{job="gomsg", instance="a"}
+        values: 0x60
+      - series: gomsg_replicas_damaged{job="gomsg", instance="b"}
+        values: 0x60
+      - series: gomsg_logs_suspect{job="gomsg", instance="a"}
+        values: 1x60
+      - series: gomsg_logs_suspect{job="gomsg", instance="b"}
+        values: 0x60
+    alert_rule_test:
+      - alertname: GomsgDamage
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: critical}
+            exp_annotations:
+              summary: "a has damaged data"
+              description: "gomsgctl doctor says what is damaged, and what to do."
+  - interval: 1m
+    input_series:
+      - series: gomsg_queues_failed{job="gomsg", instance="a"}
+        values: 1x60
+      - series: gomsg_queues_failed{job="gomsg", instance="b"}
+        values: 0x60
+    alert_rule_test:
+      - alertname: GomsgQueuesFailed
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: critical}
+            exp_annotations:
+              summary: "Queues of a do not work"
+              description: "gomsgctl queues shows their errors."
+  - interval: 1m
+    input_series:
+      - series: rabbitmq_alarms_free_disk_space_watermark{job="gomsg", instance="a"}
+        values: 1x60
+      - series: rabbitmq_alarms_free_disk_space_watermark{job="gomsg", instance="b"}
+        values: 0x60
+    alert_rule_test:
+      - alertname: GomsgDiskFull
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: critical}
+            exp_annotations:
+              summary: "The disk of a is full"
+              description: "Free space, shorten retention, or purge queues."
+  - interval: 1m
+    input_series:
+      - series: gomsg_disk_free_bytes{job="gomsg", instance="a"}
+        values: 3000-10x60
+      - series: gomsg_disk_free_bytes{job="gomsg", instance="b"}
+        values: 3000-1x60
+      - series: rabbitmq_disk_space_available_limit_bytes{job="gomsg", instance="a"}
+        values: 500x60
+      - series: rabbitmq_disk_space_available_limit_bytes{job="gomsg", instance="b"}
+        values: 500x60
+      - series: gomsg_uptime_seconds{job="gomsg", instance="a"}
+        values: 0+60x60
+      - series: gomsg_uptime_seconds{job="gomsg", instance="b"}
+        values: 0+60x60
+    alert_rule_test:
+      - alertname: GomsgDiskFillsUp
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "The disk of a will be full in four hours"
+              description: "Free space, shorten retention, or purge queues."
+  - interval: 1m
+    input_series:
+      - series: rabbitmq_alarms_memory_used_watermark{job="gomsg", instance="a"}
+        values: 1x60
+      - series: rabbitmq_alarms_memory_used_watermark{job="gomsg", instance="b"}
+        values: 0x60
+    alert_rule_test:
+      - alertname: GomsgMemoryShort
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: critical}
+            exp_annotations:
+              summary: "a refuses writes for lack of memory"
+              description: "Delete keys, set an eviction policy, or raise node.memory_limit."
+  - interval: 1m
+    input_series:
+      - series: rabbitmq_process_open_fds{job="gomsg", instance="a"}
+        values: 950x60
+      - series: rabbitmq_process_open_fds{job="gomsg", instance="b"}
+        values: 800x60
+      - series: rabbitmq_process_max_fds{job="gomsg", instance="a"}
+        values: 1000x60
+      - series: rabbitmq_process_max_fds{job="gomsg", instance="b"}
+        values: 1000x60
+    alert_rule_test:
+      - alertname: GomsgFewDescriptors
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a is running out of file descriptors"
+              description: "Raise LimitNOFILE, or look for clients that leak connections."
+  - interval: 1m
+    input_series:
+      - series: gomsg_log_sync_last_seconds{job="gomsg", instance="a"}
+        values: 2x60
+      - series: gomsg_log_sync_last_seconds{job="gomsg", instance="b"}
+        values: 2x60
+      - series: gomsg_log_sync_rounds_total{job="gomsg", instance="a"}
+        values: 0+9x60
+      - series: gomsg_log_sync_rounds_total{job="gomsg", instance="b"}
+        values: 7x60
+    alert_rule_test:
+      - alertname: GomsgSlowDisk
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "The disk of a takes over a second to sync"
+              description: "Look at the device and at what else uses it."
+  - interval: 1m
+    input_series:
+      - series: gomsg_tls_certificate_expiry_timestamp_seconds{job="gomsg", instance="a"}
+        values: 600000x60
+      - series: gomsg_tls_certificate_expiry_timestamp_seconds{job="gomsg", instance="b"}
+        values: 9000000x60
+    alert_rule_test:
+      - alertname: GomsgCertificateExpires
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "A certificate of a expires within two weeks"
+              description: "Replace it and send SIGHUP."
+  - interval: 1m
+    input_series:
+      - series: gomsg_metrics_survey_age_seconds{job="gomsg", instance="a"}
+        values: 0+60x60
+      - series: gomsg_metrics_survey_age_seconds{job="gomsg", instance="b"}
+        values: 0.1x60
+    alert_rule_test:
+      - alertname: GomsgSurveyStuck
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a cannot count its keys and queues"
+              description: "Look at its disk, and at gomsgctl doctor."
+  - interval: 1m
+    input_series:
+      - series: rabbitmq_queue_messages_ready{job="gomsg", instance="a", queue="jobs"}
+        values: 2000+9x60
+      - series: rabbitmq_queue_messages_ready{job="gomsg", instance="b", queue="jobs"}
+        values: 2000+9x60
+      - series: rabbitmq_queue_consumers{job="gomsg", instance="a", queue="jobs"}
+        values: 0x60
+      - series: rabbitmq_queue_consumers{job="gomsg", instance="b", queue="jobs"}
+        values: 1x60
+    alert_rule_test:
+      - alertname: GomsgQueueWithoutConsumer
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, queue: jobs, severity: warning}
+            exp_annotations:
+              summary: "Queue jobs grows and has no consumer"
+              description: "Start its consumers, or give it a limit."
+  - interval: 1m
+    input_series:
+      - series: kafka_consumergroup_lag_sum{job="gomsg", instance="a", consumergroup="billing", topic="orders"}
+        values: 20000+99x60
+      - series: kafka_consumergroup_lag_sum{job="gomsg", instance="b", consumergroup="billing", topic="orders"}
+        values: 90000-99x60
+    alert_rule_test:
+      - alertname: GomsgConsumerLagGrows
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, consumergroup: billing, topic: orders, severity: warning}
+            exp_annotations:
+              summary: "Group billing falls behind in orders"
+              description: "gomsgctl groups lag shows the partitions and their members."
