@@ -122,6 +122,8 @@ http:
   listen: ["127.0.0.1:15672"]
   # Address told to others; empty: the listener's. In a cluster
   advertise: ''
+  # /metrics names so many queues, topic partitions, consumer groups and offsets of theirs, of each at most; 0: none. Reloadable
+  metrics_objects: 0
   # Address of the same over TLS, such as :15671
   tls_listen: []
 

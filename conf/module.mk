@@ -1,5 +1,7 @@
 # The sample configuration: every option with its default (tests/unit/config holds it against options.def).
 dist_doc_DATA = %D%/gomsg.yaml
+monitoringdir = $(docdir)/monitoring
+dist_monitoring_DATA = %D%/monitoring/alerts.yml %D%/monitoring/dashboard.json %D%/monitoring/prometheus.yml
 bashcompletiondir = $(datadir)/bash-completion/completions
 dist_bashcompletion_DATA = %D%/completion/gomsgctl
 # The systemd unit, with this installation's paths.

@@ -32,6 +32,8 @@
 enum { CONNECTIONS_MAX = 64, CONNECTION_MEMORY = 16384, IDLE_SECONDS = 10, EMFILE_PAUSE_MS = 100 };
 /* So many are accepted before the others are looked at again: each of them may have brought its request. */
 enum { ACCEPT_MAX = 16 };
+/* /metrics is long when it names objects: slow readers must not keep 64 copies of it. */
+enum { UNREAD_MAX = 64 << 20 };
 
 #define HTTP_MAGIC 0x68747470u
 
@@ -60,16 +62,32 @@ static const char text_html[] = "text/html; charset=utf-8";
 static const char application_json[] = "application/json";
 static const char prometheus[] = "text/plain; version=0.0.4; charset=utf-8";
 
+/* Bytes of bodies that their clients have not read yet; atomic. */
+static size_t unread;
+
+static void body_free(void *arg)
+{
+    struct buf *body = arg;
+
+    __atomic_fetch_sub(&unread, body->len, __ATOMIC_RELAXED);
+    buf_fini(body);
+    mem_free(body);
+}
+
 static enum MHD_Result answer(struct MHD_Connection *c, unsigned status, const char *type, struct buf *body)
 {
+    struct buf *kept = mem_alloc(sizeof(*kept));
     struct MHD_Response *r;
     enum MHD_Result result;
 
     buf_reserve(body, 1); /* never NULL */
-    r = MHD_create_response_from_buffer(body->len, body->data, MHD_RESPMEM_MUST_COPY);
-    buf_fini(body);
-    if (r == NULL)
+    *kept = *body;
+    __atomic_fetch_add(&unread, kept->len, __ATOMIC_RELAXED);
+    r = MHD_create_response_from_buffer_with_free_callback_cls(kept->len, kept->data, body_free, kept);
+    if (r == NULL) {
+        body_free(kept);
         return MHD_NO;
+    }
     MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, type);
     MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
     if (status == MHD_HTTP_METHOD_NOT_ALLOWED)
@@ -156,6 +174,8 @@ static enum MHD_Result answer_metrics(struct http *h, struct MHD_Connection *c)
 
     if (access != HTTP_ALLOWED)
         return answer_text(c, refusals[access].status, refusals[access].text);
+    if (__atomic_load_n(&unread, __ATOMIC_RELAXED) > UNREAD_MAX)
+        return answer_text(c, MHD_HTTP_SERVICE_UNAVAILABLE, "other clients have not read their pages yet\n");
     h->options.metrics(h->options.arg, &body);
     return answer(c, MHD_HTTP_OK, prometheus, &body);
 }

@@ -86,6 +86,8 @@ libresp_a_SOURCES = \
 	%D%/feed.c \
 	%D%/feed.h \
 	%D%/expiry.h \
+	%D%/figures.c \
+	%D%/figures.h \
 	%D%/front.c \
 	%D%/functions.c \
 	%D%/functions.h \

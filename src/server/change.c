@@ -7,10 +7,12 @@
 #include "base/mem.h"
 #include "cluster/member/member.h"
 #include "cluster/topology/commands.h"
+#include "metrics/metrics.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/resp/resp.h"
 #include "queue/letters.h"
 #include "server/internal.h"
+#include "server/monitor/monitor.h"
 
 #define LETTERS_WAIT_US 1000000
 
@@ -42,6 +44,8 @@ void server_topology_changed(void *arg, const struct topology_change *c)
         partition_enter_background(partitions_get(s->partitions, c->partition), 0, &g);
         let_letters_leave(&g, c->id, c->queue);
         queue_delete(partition_queues(g.p), c->id);
+        if (monitor_is_serving(s) && monitor_leads(s, c->partition) && !topo_queue_is_hidden(c->queue))
+            metrics_add(METRIC_QUEUES_DELETED, 1);
         partition_leave(&g);
         break;
     case TOPO_TOPIC_DELETED:

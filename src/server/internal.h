@@ -43,6 +43,7 @@ struct server {
     struct http *http;
     uint16_t http_ports[2]; /* plain and with TLS, 0: none; they outlive `http` */
     struct api *api;        /* the management API's part in the cluster */
+    struct monitor *monitor; /* what /metrics has to wait for */
     struct tls *tls; /* NULL: the node has no certificate */
     struct kv_forms forms; /* CONFIG SET changes them */
     uint32_t heeded;       /* atomic: RESP connections that are told of changes */

@@ -35,6 +35,7 @@
 #include "server/api/api.h"
 #include "server/internal.h"
 #include "server/limits.h"
+#include "server/monitor/monitor.h"
 #include "server/notify.h"
 
 static const char *state_name(enum server_state state)
@@ -366,12 +367,6 @@ static int open_workers(struct server *s)
     return err;
 }
 
-static void render_metrics(void *arg, struct buf *out)
-{
-    (void)arg;
-    metrics_render(out);
-}
-
 const char *server_state_text(const struct server *s)
 {
     enum server_state state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
@@ -410,7 +405,7 @@ static void say_http(const char *protocol, const char *address, uint16_t port)
 
 static int open_http(struct server *s)
 {
-    struct http_options o = {.metrics = render_metrics, .may_monitor = server_may_monitor, .ready = render_ready, .arg = s};
+    struct http_options o = {.metrics = monitor_render, .may_monitor = server_may_monitor, .ready = render_ready, .arg = s};
     bool tls_failed = false;
     int err;
 
@@ -873,6 +868,7 @@ static void stop(struct server *s)
     kafka_front_stop(s->kafka);
     /* What looks at listeners and partitions from other threads goes first. */
     http_stop(s->http);
+    monitor_stop(s);
     metrics_gauges_clear();
     admin_stop(s->admin);
     api_stop(s->api);

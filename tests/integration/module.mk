@@ -41,6 +41,7 @@ integration_tests = \
 	%D%/stream_queue_test.py \
 	%D%/audit_test.py \
 	%D%/management_test.py \
+	%D%/metrics_test.py \
 	%D%/policy_test.py \
 	%D%/kafka_admin_test.py \
 	%D%/kafka_group_test.py \
@@ -58,5 +59,6 @@ integration_tests = \
 	%D%/resp_test.py
 TESTS += $(integration_tests)
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
+EXTRA_DIST += %D%/alerts_cases.yml %D%/metrics_traffic.py
 EXTRA_DIST += %D%/access_wire.py %D%/kafka_flexible.py
 EXTRA_DIST += %D%/share_wire.py %D%/txn_wire.py %D%/txn_lists.py

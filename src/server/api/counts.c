@@ -256,11 +256,22 @@ static void take_report(struct api_counts *c, struct slice bytes)
     }
 }
 
+static void take_reports(struct api_counts *c)
+{
+    const struct api_reports *reports = &c->reports;
+    size_t records = 0;
+
+    for (unsigned i = 0; i < reports->count; i++)
+        for (struct reader r = reader_of(buf_slice(&reports->of[i].bytes)); reader_left(&r) > 0; records++)
+            (void)reader_lslice(&r);
+    api_by_id_init(&c->records, records);
+    for (unsigned i = 0; i < reports->count; i++)
+        take_report(c, buf_slice(&reports->of[i].bytes));
+}
+
 void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct api_counts *ret)
 {
     struct buf question = {0};
-    struct api_reports *reports = &ret->reports;
-    size_t records = 0;
 
     *ret = (struct api_counts){0};
     if (ids != NULL && count == 0)
@@ -270,13 +281,21 @@ void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct 
     buf_put_u8(&question, API_ASK_COUNTS);
     for (size_t i = 0; ids != NULL && i < count; i++)
         buf_put_uvarint(&question, ids[i]);
-    api_ask_nodes(s, &question, reports);
-    for (unsigned i = 0; i < reports->count; i++)
-        for (struct reader r = reader_of(buf_slice(&reports->of[i].bytes)); reader_left(&r) > 0; records++)
-            (void)reader_lslice(&r);
-    api_by_id_init(&ret->records, records);
-    for (unsigned i = 0; i < reports->count; i++)
-        take_report(ret, buf_slice(&reports->of[i].bytes));
+    api_ask_nodes(s, &question, &ret->reports);
+    take_reports(ret);
+}
+
+bool api_counts_here(struct server *s, struct api_counts *ret)
+{
+    struct reader all = reader_of(SLICE_LIT(""));
+    bool out_of_time;
+
+    *ret = (struct api_counts){.reports = {.of = mem_zalloc(sizeof(*ret->reports.of)), .count = 1}};
+    ret->next_id = topology_pin(s->topology)->next_id;
+    topology_unpin(s->topology);
+    out_of_time = api_counts_report(s, &all, &ret->reports.of->bytes);
+    take_reports(ret);
+    return out_of_time;
 }
 
 bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret)

@@ -6,7 +6,8 @@
  *   API_ASK_CENSUS   depth u8, name, user (lslices)  protocols/amqp/census.h
  *   API_ASK_CLOSE    name, user, reason (lslices)    how many (uvarint)
  *   API_ASK_NODE                                     JSON: node.c
- *   API_ASK_FLOWS                                    flows.c */
+ *   API_ASK_FLOWS                                    flows.c
+ *   API_ASK_GROUPS   server/groups.c                 protocols/kafka/group_census.h */
 #ifndef GM_SERVER_API_REPORTS_H
 #define GM_SERVER_API_REPORTS_H
 
@@ -14,7 +15,7 @@
 #include "server/api/listing.h"
 #include "server/api/rates.h"
 
-enum api_question { API_ASK_COUNTS = 1, API_ASK_CENSUS, API_ASK_CLOSE, API_ASK_NODE, API_ASK_FLOWS };
+enum api_question { API_ASK_COUNTS = 1, API_ASK_CENSUS, API_ASK_CLOSE, API_ASK_NODE, API_ASK_FLOWS, API_ASK_GROUPS };
 
 struct api_reports {
     struct api_report {
@@ -48,6 +49,7 @@ struct api_counts {
 };
 /* `ids` NULL: of all queues. */
 void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct api_counts *ret);
+bool api_counts_here(struct server *s, struct api_counts *ret); /* of this node; as api_counts_report */
 bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret); /* false: zeros */
 void api_counts_fini(struct api_counts *c);
 
