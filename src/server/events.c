@@ -16,7 +16,7 @@
 enum {
     BATCH_EVENTS = 512,
     AGAIN_MS = 20,     /* for what could not be done yet */
-    REST_US = 2000,    /* between turns: a storm of declarations does not wake the thread for each */
+    REST_US = 5000,    /* between turns: a storm of declarations does not wake the thread for each */
     REPEAT_MS = 10000, /* of the former controller's events, so many are published again */
 };
 

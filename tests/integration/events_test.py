@@ -316,7 +316,8 @@ def failovers_leave_no_gap():
 def the_manual_has_every_type():
     types = re.findall(r'^X\(\w+, "([^"]+)"', (TOP / "cluster/topology/events.def").read_text(), re.MULTILINE)
     page = (TOP / "man/gomsg-events.7").read_text()
-    assert types and [t for t in types if not re.search(rf"^\.It Cm (.* , )?{re.escape(t)}\b", page, re.MULTILINE)] == []
+    listed = " , ".join(re.findall(r"^\.It Cm (.*)", page, re.MULTILINE)).split(" , ")
+    assert types and sorted(types) == sorted(listed)
 
 
 if __name__ == "__main__":
