@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
+#include "cluster/topology/events.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/stream_queue.h"
 
@@ -390,11 +391,33 @@ static bool stream_queue_allows(const struct access_rights *r, const struct topo
             queue_allows(r, queue, MAY_CONFIGURE, q->host));
 }
 
+bool access_allows_events(const struct access_rights *r, const uint8_t *host, bool local)
+{
+    struct access_question q = {
+        .kind = RULE_VERB, .operations = MAY_RUN, .name = ACCESS_EVENTS_VERB, .host = host, .local = local};
+
+    return decide(r, NULL, &q).allowed;
+}
+
+/* NULL, or why not. */
+static const char *events_topic_refusal(const struct access_rights *r, const struct access_question *q)
+{
+    if (q->operations & (MAY_WRITE | MAY_CREATE))
+        return "only the server writes the topic of events";
+    if ((q->operations & ~(MAY_READ | MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS)) && r->tagged != TOPO_ADMINISTERS)
+        return "only administrators change the topic of events";
+    return access_allows_events(r, q->host, q->local) ? NULL : "events need the right to the verb cluster.events";
+}
+
 struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
                                     const struct access_question *q)
 {
     struct access_verdict d = decide(r, v, q);
+    const char *why;
 
+    if (q->kind == RULE_TOPIC && d.allowed && slice_eq(q->name, EVENTS_TOPIC) &&
+        (why = events_topic_refusal(r, q)) != NULL)
+        return because(false, why);
     if (q->kind == RULE_TOPIC && d.allowed && !q->by_queue && !stream_queue_allows(r, v, q))
         return because(false, "the topic is a stream queue's, whose rules do not allow this");
     return d;

@@ -50,6 +50,9 @@ struct access_verdict access_decide(const struct access_rights *r, const struct 
 /* The same for some resource of the kind, whatever its name. */
 bool access_allows_some(const struct access_rights *r, const struct topology *v,
                         const struct access_question *q);
+/* Topology events are for those who may run this verb, in every protocol. */
+#define ACCESS_EVENTS_VERB SLICE_LIT("cluster.events")
+bool access_allows_events(const struct access_rights *r, const uint8_t *host, bool local);
 /* Whether the operation was given to the user, rather than being open to all. */
 bool access_is_granted(const struct access_rights *r, const struct topology *v,
                        const struct access_question *q);

@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "cluster/topology/events.h"
 #include "cluster/topology/private.h"
 #include "cluster/topology/state_private.h"
 
@@ -166,6 +167,8 @@ void host_set_targets(struct topology_store *t)
 
 static void apply_command(struct topology_store *t, uint64_t index, struct slice data)
 {
+    const struct topology before = t->state.v; /* what it reaches is freed only after the next publishing */
+    size_t changes = t->state.change_count;
     struct topo_result result = {0};
     uint64_t process = 0, seq = 0;
     int err;
@@ -186,6 +189,7 @@ static void apply_command(struct topology_store *t, uint64_t index, struct slice
         host_fail(t, err, "an entry of the topology's log cannot be applied; is this build older than the cluster's?");
         return;
     }
+    topo_events_note(&(struct topo_entry){&before, &t->state.v, t->state.changes, changes, t->state.change_count, (int64_t)(seq >> SEQ_TIME_SHIFT)});
     if (t->o.applied != NULL)
         t->o.applied(t->o.arg, &t->state.v, (int64_t)(seq >> SEQ_TIME_SHIFT));
     outcomes_note(t, process, seq, &result);
@@ -233,6 +237,7 @@ static void apply_committed(struct topology_store *t, uint64_t commit)
     if (t->applied == before || t->failed < 0)
         return;
     store_publish(t);
+    topo_events_publish();
     changes_tell(t);
     if (t->o.published != NULL)
         t->o.published(t->o.arg);
@@ -309,6 +314,7 @@ static int load_snapshot(struct topology_store *t, uint64_t index, uint64_t term
     proposals_skipped(t, whole);
     note_level(t);
     store_retire_state(t, &old);
+    topo_events_skip(index);
     changes_tell(t);
     if (t->o.published != NULL)
         t->o.published(t->o.arg);
@@ -542,6 +548,8 @@ void host_begin(struct topology_store *t)
     t->raft = raft_new(&o, &t->recovered);
     t->applied = t->snapshot_index = t->recovered.snapshot.index;
     t->applied_term = t->recovered.snapshot.term;
+    if (t->applied != 0)
+        topo_events_skip(t->applied);
     t->config_index = UINT64_MAX;
     raft_store_loaded(t->disk);
     t->recovered = (struct raft_recovered){0};

@@ -2,6 +2,7 @@
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/commands.h"
+#include "protocols/amqp/event_exchange.h"
 #include "protocols/amqp/history.h"
 #include "protocols/amqp/plugins.h"
 #include "protocols/amqp/queues.h"
@@ -120,6 +121,8 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     *ret_done = false;
     destination = amqp_clean_name(s, kind, destination, clean[0]);
     source = amqp_clean_name(s, AMQP_EXCHANGE, source, clean[1]);
+    if (w != NULL && w->answered && w->proposal.err == 0 && w->proposal.command.data[0] == TOPO_CMD_EXCHANGE_DECLARE)
+        w->answered = w->proposed = false; /* the exchange of events was made; now for the binding */
     if (w != NULL && w->answered) {
         int err = w->proposal.err;
 
@@ -144,6 +147,13 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     if (!amqp_permitted(ch, AMQP_READ, AMQP_EXCHANGE, source) ||
         !amqp_topic_permitted(ch, AMQP_READ, source, routing_key, SLICE_NONE))
         return 0;
+    if (add && amqp_is_event_exchange(s->vhost, source)) {
+        bool ready;
+        int next = amqp_events_prepare_binding(ch, &ready);
+
+        if (!ready)
+            return next;
+    }
     x = topo_exchange_find(v, s->vhost, source);
     if (kind == AMQP_QUEUE) {
         q = topo_queue_find(v, s->vhost, destination);

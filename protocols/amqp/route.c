@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "cluster/topology/policy.h"
 #include "protocols/amqp/death.h"
+#include "protocols/amqp/event_exchange.h"
 #include "protocols/amqp/plugins.h"
 
 #define VISITS_ON_STACK 8
@@ -287,7 +288,7 @@ static void walk_from(struct routing *r, const struct topo_exchange *x)
         const struct topo_exchange *at = i == 0 ? x : topo_exchange_by_id(r->view, r->seen.all[i].id);
 
         r->filter = r->seen.all[i].filter;
-        if (at != NULL)
+        if (at != NULL && (!at->internal || r->message->is_event || !amqp_is_event_exchange(at->vhost, at->name)))
             walk(r, at);
     }
     visits_clear(&r->seen);

@@ -43,6 +43,7 @@ struct amqp_routed {
     const struct amqp_properties *properties;
     uint32_t node; /* where it is published */
     bool inside;   /* the server's own: it may enter an internal exchange */
+    bool is_event; /* a topology event: nothing else enters the exchange of those */
 };
 
 /* 0; ERR_NOT_FOUND: no such exchange; ERR_ACCESS: the exchange is internal. CC and BCC in the headers count.

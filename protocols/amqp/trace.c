@@ -147,45 +147,52 @@ static bool keeps_a_target(struct amqp_session *s, struct amqp_route *r)
     return kept != 0;
 }
 
+void amqp_trace_take(struct amqp_worker *aw, struct amqp_route *route, struct slice routing_key,
+                     const struct amqp_properties *properties, struct slice body)
+{
+    struct amqp_tracer *tracer = tracer_of(aw);
+    struct amqp_trace *t;
+
+    if (tracer->bytes > WAITING_MAX)
+        DIAG_EVERY(DIAG_WARN, "amqp: the firehose drops messages: its queues are too slow", "exchange=%.*s",
+                   SLICE_FMT(route->exchange));
+    if (tracer->bytes > WAITING_MAX || !keeps_a_target(&tracer->session, route)) {
+        amqp_route_free(route);
+        return;
+    }
+    t = mem_zalloc(sizeof(*t));
+    t->route = route;
+    t->persistent = properties->delivery_mode == 2;
+    buf_put_slice(&t->bytes, routing_key);
+    t->key_len = t->bytes.len;
+    amqp_properties_write(properties, &t->bytes);
+    t->properties_len = t->bytes.len - t->key_len;
+    buf_put_slice(&t->bytes, body);
+    tracer->bytes += t->bytes.len;
+    list_push_back(&tracer->waiting, &t->node);
+    worker_hook_once(aw->worker, &aw->hook);
+}
+
 static void trace(struct amqp_channel *ch, const char *verb, struct slice name, const struct traced *m)
 {
     struct amqp_session *s = ch->session;
-    struct amqp_tracer *tracer = tracer_of(s->aw);
     struct amqp_properties p = {.flags = AMQP_HAS_headers};
-    struct buf bytes = {0}, headers = {0};
+    struct buf key = {0}, headers = {0};
     struct amqp_routed to = {.vhost = s->vhost,
                              .exchange = SLICE_LIT(AMQP_TRACE_EXCHANGE),
                              .properties = &p,
                              .node = topology_node_id(s->front->o.topology),
                              .inside = true};
-    struct amqp_route *route = NULL;
+    struct amqp_route *route;
 
-    if (tracer->bytes > WAITING_MAX) {
-        DIAG_EVERY(DIAG_WARN, "amqp: the firehose drops messages: its queues are too slow", "conn=%llu",
-                   (unsigned long long)s->conn_id);
-        return;
-    }
-    buf_printf(&bytes, "%s.", verb);
-    buf_put(&bytes, name.data, MIN_OF(name.len, 255 - bytes.len));
+    buf_printf(&key, "%s.", verb);
+    buf_put(&key, name.data, MIN_OF(name.len, 255 - key.len));
     put_headers(&headers, ch, m);
-    to.routing_key = buf_slice(&bytes);
+    to.routing_key = buf_slice(&key);
     p.headers = buf_slice(&headers);
-    if (amqp_route_message(amqp_session_view(s), &to, &route) == 0 && keeps_a_target(s, route)) {
-        struct amqp_trace *t = mem_zalloc(sizeof(*t));
-
-        t->route = route;
-        t->key_len = bytes.len;
-        amqp_properties_write(&p, &bytes);
-        t->properties_len = bytes.len - t->key_len;
-        buf_put_slice(&bytes, m->body);
-        t->bytes = bytes;
-        tracer->bytes += bytes.len;
-        list_push_back(&tracer->waiting, &t->node);
-        worker_hook_once(s->aw->worker, &s->aw->hook);
-    } else {
-        amqp_route_free(route);
-        buf_fini(&bytes);
-    }
+    if (amqp_route_message(amqp_session_view(s), &to, &route) == 0)
+        amqp_trace_take(s->aw, route, to.routing_key, &p, m->body);
+    buf_fini(&key);
     buf_fini(&headers);
 }
 

@@ -17,6 +17,7 @@ struct amqp_trace {
     struct amqp_route *route; /* owned */
     struct buf bytes;         /* routing key, properties, body */
     size_t key_len, properties_len;
+    bool persistent;
 };
 
 /* A worker's; made with its first copy. */
@@ -37,6 +38,10 @@ static inline bool amqp_may_trace(const struct amqp_session *s)
 void amqp_trace_publish(struct amqp_channel *ch, const struct amqp_route *route, struct slice headers,
                         struct slice properties, struct slice body);
 void amqp_trace_delivery(struct amqp_channel *ch, uint64_t queue_id, const struct queue_delivery *d);
+
+/* Has any message of the server's own published that way, on this worker. Takes the route. */
+void amqp_trace_take(struct amqp_worker *aw, struct amqp_route *route, struct slice routing_key,
+                     const struct amqp_properties *properties, struct slice body);
 
 /* Of a worker that has a tracer: publishes what waits, as far as partitions let it. */
 void amqp_trace_send(struct amqp_worker *aw);

@@ -14,10 +14,11 @@ static void gather(struct amqp_tracer *tracer, struct amqp_trace *t)
 {
     size_t body_at = t->key_len + t->properties_len;
     struct amqp_publish p = {.channel = &tracer->channel,
-                             .exchange = SLICE_LIT(AMQP_TRACE_EXCHANGE),
+                             .exchange = t->route->exchange,
                              .routing_key = slice_of(t->bytes.data, t->key_len),
                              .properties = slice_of(t->bytes.data + t->key_len, t->properties_len),
                              .body = slice_of(t->bytes.data + body_at, t->bytes.len - body_at),
+                             .persistent = t->persistent,
                              .expiration_ms = -1};
 
     amqp_batch_publish(&tracer->session, &p, t->route, &t->bytes);

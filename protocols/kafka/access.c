@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "cluster/topology/events.h"
 
 enum { CACHED_TOPICS = 256, SAME_REFUSAL_US = 1000000 };
 
@@ -40,12 +41,17 @@ static const struct access_rights *rights_of(struct kafka_session *s)
                             user.len == 0 ? ACCESS_NOBODY_OF_KAFKA : user);
 }
 
-/* Without rules only the audit topic, those of stream queues and changes of the cluster are not open to all;
+static bool is_servers_own(struct slice topic)
+{
+    return slice_eq(topic, AUDIT_TOPIC) || slice_eq(topic, EVENTS_TOPIC);
+}
+
+/* Without rules only the server's topics, those of stream queues and changes of the cluster are not open to all;
  * but nothing is to a confined user. */
 static bool is_open(const struct topology *v, enum rule_kind kind, struct slice name)
 {
     return v->rules.count == 0 && !v->had_streams && !v->had_confined && kind != RULE_CLUSTER &&
-           !slice_eq(name, AUDIT_TOPIC);
+           !is_servers_own(name);
 }
 
 static struct access_question question(const struct kafka_session *s, uint8_t host[16], enum rule_kind kind,
@@ -171,7 +177,7 @@ struct stream *kafka_walked_stream(struct kafka_session *s, uint32_t operation, 
 
 int16_t kafka_creation_refusal(struct kafka_session *s, struct slice topic)
 {
-    if (!slice_eq(topic, AUDIT_TOPIC) && kafka_cluster_grants(s, MAY_CREATE))
+    if (!is_servers_own(topic) && kafka_cluster_grants(s, MAY_CREATE))
         return 0;
     return kafka_refusal(s, RULE_TOPIC, MAY_CREATE, topic);
 }

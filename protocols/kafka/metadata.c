@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/events.h"
 
 /* Topics made because somebody asked for them; the request runs again when all are there, or have failed. */
 struct auto_create {
@@ -51,13 +52,17 @@ static void create_topic(struct kafka_session *s, struct auto_create **all, stru
     t->all->open++;
     t->proposal.worker = s->conn->worker;
     t->proposal.done = topic_was_created;
-    topo_cmd_topic_create(&t->proposal.command, &topic);
+    if (slice_eq(name, EVENTS_TOPIC))
+        topo_events_topic_command(&t->proposal.command);
+    else
+        topo_cmd_topic_create(&t->proposal.command, &topic);
     audit_proposal(&t->proposal, kafka_view(s), s->conn, kafka_user(s));
     topology_propose(s->front->options.topology, &t->proposal);
 }
 
-/* KIP-4's auto-creation: when the client allows it and so do we. True: the request is run again. */
-static bool create_missing(struct kafka_session *s, const struct kafka_request *rq)
+/* KIP-4's auto-creation: when the client allows it and so do we (`any`). The topic of events is made for
+ * whoever may read it. True: the request is run again. */
+static bool create_missing(struct kafka_session *s, const struct kafka_request *rq, bool any)
 {
     const struct topology *v = kafka_view(s);
     struct auto_create *all = NULL;
@@ -68,7 +73,12 @@ static bool create_missing(struct kafka_session *s, const struct kafka_request *
     while (kin_item(&in)) {
         struct slice name = kin_string(&in, "Name");
 
-        if (name.data != NULL && kafka_topic_name_ok(name) && !kafka_topic_is_reserved(name) &&
+        if (slice_eq(name, EVENTS_TOPIC)) {
+            if (topo_topic_find(v, name) == NULL && kafka_allows(s, RULE_TOPIC, MAY_READ, name))
+                create_topic(s, &all, name);
+            continue;
+        }
+        if (any && name.data != NULL && kafka_topic_name_ok(name) && !kafka_topic_is_reserved(name) &&
             topo_topic_find(v, name) == NULL && kafka_topic_refusal(s, MAY_DESCRIBE, NULL, name) == 0 &&
             kafka_creation_refusal(s, name) == 0 && kafka_topic_collision(v, name) == NULL)
             create_topic(s, &all, name);
@@ -146,7 +156,7 @@ static void begin_topic(struct metadata *m, const struct topo_topic *t)
     kout_i16(o, "ErrorCode", 0);
     kout_string(o, "Name", t->name);
     kout_uuid(o, "TopicId", t->uuid);
-    kout_bool(o, "IsInternal", false);
+    kout_bool(o, "IsInternal", slice_eq(t->name, EVENTS_TOPIC));
     kout_array(o, "Partitions");
     buf_clear(&m->name);
     buf_put_slice(&m->name, t->name);
@@ -195,7 +205,7 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
     const struct topo_topic *t = kafka_topic_resolve(kafka_view(m->s), &ref);
     int16_t refusal = kafka_topic_refusal(m->s, MAY_DESCRIBE, t, by_id ? SLICE_NONE : name);
 
-    if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name))
+    if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name) && !slice_eq(name, EVENTS_TOPIC))
         refusal = kafka_creation_refusal(m->s, name);
     if (refusal == 0 && t == NULL && !by_id && m->creates &&
         kafka_topic_collision(kafka_view(m->s), name) != NULL)
@@ -320,7 +330,7 @@ int kafka_handle_metadata(struct kafka_session *s, struct kafka_request *rq)
         if (kafka_is_cut_off(s) && names_topics(rq))
             return ERR_CLOSED;
         if (kafka_wait_answers(s) != 0 ||
-            (!s->retried && wants_creation(s, rq) && kafka_has_room(s) && create_missing(s, rq)))
+            (!s->retried && kafka_has_room(s) && create_missing(s, rq, wants_creation(s, rq))))
             return KAFKA_RETRY;
         if (waits_for_election(s, rq))
             return kafka_wait_election(s);

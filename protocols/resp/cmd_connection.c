@@ -170,6 +170,7 @@ void cmd_reset(struct exec *x)
     s->db = database_of(s->w->front, 0);
     s->proto = 2;
     s->no_evict = s->no_touch = s->reply_off = s->reply_skip = s->readonly = false;
+    s->maintenance = s->relaxed = false;
     x->r.proto = 2;
     REPLY_LIT(&x->r, "+RESET\r\n");
 }

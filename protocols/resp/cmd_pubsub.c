@@ -4,7 +4,9 @@
  * shard channel belongs to a slot: who subscribes or publishes is sent to its leader; replicas serve
  * subscribers too. The number PUBLISH answers counts this node's subscribers, as Redis has it. */
 #include "base/err.h"
+#include "cluster/topology/events.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/events.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/pubsub.h"
 
@@ -57,6 +59,12 @@ static void unsubscribe_all(struct exec *x, enum pubsub_kind kind)
 
 void cmd_subscribe(struct exec *x)
 {
+    for (uint32_t i = 1; i < x->argc; i++) {
+        if (slice_eq(x->argv[i], SLICE_LIT(EVENTS_CHANNEL)) && !resp_events_permitted(x->s)) {
+            reply_error(&x->r, "NOPERM topology events need the right to the verb cluster.events");
+            return;
+        }
+    }
     subscribe_all(x, PUBSUB_CHANNEL);
 }
 
@@ -124,6 +132,10 @@ static void publish(struct exec *x, enum pubsub_kind kind)
     const struct resp_options *o = &x->w->front->o;
     int err;
 
+    if (slice_eq(x->argv[1], SLICE_LIT(EVENTS_CHANNEL))) {
+        reply_error(&x->r, "NOPERM only the server publishes topology events");
+        return;
+    }
     if (o->crowded != NULL && !x->in_exec && o->crowded(o->cast_arg) && cluster_retry_later(x))
         return;
     err = cast(x, kind);
@@ -141,7 +153,8 @@ int resp_front_receive(struct resp_front *f, struct slice message)
 
     if (r.bad || (kind != PUBSUB_CHANNEL && kind != PUBSUB_SHARD))
         return ERR_MALFORMED;
-    pubsub_publish(f, (enum pubsub_kind)kind, channel, reader_slice(&r, reader_left(&r)));
+    if (!slice_eq(channel, SLICE_LIT(EVENTS_CHANNEL))) /* a node of an older version lets clients publish there */
+        pubsub_publish(f, (enum pubsub_kind)kind, channel, reader_slice(&r, reader_left(&r)));
     return 0;
 }
 

@@ -81,6 +81,8 @@ libresp_a_SOURCES = \
 	%D%/dump_stream.c \
 	%D%/error.c \
 	%D%/errors.def \
+	%D%/events.c \
+	%D%/events.h \
 	%D%/exec.c \
 	%D%/exec.h \
 	%D%/feed.c \
@@ -108,6 +110,7 @@ libresp_a_SOURCES = \
 	%D%/lua_state.c \
 	%D%/lua_state.h \
 	%D%/lua_struct.c \
+	%D%/maintenance.c \
 	%D%/migrate.h \
 	%D%/monitor.c \
 	%D%/monitor.h \

@@ -454,6 +454,17 @@ void pubsub_each(struct resp_front *f, enum pubsub_kind kind, void (*fn)(struct 
     }
 }
 
+void pubsub_each_subscriber(struct resp_worker *w, struct slice channel, void (*fn)(struct session *s, void *arg),
+                            void *arg)
+{
+    struct strnode *n = strmap_find(&w->pubsub->topics[PUBSUB_CHANNEL], channel);
+
+    if (n == NULL)
+        return;
+    LIST_FOREACH (node, &CONTAINER_OF(n, struct topic, node)->sessions)
+        fn(LIST_ENTRY(node, struct subscription, peers)->s, arg);
+}
+
 uint64_t pubsub_subscribers(struct resp_front *f, enum pubsub_kind kind, struct slice name)
 {
     struct stripe *st = stripe_of(f->pubsub, name, kind);

@@ -33,6 +33,9 @@ bool pubsub_unsubscribe_any(struct session *s, enum pubsub_kind kind, struct buf
 void pubsub_confirm(struct session *s, const char *kind, struct slice name, uint32_t count);
 /* Whether fn is true for each subscription. */
 bool pubsub_all(struct session *s, bool (*fn)(enum pubsub_kind kind, struct slice name, void *arg), void *arg);
+/* Calls fn for each session of this worker that subscribes to the channel by its name. */
+void pubsub_each_subscriber(struct resp_worker *w, struct slice channel, void (*fn)(struct session *s, void *arg),
+                            void *arg);
 /* Ends all subscriptions of a session without a word. */
 void pubsub_drop(struct session *s);
 /* Ends the shard channels of this worker's sessions for which `gone` says so, telling them. */

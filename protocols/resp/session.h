@@ -106,6 +106,7 @@ struct session {
     bool kill_me;         /* CLIENT KILL named its own connection */
     bool full;            /* input paused until output drains */
     bool readonly;        /* READONLY: replicas may answer reads */
+    bool maintenance, relaxed; /* CLIENT MAINT_NOTIFICATIONS; it was told SMIGRATING, and no end yet */
     uint16_t listening_port; /* what a follower said by REPLCONF */
     uint8_t rdb;          /* RDB_…: what REPLCONF asked for, as a file from SYNC */
     uint8_t debug;        /* enum debug_mode: how its next EVAL runs (debugger.h) */

@@ -20,6 +20,7 @@
 #include "ctl/follow.h"
 #include "ctl/import.h"
 #include "ctl/line.h"
+#include "ctl/listen.h"
 #include "ctl/logdump.h"
 #include "ctl/render.h"
 #include "ctl/verbs.h"
@@ -277,6 +278,8 @@ static int run(const struct ctl_line *l)
         code = EXIT_USAGE;
     } else if (c.argc - words < c.verb->min || c.argc - words > c.verb->max) {
         code = help_usage(c.verb);
+    } else if (is(c.verb, "cluster events") && strcmp(c.argv[c.argc - 1], "--follow") == 0) {
+        code = listen_main(c.options);
     } else if (is(c.verb, "log dump")) {
         code = logdump_main(c.argc - 2, c.argv + 2, l->options.json);
     } else if (strncmp(c.verb->words, "tls ", 4) == 0) {

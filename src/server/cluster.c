@@ -28,6 +28,7 @@
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
+#include "server/events.h"
 #include "server/internal.h"
 #include "server/notify.h"
 
@@ -279,6 +280,8 @@ void server_cluster_leading(void *arg, bool leading, uint64_t term)
     struct server *s = arg;
 
     diag_info(leading ? "this node is the controller" : "this node is the controller no more", "term=%llu", (unsigned long long)term);
+    if (leading)
+        server_events_leading(s, term);
     member_leading(s->member, leading, term);
 }
 
@@ -336,6 +339,7 @@ static void hand_over(void *arg, uint32_t partition, uint32_t to)
 {
     struct server *s = arg;
 
+    server_events_handover(s, partition);
     if (__atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE))
         replication_hand_over(s->replication, partition, to);
 }
@@ -561,6 +565,7 @@ void server_leave_cluster(struct server *s)
     /* Clients are told where to go on by those who lead then, instead of by a failure. */
     if (s->replicating)
         replication_leave(s->replication, HAND_OVER_MS);
+    server_events_stop(s); /* its clients hear who leads now */
     if (s->topology != NULL)
         topology_give_up_leading(s->topology, GIVE_UP_MS);
     if (s->members_run)

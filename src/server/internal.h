@@ -52,6 +52,7 @@ struct server {
     struct admin *admin;
     struct server_policies *policies;
     struct server_audit *audit; /* NULL: off */
+    struct server_events *events; /* NULL until the node is ready */
     struct server_listener listeners[SERVER_LISTENERS_MAX];
     unsigned listener_count; /* atomic: grows while the node serves */
     enum server_state state; /* atomic */

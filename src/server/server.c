@@ -33,6 +33,7 @@
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
 #include "server/api/api.h"
+#include "server/events.h"
 #include "server/internal.h"
 #include "server/limits.h"
 #include "server/notify.h"
@@ -707,6 +708,7 @@ static int become_ready(struct server *s)
         err = on_first_worker(s, open_kafka_and_amqp);
     if (err < 0)
         return err;
+    server_events_start(s);
     if (server_is_clustered(s)) {
         resp_front_settings_changed(s->resp); /* what came in a snapshot, or before this node was in a cluster */
         server_cluster_ready(s);
@@ -820,6 +822,7 @@ static int start(struct server *s)
 {
     int err = lock_data_dir(s);
 
+    topo_events_open();
     if (err == 0)
         err = server_open_tls(s);
     if (err == 0)
@@ -890,6 +893,7 @@ static void stop(struct server *s)
     api_free(s->api);
     topology_close(s->topology);
     server_policies_free(s->policies);
+    server_events_free(s);
     server_audit_stop(s);
     replication_free(s->replication); /* what it proposed was answered, or never will be */
     member_free(s->member);

@@ -309,7 +309,7 @@ def manuals_hold_what_the_tables_hold():
 
 
 def manuals_are_clean():
-    for page in ("gomsgd.8", "gomsgctl.1", "gomsg.yaml.5"):
+    for page in ("gomsgd.8", "gomsgctl.1", "gomsg.yaml.5", "gomsg-events.7"):
         r = subprocess.run(["mandoc", "-T", "lint", os.path.join(TOP, "man", page)], capture_output=True, text=True)
         lines = [l for l in r.stdout.splitlines() + r.stderr.splitlines()
                  if "referenced manual not found" not in l and "outdated mandoc.db" not in l]

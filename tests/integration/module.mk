@@ -40,6 +40,7 @@ integration_tests = \
 	%D%/access_test.py \
 	%D%/stream_queue_test.py \
 	%D%/audit_test.py \
+	%D%/events_test.py \
 	%D%/management_test.py \
 	%D%/policy_test.py \
 	%D%/kafka_admin_test.py \
