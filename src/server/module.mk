@@ -3,6 +3,7 @@ libserver_a_SOURCES = \
 	%D%/admin.c %D%/admin_cluster.c %D%/admin_change.c %D%/admin_doctor.c %D%/admin_member.c %D%/admin_recover.c %D%/admin_show.c %D%/change.c %D%/cluster.c %D%/damage.c %D%/gauges.c %D%/internal.h %D%/limits.c %D%/limits.h %D%/notify.c %D%/notify.h %D%/shared.c \
 	%D%/admin_acl.c %D%/admin_policy.c %D%/audit.c \
 	%D%/admin_groups.c %D%/groups.c %D%/groups.h \
+	%D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c \
 	%D%/policies.c %D%/queues.c %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
 libserver_a_SOURCES += \
 	%D%/monitor/kafka.c %D%/monitor/lag.c %D%/monitor/monitor.h %D%/monitor/page.c \
