@@ -192,25 +192,31 @@ void api_check_certificates(struct api_request *r)
 
 /* ---- may this node be stopped? ---- */
 
-void api_check_quorum_critical(struct api_request *r)
+json_t *api_critical_partitions(struct server *s)
 {
-    uint32_t self = topology_node_id(r->server->topology);
-    const struct topology *v;
-    json_t *critical;
+    uint32_t self = topology_node_id(s->topology);
+    const struct topology *v = topology_pin(s->topology);
+    json_t *critical = json_array();
 
-    if (!server_is_clustered(r->server)) {
-        verdict(r, NULL, json_pack("{s:s}", "reason", "single node cluster"));
-        return;
-    }
-    critical = json_array();
-    v = api_pin(r);
     for (uint32_t i = 0; i < v->total_partitions; i++) {
         const struct topo_partition *p = topo_partition_at(v, i);
 
         if (p != NULL && topo_is_insync(p, self) && topo_insync(p).count <= topo_partition_min_insync(v, p))
             json_array_append_new(critical, json_integer(i));
     }
-    api_unpin(r);
+    topology_unpin(s->topology);
+    return critical;
+}
+
+void api_check_quorum_critical(struct api_request *r)
+{
+    json_t *critical;
+
+    if (!server_is_clustered(r->server)) {
+        verdict(r, NULL, json_pack("{s:s}", "reason", "single node cluster"));
+        return;
+    }
+    critical = api_critical_partitions(r->server);
     if (json_array_size(critical) == 0)
         verdict(r, NULL, NULL);
     else

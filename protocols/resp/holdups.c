@@ -1,0 +1,14 @@
+#include "protocols/resp/holdups.h"
+
+#include "base/clock.h"
+#include "protocols/resp/session.h"
+
+bool resp_is_out_of_memory(const struct resp_front *f)
+{
+    return __atomic_load_n(&f->over_memory, __ATOMIC_RELAXED);
+}
+
+bool resp_is_paused(const struct resp_front *f)
+{
+    return clock_mono_us() < __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED);
+}

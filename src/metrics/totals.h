@@ -1,0 +1,15 @@
+/* What a protocol has counted (struct metrics_protocol), summed over its commands. Any thread. */
+#ifndef GM_METRICS_TOTALS_H
+#define GM_METRICS_TOTALS_H
+
+#include "metrics/metrics.h"
+
+struct metrics_totals {
+    uint64_t bytes_in, bytes_out, errors;
+    struct hist latency;
+};
+
+/* `except`: a command that does not count. */
+void metrics_protocol_totals(const char *protocol, const char *except, struct metrics_totals *ret);
+
+#endif

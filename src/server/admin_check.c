@@ -1,0 +1,221 @@
+/* GOMSG check: questions of probes. The answer is a row with the state "ok", or a row with "failed"
+ * for each reason. What cannot be told fails. */
+#include <stdarg.h>
+
+#include "server/groups.h"
+#include "server/vitals.h"
+
+enum { REASONS_MAX = 20 };
+
+__attribute__((format(printf, 3, 4))) static json_t *judge(json_t *rows, bool ok, const char *format, ...)
+{
+    char text[1000];
+    va_list ap;
+
+    va_start(ap, format);
+    vsnprintf(text, sizeof(text), format, ap);
+    va_end(ap);
+    rows = rows == NULL ? json_array() : rows;
+    if (json_array_size(rows) < REASONS_MAX)
+        json_array_append_new(rows, json_pack("{s:s, s:o}", "state", ok ? "ok" : "failed", "finding",
+                                              admin_json_slice(slice_str(text))));
+    return rows;
+}
+
+static json_t *unless_failed(json_t *rows, const char *finding)
+{
+    return json_array_size(rows) == 0 ? judge(rows, true, "%s", finding) : rows;
+}
+
+/* ---- this node ---- */
+
+static bool serves(struct server *s)
+{
+    return __atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY && server_has_majority(s);
+}
+
+json_t *admin_check_alive(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    (void)argc, (void)argv, (void)why;
+    return judge(NULL, true, "the node answers, and is %s", server_state_text(s));
+}
+
+json_t *admin_check_ready(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    (void)argc, (void)argv, (void)why;
+    return judge(NULL, serves(s), "the node is %s", server_state_text(s));
+}
+
+json_t *admin_check_in_service(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    const struct topo_node *n = topo_node_find(topology_pin(s->topology), topology_node_id(s->topology));
+    bool drained = n != NULL && n->drain != TOPO_DRAIN_NONE;
+
+    topology_unpin(s->topology);
+    return drained ? judge(NULL, false, "the node is drained") : admin_check_ready(s, argc, argv, why);
+}
+
+static void note_damage(void *rows, const char *what)
+{
+    (void)judge(rows, false, "%s", what);
+}
+
+json_t *admin_check_data(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    json_t *rows = json_array();
+
+    (void)argc, (void)argv, (void)why;
+    (void)server_damage(s, topology_pin(s->topology), note_damage, rows);
+    topology_unpin(s->topology);
+    if (log_store_suspects(s->logs) != 0)
+        (void)judge(rows, false, "logs with a segment that differs from its checksum: %u",
+                    log_store_suspects(s->logs));
+    return unless_failed(rows, "no damage is known");
+}
+
+json_t *admin_check_listener(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    json_t *facts = api_node_facts(s), *rows = NULL, *l;
+    int64_t port;
+    size_t i;
+
+    (void)argc, (void)why;
+    if (!slice_to_i64(argv[0], &port))
+        port = -1;
+    json_array_foreach(json_object_get(facts, "listeners"), i,
+                       l) if (vitals_number(l, "port") == port ||
+                              slice_ieq(argv[0], vitals_text(l, "protocol"))) rows =
+        judge(rows, true, "%s listens on %s, port %lld", vitals_text(l, "protocol"),
+              vitals_text(l, "ip_address"), vitals_number(l, "port"));
+    json_decref(facts);
+    return rows != NULL ? rows
+                        : judge(NULL, false, "there is no listener for %.*s",
+                                (int)MIN_OF(argv[0].len, (size_t)300), (const char *)argv[0].data);
+}
+
+json_t *admin_check_quorum_critical(struct server *s, unsigned argc, const struct slice *argv,
+                                    struct buf *why)
+{
+    json_t *critical;
+    size_t count;
+
+    (void)argc, (void)argv, (void)why;
+    if (!server_is_clustered(s))
+        return judge(NULL, true, "the node is alone, and has no quorum to keep");
+    if (!server_has_majority(s))
+        return judge(NULL, false, "the node hears no majority, so it cannot tell");
+    critical = api_critical_partitions(s);
+    count = json_array_size(critical);
+    json_decref(critical);
+    return judge(NULL, count == 0, "partitions that lose their quorum without this node: %zu", count);
+}
+
+/* ---- the cluster ---- */
+
+json_t *admin_check_healthy(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    json_t *health = admin_cluster_health(s, argc, argv, why), *reason;
+    bool healthy = vitals_flag(health, "healthy");
+    json_t *rows = judge(NULL, healthy, "the cluster is %s", healthy ? "healthy" : "not healthy");
+    size_t i;
+
+    json_array_foreach(json_object_get(health, "reasons"), i, reason)(void)
+        judge(rows, healthy, "%s", json_string_value(reason));
+    json_decref(health);
+    return rows;
+}
+
+/* Takes the nodes. */
+static json_t *judge_alarms(json_t *nodes)
+{
+    static const char *const alarms[][2] = {{"keys_refused", "is out of memory"},
+                                            {"disk_full", "has a full disk"},
+                                            {"disk_failed", "has a disk that failed"}};
+    json_t *rows = json_array(), *n;
+    size_t i;
+
+    json_array_foreach(nodes, i, n)
+    {
+        if (strcmp(vitals_text(n, "state"), "silent") == 0)
+            (void)judge(rows, false, "node %lld does not answer", vitals_number(n, "node"));
+        for (size_t k = 0; k < ARRAY_LEN(alarms); k++)
+            if (vitals_flag(n, alarms[k][0]) || (k == 0 && vitals_flag(n, "memory_short")))
+                (void)judge(rows, false, "node %lld %s", vitals_number(n, "node"), alarms[k][1]);
+    }
+    json_decref(nodes);
+    return unless_failed(rows, "memory and disk have room");
+}
+
+json_t *admin_check_alarms(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    (void)argc, (void)argv, (void)why;
+    return judge_alarms(server_vitals(s));
+}
+
+json_t *admin_check_local_alarms(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    (void)argc, (void)argv, (void)why;
+    return judge_alarms(json_pack("[o]", server_own_vitals(s)));
+}
+
+/* ---- consumers ---- */
+
+static bool read_bound(struct slice word, int64_t *ret, struct buf *why)
+{
+    if (slice_to_i64(word, ret) && *ret >= 0)
+        return true;
+    buf_put_str(why, "MAX is a number, 0 or more");
+    return false;
+}
+
+/* check lag GROUP MAX */
+json_t *admin_check_lag(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    json_t *survey, *group, *rows;
+    int64_t most;
+
+    (void)argc;
+    if (!read_bound(argv[1], &most, why))
+        return NULL;
+    survey = server_groups(s, argv[0]);
+    group = json_array_get(json_object_get(survey, "groups"), 0);
+    if (!vitals_flag(survey, "whole"))
+        rows = judge(NULL, false, "the lag is not known: a leader does not answer");
+    else if (group == NULL)
+        rows = judge(NULL, false, "there is no group %.*s", (int)MIN_OF(argv[0].len, (size_t)300),
+                     (const char *)argv[0].data);
+    else if (json_is_null(json_object_get(group, "lag")))
+        rows = judge(NULL, false, "the lag is not known: the group has committed nothing");
+    else
+        rows = judge(NULL, vitals_number(group, "lag") <= most, "the lag is %lld, and may be %lld",
+                     vitals_number(group, "lag"), (long long)most);
+    json_decref(survey);
+    return rows;
+}
+
+/* check backlog QUEUE MAX [VHOST] */
+json_t *admin_check_backlog(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    const struct topo_queue *q;
+    struct api_counts counts;
+    struct api_count c;
+    int64_t most;
+    uint64_t id;
+    bool known;
+
+    if (!read_bound(argv[1], &most, why))
+        return NULL;
+    q = topo_queue_find(topology_pin(s->topology), argc > 2 ? argv[2] : SLICE_LIT("/"), argv[0]);
+    id = q == NULL ? 0 : q->id;
+    topology_unpin(s->topology);
+    if (id == 0)
+        return judge(NULL, false, "there is no queue %.*s", (int)MIN_OF(argv[0].len, (size_t)300),
+                     (const char *)argv[0].data);
+    api_counts_ask(s, &id, 1, &counts);
+    known = api_counts_find(&counts, id, &c) && !c.failed;
+    api_counts_fini(&counts);
+    if (!known)
+        return judge(NULL, false, "the backlog is not known: the queue's leader does not tell it");
+    return judge(NULL, c.now.ready <= (uint64_t)most, "the backlog is %llu, and may be %lld",
+                 (unsigned long long)c.now.ready, (long long)most);
+}
