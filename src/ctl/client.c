@@ -235,8 +235,7 @@ char *client_new_password(const char *user)
     return NULL;
 }
 
-/* Of --user; found once and kept, since some verbs ask several times. */
-static const char *login_password(const struct ctl_options *o)
+const char *client_password(const struct ctl_options *o)
 {
     static char *password;
     bool terminal = true; /* it was asked for there, or need not be */
@@ -277,6 +276,15 @@ static const char *words_of(const char *error)
     return code > 1 && error[code] == ' ' ? error + code + 1 : error;
 }
 
+/* It may hold a name that somebody else chose. */
+static void say_refusal(const char *error)
+{
+    char *text = render_name(slice_str(words_of(error)));
+
+    fprintf(stderr, "gomsgctl: %s\n", text);
+    mem_free(text);
+}
+
 static int said_error(const redisContext *c, const redisReply *r, int ms)
 {
     if (r == NULL && (errno == EAGAIN || errno == ETIMEDOUT))
@@ -284,9 +292,8 @@ static int said_error(const redisContext *c, const redisReply *r, int ms)
     else if (r == NULL)
         fprintf(stderr, "gomsgctl: %s%s\n", c->errstr,
                 c->connection_type == REDIS_CONN_TCP ? "; -s names a node's Redis port (resp.listen)" : "");
-    else if (r->type == REDIS_REPLY_ERROR)
-        fprintf(stderr, "gomsgctl: %s\n",
-                strstr(r->str, "nknown command") != NULL ? "the server is not GoMsg" : words_of(r->str));
+    else if (r->type == REDIS_REPLY_ERROR && strstr(r->str, "nknown command") == NULL)
+        say_refusal(r->str);
     else
         fprintf(stderr, "gomsgctl: the server is not GoMsg\n");
     return r == NULL ? EXIT_UNREACHABLE : EXIT_REFUSED;
@@ -309,7 +316,7 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
     redisSetTimeout(c, time_of(ms));
     if (o->user == NULL)
         return c;
-    r = redisCommand(c, "AUTH %s %s", o->user, login_password(o));
+    r = redisCommand(c, "AUTH %s %s", o->user, client_password(o));
     if (r == NULL || r->type == REDIS_REPLY_ERROR) {
         *ret_code = quiet ? EXIT_REFUSED : said_error(c, r, ms);
         redisFree(c);

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/near.h"
+#include "ctl/schema.h"
 
 enum what {
     SERVER,
@@ -40,7 +41,7 @@ static const struct known {
     [CERT] = {"cert", 0, "FILE", "a certificate to show"},
     [KEY] = {"key", 0, "FILE", "its key, unless that is in the same file"},
     [TIMEOUT] = {"timeout", 0, "TIME", "how long to wait: 30, 500ms, 2m"},
-    [JSON] = {"json", 0, NULL, "the server's answer as it is"},
+    [JSON] = {"json", 0, NULL, "JSON; --json=" SCHEMA_VERSION " insists on that schema"},
     [NO_HEADER] = {"no-header", 0, NULL, "tables without their first line"},
     [WIDE] = {"wide", 0, NULL, "all columns, also on a narrow terminal"},
     [HELP] = {"help", 'h', NULL, "help, also for one verb"},
@@ -60,8 +61,13 @@ void line_print_options(FILE *out)
     }
 }
 
-/* "30" (seconds), "1.5s", "500ms", "2m", "1h". */
-static bool read_time(const char *text, int *ret_ms)
+void line_each_option(void (*fn)(void *arg, const char *name, const char *help), void *arg)
+{
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        fn(arg, known[i].name, known[i].help);
+}
+
+bool line_read_time(const char *text, int *ret_ms)
 {
     static const struct {
         const char *unit;
@@ -106,12 +112,17 @@ static bool take(struct ctl_options *o, enum what what, const char *value)
         o->tls = true;
         break;
     case TIMEOUT:
-        if (!read_time(value, &o->timeout_ms)) {
+        if (!line_read_time(value, &o->timeout_ms)) {
             fprintf(stderr, "gomsgctl: --timeout is a time such as 30, 500ms or 2m, not \"%s\"\n", value);
             return false;
         }
         break;
     case JSON:
+        if (value != NULL && strcmp(value, SCHEMA_VERSION) != 0) {
+            fprintf(stderr, "gomsgctl: this program writes JSON of schema " SCHEMA_VERSION ", not \"%s\"\n",
+                    value);
+            return false;
+        }
         o->json = true;
         break;
     case NO_HEADER:
@@ -197,7 +208,7 @@ bool line_read(int argc, char **argv, struct ctl_line *ret)
             l.argv[l.argc++] = argv[i]; /* a verb's, or an argument */
             continue;
         }
-        if (known[which].value == NULL && value != NULL) {
+        if (known[which].value == NULL && value != NULL && which != JSON) {
             fprintf(stderr, "gomsgctl: --%s takes no value\n", known[which].name);
             return false;
         }

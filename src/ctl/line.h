@@ -33,5 +33,8 @@ struct ctl_line {
 bool line_read(int argc, char **argv, struct ctl_line *ret);
 /* The options as help shows them. */
 void line_print_options(FILE *out);
+void line_each_option(void (*fn)(void *arg, const char *name, const char *help), void *arg);
+/* "30" (seconds), "1.5s", "500ms", "2m", "1h". */
+bool line_read_time(const char *text, int *ret_ms);
 
 #endif

@@ -13,7 +13,9 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "ctl/authority.h"
+#include "ctl/bench.h"
 #include "ctl/client.h"
+#include "ctl/complete.h"
 #include "ctl/definitions.h"
 #include "ctl/dev.h"
 #include "ctl/export.h"
@@ -22,7 +24,9 @@
 #include "ctl/line.h"
 #include "ctl/logdump.h"
 #include "ctl/render.h"
+#include "ctl/schema.h"
 #include "ctl/verbs.h"
+#include "ctl/watch.h"
 
 enum { WAIT_MS = 60000, ASK_AGAIN_MS = 200 };
 
@@ -47,6 +51,8 @@ static void say_none(const struct verb *v)
 
     if (last != NULL && strcmp(last, " list") == 0)
         fprintf(stderr, "gomsgctl: no %.*ss\n", (int)(last - v->words), v->words);
+    else if (is(v, "groups lag"))
+        fprintf(stderr, "gomsgctl: no offsets\n");
     else
         fprintf(stderr, "gomsgctl: no %s\n", last == NULL ? v->words : last + 1);
 }
@@ -122,7 +128,7 @@ static int run_health(const struct call *c)
     }
 }
 
-/* For probes: 1 unless every certificate is ok. */
+/* For probes: 1 unless every row is ok. */
 static int run_check(const struct call *c)
 {
     int code;
@@ -273,6 +279,10 @@ static int run(const struct ctl_line *l)
         code = dev_main(l->argc - 1, l->argv + 1, l->options.json, l->options.tls, l->options.style);
     } else if (c.verb == NULL) {
         code = help_unknown(n, plain);
+    } else if (is(c.verb, "top") || is(c.verb, "stat")) {
+        code = watch_main(l, c.verb);
+    } else if (strncmp(c.verb->words, "bench ", 6) == 0) {
+        code = bench_main(l, c.verb);
     } else if (!arrange(l, words, &c)) {
         code = EXIT_USAGE;
     } else if (c.argc - words < c.verb->min || c.argc - words > c.verb->max) {
@@ -281,7 +291,11 @@ static int run(const struct ctl_line *l)
         code = logdump_main(c.argc - 2, c.argv + 2, l->options.json);
     } else if (strncmp(c.verb->words, "tls ", 4) == 0) {
         code = authority_main(c.argc - 1, c.argv + 1);
-    } else if (is(c.verb, "check certificates")) {
+    } else if (is(c.verb, "completion")) {
+        code = complete_print_script(c.verb, c.argv[1]);
+    } else if (is(c.verb, "schema")) {
+        code = schema_main(c.argc - 1, c.argv + 1);
+    } else if (strncmp(c.verb->words, "check ", 6) == 0) {
         code = run_check(&c);
     } else if (strncmp(c.verb->words, "definitions ", 12) == 0) {
         code = definitions_main(c.options, c.argc, c.argv);
@@ -319,6 +333,10 @@ int main(int argc, char **argv)
     int code = EXIT_DONE;
 
     speak_utf8();
+    if (argc > 1 && strcmp(argv[1], "__complete") == 0) {
+        complete_words(argc - 1, argv + 1);
+        return EXIT_DONE;
+    }
     if (!line_read(argc, argv, &l)) {
         code = EXIT_USAGE;
     } else if (l.options.version) {

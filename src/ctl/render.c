@@ -38,6 +38,13 @@ static char *text_of_seconds(double s)
     return mem_printf("%ldd %ldh", n / 86400, n % 86400 / 3600);
 }
 
+static char *text_of_microseconds(double us)
+{
+    if (us < 1000)
+        return mem_printf("%.*f us", us < 10, us);
+    return us < 1e6 ? mem_printf("%.*f ms", us < 1e5, us / 1e3) : mem_printf("%.1f s", us / 1e6);
+}
+
 /* The length of a character at `s` that a terminal would obey rather than show (below a blank, DEL, U+0080 to U+009F) or that ends a C string; 0: it is none. */
 static size_t control_at(const unsigned char *s, size_t left)
 {
@@ -102,7 +109,7 @@ void render_json(const char *text)
 
 void render_as_json(const json_t *value)
 {
-    char *text = json_dumps(value, JSON_COMPACT);
+    char *text = json_dumps(value, JSON_COMPACT | JSON_REAL_PRECISION(15));
 
     render_json(text);
     free(text);
@@ -135,6 +142,8 @@ static char *text_of(const json_t *value, char how)
         return text_of_bytes(json_number_value(value));
     if (json_is_number(value) && how == 't')
         return text_of_seconds(json_number_value(value));
+    if (json_is_number(value) && how == 'u')
+        return text_of_microseconds(json_number_value(value));
     if (json_is_string(value))
         return shown(json_string_value(value), json_string_length(value));
     if (json_is_boolean(value))
@@ -146,6 +155,11 @@ static char *text_of(const json_t *value, char how)
 
     free(dumped);
     return text;
+}
+
+char *render_value(const json_t *value, char how)
+{
+    return text_of(value, how);
 }
 
 struct column {
@@ -256,12 +270,16 @@ static void add_column(struct libscols_table *table, const struct column *c)
 }
 
 /* `cells`: the texts of all columns, row by row. */
-static void print_table(const struct column *columns, size_t count, char **cells, size_t rows, bool header, size_t width)
+static void print_table(const struct column *columns, size_t count, char **cells, size_t rows, struct render_style style, size_t width)
 {
     struct libscols_table *table = scols_new_table();
 
     CHECK(table != NULL);
-    scols_table_enable_noheadings(table, !header);
+    scols_table_enable_noheadings(table, style.bare);
+    if (style.out != NULL) {
+        scols_table_set_stream(table, style.out);
+        scols_table_set_termforce(table, SCOLS_TERMFORCE_NEVER);
+    }
     for (size_t k = 0; k < count; k++) {
         if (!columns[k].left_out)
             add_column(table, &columns[k]);
@@ -302,7 +320,7 @@ void render_table(const json_t *rows, const char *columns, struct render_style s
         }
     }
     /* Without a header only its place tells what a column is. */
-    print_table(specs, count, cells, n, !style.bare, fit(specs, count, terminal_width(), style.wide || style.bare));
+    print_table(specs, count, cells, n, style, fit(specs, count, terminal_width(), style.wide || style.bare));
     for (i = 0; i < n * count; i++)
         mem_free(cells[i]);
     mem_free(cells);

@@ -10,10 +10,13 @@
 struct render_style {
     bool bare; /* no header, and every column in its place */
     bool wide; /* every column, also on a terminal that is too narrow for them */
+    FILE *out; /* NULL: standard output */
 };
 
 /* An array of objects as a table; `columns` as in verbs.def. */
 void render_table(const json_t *rows, const char *columns, struct render_style style);
+/* One value as a column of that `how` shows it; owned. */
+char *render_value(const json_t *value, char how);
 /* An object as "name  value" lines; nested objects as name.name, arrays one line an element. */
 void render_object(const json_t *object);
 /* JSON text as it is, but for what a terminal would obey. */

@@ -47,12 +47,23 @@ const struct verb *verb_find(int argc, char *const *argv, int *ret_words)
     return NULL;
 }
 
+const struct verb *verb_at(size_t index)
+{
+    return index < ARRAY_LEN(verbs) ? &verbs[index] : NULL;
+}
+
+const char *verb_options(const struct verb *v)
+{
+    return strstr(v->arguments, "[OPTION ...]") != NULL ? v->help : v->arguments;
+}
+
 bool verb_has_option(const struct verb *v, const char *option)
 {
+    const char *options = verb_options(v);
     size_t len = strlen(option);
 
-    for (const char *at = v->arguments; (at = strstr(at, option)) != NULL; at += len) {
-        if ((at == v->arguments || strchr(" [", at[-1]) != NULL) && strchr(" ]", at[len]) != NULL)
+    for (const char *at = options; (at = strstr(at, option)) != NULL; at += len) {
+        if ((at == options || strchr(" [", at[-1]) != NULL) && strchr(" ]", at[len]) != NULL)
             return true;
     }
     return false;

@@ -1,0 +1,22 @@
+/* Options with values of the verbs that read their own: "--name VALUE" or "--name=VALUE". */
+#ifndef GM_CTL_FLAGS_H
+#define GM_CTL_FLAGS_H
+
+#include "ctl/line.h"
+#include "ctl/verbs.h"
+
+enum flag_kind { FLAG_COUNT, FLAG_TIME, FLAG_TEXT };
+
+struct flag {
+    const char *name; /* NULL ends a table */
+    enum flag_kind kind;
+    int least, most; /* a time in milliseconds */
+    void *value;     /* an int, or a const char * */
+};
+
+/* Reads what stands behind the verb's `words`. A word that is no option goes to *argument, unless
+ * that is NULL. False: wrong usage, which was said. */
+bool flags_read(const struct ctl_line *l, const struct verb *v, int words, const struct flag *flags,
+                const char **argument);
+
+#endif
