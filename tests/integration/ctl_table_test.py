@@ -1,0 +1,145 @@
+"""Help, the manual's verbs, completions and the schema of JSON are held to src/ctl/verbs.def."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+from ctl_groups_test import rows
+from ctl_test import GOMSGCTL, TOP, ctl
+from ctl_watch_test import FAST, Terminal, fill
+from kafka_group_test import SMALL
+from node import Node, eventually, run_tests
+from wire import Amqp
+
+VERBS = re.findall(r'^X\("([^"]+)", "([^"]*)"', Path(TOP, "src/ctl/verbs.def").read_text(), re.MULTILINE)
+SCRIPTS = {"bash": "gomsgctl", "zsh": "_gomsgctl", "fish": "gomsgctl.fish"}
+ZSHRC = "autoload compinit; compinit -Du; source <(gomsgctl completion zsh); PS1=ready:"
+NOT_ALWAYS = {  # members that an idle node alone does not tell
+    "groups": "error member",
+    "cluster": "heard_ms disk_free sync_age_ms skew_ms lag_records lag_ms",
+    "top": "p50_us p99_us in out",
+    "stat": "p99_us",
+}
+
+
+def every_verb_has_help():
+    for words, arguments in VERBS:
+        said = ctl(None, *words.split(), "--help")
+        assert f"{words} {arguments}".strip() + "\n      " in said and (words == "help" or len(said) < 3000), words
+
+
+def the_manual_has_these_verbs_and_no_others():
+    page = Path(TOP, "man/gomsgctl.1").read_text().partition(".Ss Verbs")[2]
+    section = re.split(r"\n\.S[hs] ", page)[0]
+    items = re.findall(r"\n\.It Cm ([a-z-]+(?: [a-z][a-z-]*)*)", section)
+    assert sorted(items) == sorted(words for words, _ in VERBS), set(items) ^ {words for words, _ in VERBS}
+    for option in set(re.findall(r"--([a-z]+)", ctl(None, "help", "bench"))) - {"help"}:
+        assert f".It Fl -{option} " in page, option
+
+
+def offers(node, *words):
+    said = subprocess.check_output([GOMSGCTL, "__complete", "--timeout=30", "-d", node.data, *words], text=True)
+    return {line.split("\t")[0] for line in said.splitlines()}
+
+
+def completions_follow_the_table():
+    with Node(*SMALL).start() as node:
+        fill(node)
+        ctl(node, "groups", "reset", "b$(reboot)", "0", "orders")
+        assert offers(node, "") == offers(node, "help", "") == {words.split()[0] for words, _ in VERBS}
+        for words, arguments in VERBS:
+            *first, last = words.split()
+            assert not first or last in offers(node, *first, last[:1]), words
+            if "--" in arguments:
+                assert {"--json", *re.findall(r"--[a-z-]+", arguments)} <= offers(node, *first, last, "--"), words
+        assert offers(node, "bench", "kafka", "--b") == {"--batch"} and not offers(node, "bench", "resp", "--b")
+        assert offers(node, "groups", "reset", "") == {"billing"}
+        assert offers(node, "groups", "reset", "--dry-run", "billing", "") == {"earliest", "latest"}
+        assert offers(node, "groups", "reset", "billing", "0", "other", "") == {"orders"}
+        assert not offers(node, "log", "dump", "")
+        for shell, name in SCRIPTS.items():
+            assert ctl(None, "completion", shell) == Path(TOP, "conf/completion", name).read_text()
+            if shutil.which(shell):
+                tab_completes(node, shell)
+        ctl(None, "completion", "csh", code=2)
+
+
+def tab_completes(node, shell):
+    argv = {
+        "bash": ["bash", "--norc", "-c", "exec bash --rcfile <(gomsgctl completion bash; echo PS1=ready:)"],
+        "zsh": ["zsh", "-d"],
+        "fish": ["fish", "-N", "-C", "gomsgctl completion fish | source; function fish_prompt; echo ready:; end"],
+    }[shell]
+    with tempfile.TemporaryDirectory() as home:
+        Path(home, ".zshrc").write_text(ZSHRC)
+        path = os.path.dirname(GOMSGCTL) + ":" + os.environ["PATH"]
+        with Terminal(argv, columns=200, HOME=home, PATH=path, GOMSG_DATA_DIR=node.data) as t:
+            eventually(lambda: "ready:" in t.read(), 30)
+            t.type("gomsgctl --timeout=30 grou\tres\tbil\tlat\t--dry\t--js\t\n")
+            eventually(lambda: '"after":3,"lag":0,"applied":false' in t.read(), 30)
+
+
+def members(schema, path=""):
+    """{path: type} of all that a schema names."""
+    found = {path: schema["type"] if isinstance(schema["type"], str) else schema["type"][0]}
+    for name, inner in schema.get("properties", {}).items():
+        found |= members(inner, f"{path}.{name}")
+    return found | (members(schema["items"], path + ".*") if "items" in schema else {})
+
+
+def values(value, path=""):
+    """(path, type) of all that is not null."""
+    kinds = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number"}
+    if value is not None:
+        yield path, kinds[type(value)]
+    for name, inner in value.items() if isinstance(value, dict) else ():
+        yield from values(inner, f"{path}.{name}")
+    for inner in value if isinstance(value, list) else ():
+        yield from values(inner, path + ".*")
+
+
+def json_is_as_its_schema_says():
+    document = json.loads(ctl(None, "schema"))
+    schemas = {words: members(schema) for words, schema in document["$defs"].items()}
+    promised = json.loads(Path(TOP, "tests/integration/ctl_schema_%s.json" % document["version"]).read_text())
+    for words, line in promised.items():
+        assert set(line.split()) <= {f"{path}:{kind}" for path, kind in schemas[words].items()}, words
+    assert members(json.loads(ctl(None, "schema", "groups", "lag"))) == schemas["groups lag"]
+    with Node(*SMALL).start() as node:
+        fill(node)
+        consumer = Amqp(node.ports["amqp"])
+        consumer.declare("q")
+        consumer.consume("q")
+        ctl(node, "policy", "set", "/", "p", "q", '{"max-length":5}')
+        ctl(node, "limit", "set", "vhost", "/", "max-queues", "99")
+        assert ctl(node, "--json=1", "topics") == ctl(node, "--json", "topics")
+        assert "schema 1" in ctl(node, "--json=2", "topics", code=2)
+        calls = (
+            "status,partitions,partitions hash,topics,queues,connections,consumers,groups,groups lag,cluster status,"
+            "cluster nodes,cluster partitions,cluster health,doctor,why,check ready,config get,vhost list,user list,"
+            "permission list,policy list,limit list,acl list,version"
+        )
+        more = {"top": FAST, "stat": ("--count=1", *FAST)}
+        more |= {"bench resp": ["--time=10ms"], "groups reset": ["billing", "0"]}
+        for words in [*calls.split(","), *more]:
+            seen = set(values(rows(node, *words.split(), *more.get(words, ()))))
+            assert len(seen) > 2, words
+            wrong = [(path, kind) for path, kind in seen if schemas[words].get(path, kind) != kind]
+            assert not wrong, (words, wrong)
+            missing = {path.rpartition(".")[2] for path in set(schemas[words]) - dict(seen).keys()}
+            assert missing <= set(("* " + NOT_ALWAYS.get(words.split()[0], "")).split()), (words, missing)
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            every_verb_has_help,
+            the_manual_has_these_verbs_and_no_others,
+            completions_follow_the_table,
+            json_is_as_its_schema_says,
+        ]
+    )

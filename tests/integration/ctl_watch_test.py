@@ -1,0 +1,247 @@
+"""gomsgctl top, stat, why, check and bench, on a node alone."""
+
+import fcntl
+import json
+import os
+import pty
+import re
+import select
+import signal
+import struct
+import subprocess
+import termios
+
+from ctl_groups_test import rows
+from ctl_test import GOMSGCTL, ctl
+from kafka_group_test import SMALL, Consumer
+from node import PATIENCE, Node, eventually, run_tests
+from secure import Authority, secure_node
+from txn_wire import ask
+from wire import Amqp, Kafka, Notified, Resp, batch
+
+FAST = "--interval", "50ms"
+PROTOCOLS = "resp", "kafka", "amqp"
+
+
+def fill(node):
+    """A key, a topic with a group that is three behind, and a queue of two messages."""
+    Resp(node.ports["resp"]).call("SET", "key", "value")
+    k = Kafka(node.ports["kafka"])
+    k.create_topic("orders", 1)
+    k.produce("orders", 0, batch([b"x"] * 3))
+    ctl(node, "groups", "reset", "billing", "earliest", "orders")
+    a = Amqp(node.ports["amqp"])
+    a.declare("größe\x1b[2J")
+    a.confirm_select()
+    for _ in range(2):
+        a.publish("größe\x1b[2J", b"m")
+        a.confirmed()
+
+
+def holds(node):
+    totals = rows(node, "stat", "--count", "1", *FAST)
+    return [totals[key] for key in ("keys", "topic_count", "lag", "queue_count", "queued")]
+
+
+def start(node, *args):
+    return subprocess.Popen([GOMSGCTL, "-d", node.data, *args], stdout=subprocess.PIPE, text=True)
+
+
+def top_and_stat_tell_what_happens():
+    with Node(*SMALL).start() as node:
+        fill(node)
+        assert holds(node) == [1, 1, 3, 1, 2]
+        text = ctl(node, "top", *FAST)
+        assert "\x1b" not in text and re.search(r"billing +classic +Empty +0 +3\n", text), text
+        assert re.search(r"größe\S+ +/ +2 +0 +0", text) and re.search(r"orders +1 +3 +0\n", text), text
+        head, *lines = ctl(node, "stat", "--count=2", *FAST).splitlines()
+        assert [dict(zip(head.split(), line.split(), strict=True))["RESP/S"] for line in lines] == ["0", "0"]
+        r, k = Resp(node.ports["resp"]), Kafka(node.ports["kafka"])
+        with start(node, "top", "--json", "--count", "100000", *FAST) as top:
+
+            def is_seen():
+                r.call("GET", "key")
+                k.produce("orders", 0, batch([b"x"]))
+                picture = json.loads(top.stdout.readline())
+                resp, kafka, amqp = picture["protocols"]
+                assert amqp["requests"] == 0 and "p99_us" not in amqp
+                return resp["requests"] and resp["p99_us"] and kafka["bytes_in"] and picture["topics"][0]["in"]
+
+            try:
+                eventually(is_seen, every=0)
+            finally:
+                top.kill()
+        for words in ("--count 0", "--count", "--interval soon", "--depth 1", "more"):
+            ctl(node, "top", *words.split(), code=2)
+
+
+class Terminal:
+    def __init__(self, argv, lines=24, columns=80, **env):
+        self.fd, self.other = pty.openpty()
+        self.resize(lines, columns)
+        self.said = b""
+        ends = {"stdin": self.other, "stdout": self.other, "stderr": self.other}
+        self.process = subprocess.Popen(["setsid", "-c", *argv], env=dict(os.environ, TERM="xterm", **env), **ends)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *unused):
+        self.process.kill()
+        self.process.wait()
+        os.close(self.fd)
+        os.close(self.other)
+
+    def resize(self, lines, columns):
+        fcntl.ioctl(self.fd, termios.TIOCSWINSZ, struct.pack("HHHH", lines, columns, 0, 0))
+
+    def type(self, keys):
+        os.write(self.fd, keys.encode())
+
+    def read(self):
+        while select.select([self.fd], [], [], 0)[0]:
+            self.said += os.read(self.fd, 65536)
+        return self.said.decode(errors="replace")
+
+    def screen(self):
+        """The lines that top drew last."""
+        lines = re.split(r"\x1b\[\d+;1H", self.read().rpartition("\x1b[1;1H")[2])
+        return [re.sub(r"\x1b\[(7?m|K)", "", line) for line in lines]
+
+    def shows(self, text):
+        return any(text in line for line in self.screen())
+
+
+def top_follows_its_terminal():
+    with Node(*SMALL).start() as node:
+        fill(node)
+        with Terminal([GOMSGCTL, "-d", node.data, "top", "--interval", "1h"]) as t:
+            eventually(lambda: t.shows("billing") and t.shows("größe") and len(t.screen()) == 24)
+            assert "\x1b[2J" not in t.read()
+            t.resize(6, 30)
+            eventually(lambda: len(t.screen()) == 6 and max(map(len, t.screen())) == 30 and not t.shows("billing"))
+            t.type("5")
+            eventually(lambda: t.shows("billing"))
+            t.type("\x03")
+            assert t.process.wait(20 * PATIENCE) == 0
+            assert t.read().endswith("\x1b[?1049l") and termios.tcgetattr(t.other)[3] & termios.ECHO
+        with Terminal([GOMSGCTL, "-d", node.data, "top", *FAST]) as t:
+            eventually(lambda: t.shows("billing"))
+            node.kill()
+            eventually(lambda: t.shows("OUT OF DATE"))
+            node.start()
+            eventually(lambda: t.shows("q quits"))
+            t.type("q")
+            assert t.process.wait(20 * PATIENCE) == 0
+
+
+def found(node, subject):
+    return " ".join(r["finding"] for r in rows(node, "why", subject))
+
+
+def why_and_check_know_what_is_wrong():
+    with Node(*SMALL).start() as node:
+        assert [r["level"] for r in rows(node, "why")] == ["ok"]
+        for check in ("alive", "ready", "in-service", "healthy", "alarms", "local-alarms", "quorum-critical", "data"):
+            ctl(node, "check", check)
+        fill(node)
+        for check, code in (("listener kafka", 0), ("listener %d" % node.ports["amqp"], 0), ("listener https", 1)):
+            ctl(node, "check", *check.split(), code=code)
+        for most, code in (("3", 0), ("2", 1), ("many", 1)):
+            ctl(node, "check", "lag", "billing", most, code=code)
+        for most, code in (("2", 0), ("1", 1)):
+            ctl(node, "check", "backlog", "größe\x1b[2J", most, code=code)
+        ctl(node, "check", "lag", "nobody", "9", code=1)
+        ctl(node, "check", "backlog", "nothing", "9", code=1)
+        assert found(node, "lag") == "group billing is 3 records behind and has no members"
+        assert found(node, "queues").endswith("has 2 ready and no consumer")
+        assert "subjects are" in ctl(node, "why", "not", code=1)
+        r = Resp(node.ports["resp"])
+        r.call("CLIENT", "PAUSE", 600000, "WRITE")
+        assert "CLIENT PAUSE" in found(node, "writes")
+        r.call("CLIENT", "UNPAUSE")
+        for option in ("kv.maxmemory", "node.memory_limit"):
+            ctl(node, "config", "set", option, "1")
+            eventually(lambda option=option: option in ctl(node, "why", "memory"))
+            ctl(node, "check", "alarms", code=1)
+        node.stop()
+        ctl(node, "check", "alive", code=3)
+        node.args.append("--log.disk_reserve=%d" % (1 << 55))
+        publisher = Notified(node.start().ports["amqp"])
+        publisher.confirm_select()
+        publisher.publish("größe\x1b[2J", b"m")
+        publisher.expect(10, 60)
+        assert found(node, "publishers").endswith("low on disk; connections that were told so: 1")
+        assert "read-only" in found(node, "disk")
+        ctl(node, "check", "local-alarms", code=1)
+        for protocol in PROTOCOLS:
+            ctl(node, "bench", protocol, code=1)
+        assert holds(node)[:2] == [1, 1]
+
+
+def why_tells_what_kind_of_lag_it_is():
+    with Node(*SMALL).start() as node:
+        k = Kafka(node.ports["kafka"])
+        k.create_topic("t", 2)
+        ctl(node, "groups", "reset", "g", "earliest", "t")
+        Consumer(k, "m")
+        k.produce("t", 1, batch([b"x"] * 999))
+        assert found(node, "lag") == "nothing holds clients up"
+        k.produce("t", 1, batch([b"x"]))
+        assert found(node, "lag") == "group g is 1000 records behind, 1000 of them in partition 1 of t"
+        k.produce("t", 0, batch([b"x"] * 900))
+        assert found(node, "lag") == "group g is 1900 records behind; members: 1, partitions: 2"
+        ask(k, 21, 2, "[s[iq]]i", ([("t", [(0, 50)])], 10000), "i[s[iqh]]")  # DeleteRecords
+        assert found(node, "lag").endswith("50 of them were deleted before it read them")
+
+
+def bench_measures_and_leaves_nothing():
+    with Node(*SMALL).start() as node:
+        fill(node)
+        r = Resp(node.ports["resp"])
+        for protocol in PROTOCOLS:
+            written, read = rows(node, "bench", protocol, "--time", "100ms", "--size", "2000", "--clients", "2")
+            assert 0 < read["count"] <= written["count"] <= read["count"] + 2 and read["errors"] == 0
+            assert 0 < written["p50_us"] <= written["p99_us"] <= written["max_us"]
+            if protocol == "resp":
+                assert b"cmdstat_get:calls=%d," % read["count"] in r.call("INFO", "commandstats")
+            if protocol == "kafka":
+                assert node.metric("gomsg_stream_messages_in_total") == written["count"] + 3
+            assert holds(node) == [1, 1, 3, 1, 2]
+            with start(node, "--json", "bench", protocol, "--time", "1h", "--rate", "200") as bench:
+                try:
+                    eventually(lambda: holds(node) != [1, 1, 3, 1, 2])
+                finally:
+                    bench.send_signal(signal.SIGINT)
+            assert bench.returncode == 0 and holds(node) == [1, 1, 3, 1, 2]
+        assert rows(node, "bench", "amqp", "--time", "200ms", "--rate", "50")[0]["count"] <= 10
+        assert "NOT_ALLOWED" in ctl(node, "bench", "amqp", "nowhere", code=1)
+        for words in ("resp --batch 2", "kafka --size 0", "amqp a b", "resp --size 1000000 --depth 10000"):
+            ctl(node, "bench", *words.split(), code=2)
+        r.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "64mb")
+        assert "kv.maxmemory" in ctl(node, "bench", "resp", "--time", "10ms", code=1)
+        assert r.call("GET", "key") == b"value"
+
+
+def bench_logs_in_over_tls():
+    with Authority() as ca, secure_node(ca, *SMALL, "--security.trust_loopback=false").start() as node:
+        ctl(node, "user", "add", "ada", "secret", "administrator")
+        port = rows(node, "status")["listeners"]["resp_tls"][0]
+        login = "-s", port, "--cacert", ca.file("ca.crt"), "-u", "ada"
+        env = dict(os.environ, GOMSG_PASSWORD="secret")
+        for protocol in PROTOCOLS:
+            ctl(None, *login, "bench", protocol, "--time=20ms", "--clients=1", env=env)
+            ctl(node, "bench", protocol, "--time=20ms", code=1)
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            top_and_stat_tell_what_happens,
+            top_follows_its_terminal,
+            why_and_check_know_what_is_wrong,
+            why_tells_what_kind_of_lag_it_is,
+            bench_measures_and_leaves_nothing,
+            bench_logs_in_over_tls,
+        ]
+    )
