@@ -2,6 +2,10 @@
 dist_doc_DATA = %D%/gomsg.yaml
 bashcompletiondir = $(datadir)/bash-completion/completions
 dist_bashcompletion_DATA = %D%/completion/gomsgctl
+zshcompletiondir = $(datadir)/zsh/site-functions
+dist_zshcompletion_DATA = %D%/completion/_gomsgctl
+fishcompletiondir = $(datadir)/fish/vendor_completions.d
+dist_fishcompletion_DATA = %D%/completion/gomsgctl.fish
 # The systemd unit, with this installation's paths.
 systemdsystemunit_DATA = %D%/unit/gomsgd.service
 EXTRA_DIST += %D%/gomsgd.service

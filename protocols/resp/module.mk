@@ -96,7 +96,7 @@ libresp_a_SOURCES = \
 	%D%/handlers.h \
 	%D%/hll.c \
 	%D%/hll.h \
-	%D%/hold.c \
+	%D%/hold.c %D%/holdups.c %D%/holdups.h \
 	%D%/info.c \
 	%D%/info.h \
 	%D%/keys.h \

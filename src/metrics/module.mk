@@ -1,3 +1,3 @@
 noinst_LIBRARIES += libmetrics.a
 libmetrics_a_SOURCES = \
-	%D%/hist.c %D%/metrics.c %D%/metrics.def %D%/metrics.h %D%/registry.h %D%/render.c
+	%D%/hist.c %D%/metrics.c %D%/metrics.def %D%/metrics.h %D%/registry.h %D%/render.c %D%/totals.c %D%/totals.h

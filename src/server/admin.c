@@ -9,7 +9,9 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "server/api/api.h"
+#include "server/groups.h"
 #include "server/internal.h"
+#include "server/vitals.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
 
@@ -43,6 +45,11 @@ static const struct verb {
     {{"partitions", "recover"}, 1, 2, true, false, admin_partitions_recover},
     {{"partitions"}, 0, 0, false, true, admin_partitions},
     {{"topics"}, 0, 0, false, false, admin_topics},
+    {{"groups", "members"}, 0, 1, false, false, admin_groups_members},
+    {{"groups", "lag"}, 0, 1, false, false, admin_groups_lag},
+    {{"groups", "reset"}, 2, 256, true, false, admin_groups_reset},
+    {{"groups", "delete"}, 1, 1, true, false, admin_groups_delete},
+    {{"groups"}, 0, 0, false, false, admin_groups},
     {{"queues"}, 0, 1, false, false, admin_queues},
     {{"connections"}, 0, 0, false, true, admin_connections},
     {{"consumers"}, 0, 1, false, false, admin_consumers},
@@ -62,6 +69,19 @@ static const struct verb {
     {{"cluster", "undrain"}, 1, 1, true, false, admin_cluster_undrain},
     {{"cluster", "remove"}, 1, 1, true, false, admin_cluster_remove},
     {{"doctor"}, 0, 0, false, true, admin_doctor},
+    {{"why"}, 0, 1, false, true, admin_why},
+    {{"top"}, 1, 1, false, false, admin_top},
+    {{"check", "alive"}, 0, 0, false, true, admin_check_alive},
+    {{"check", "ready"}, 0, 0, false, true, admin_check_ready},
+    {{"check", "in-service"}, 0, 0, false, true, admin_check_in_service},
+    {{"check", "healthy"}, 0, 0, false, true, admin_check_healthy},
+    {{"check", "alarms"}, 0, 0, false, false, admin_check_alarms},
+    {{"check", "local-alarms"}, 0, 0, false, false, admin_check_local_alarms},
+    {{"check", "quorum-critical"}, 0, 0, false, false, admin_check_quorum_critical},
+    {{"check", "data"}, 0, 0, false, false, admin_check_data},
+    {{"check", "listener"}, 1, 1, false, false, admin_check_listener},
+    {{"check", "lag"}, 2, 2, false, false, admin_check_lag},
+    {{"check", "backlog"}, 2, 3, false, false, admin_check_backlog},
     {{"check", "certificates"}, 0, 1, false, true, admin_check_certificates},
     {{"config", "get"}, 0, 1, false, true, admin_config_get},
     {{"config", "set"}, 2, 2, true, true, admin_config_set},

@@ -37,6 +37,9 @@ integration_tests = \
 	%D%/many_test.py \
 	%D%/long_test.py \
 	%D%/ctl_test.py \
+	%D%/ctl_groups_test.py \
+	%D%/ctl_table_test.py \
+	%D%/ctl_watch_test.py \
 	%D%/access_test.py \
 	%D%/stream_queue_test.py \
 	%D%/audit_test.py \
@@ -58,5 +61,5 @@ integration_tests = \
 	%D%/resp_test.py
 TESTS += $(integration_tests)
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
-EXTRA_DIST += %D%/access_wire.py %D%/kafka_flexible.py
+EXTRA_DIST += %D%/access_wire.py %D%/ctl_schema_1.json %D%/kafka_flexible.py
 EXTRA_DIST += %D%/share_wire.py %D%/txn_wire.py %D%/txn_lists.py

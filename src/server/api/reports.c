@@ -7,6 +7,8 @@
 
 #include "base/clock.h"
 #include "protocols/amqp/census.h"
+#include "server/groups.h"
+#include "server/vitals.h"
 
 enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, REPORT_LEVEL = 3, READY_AGAIN_US = 500000 };
 
@@ -88,6 +90,11 @@ static int report(struct api *a, struct slice question, struct buf *out)
         return 0;
     case API_ASK_FLOWS:
         api_notes_of_flows(a->notes, s, out);
+        return 0;
+    case API_ASK_GROUPS:
+        return server_groups_report(s, &r, out);
+    case API_ASK_VITALS:
+        server_vitals_report(s, out);
         return 0;
     case API_ASK_NODE:
         report_node(s, out);

@@ -6,7 +6,9 @@
  *   API_ASK_CENSUS   depth u8, name, user (lslices)  protocols/amqp/census.h
  *   API_ASK_CLOSE    name, user, reason (lslices)    how many (uvarint)
  *   API_ASK_NODE                                     JSON: node.c
- *   API_ASK_FLOWS                                    flows.c */
+ *   API_ASK_FLOWS                                    flows.c
+ *   API_ASK_GROUPS   server/groups.c                 protocols/kafka/group_census.h
+ *   API_ASK_VITALS                                   JSON: server/vitals.c */
 #ifndef GM_SERVER_API_REPORTS_H
 #define GM_SERVER_API_REPORTS_H
 
@@ -14,7 +16,15 @@
 #include "server/api/listing.h"
 #include "server/api/rates.h"
 
-enum api_question { API_ASK_COUNTS = 1, API_ASK_CENSUS, API_ASK_CLOSE, API_ASK_NODE, API_ASK_FLOWS };
+enum api_question {
+    API_ASK_COUNTS = 1,
+    API_ASK_CENSUS,
+    API_ASK_CLOSE,
+    API_ASK_NODE,
+    API_ASK_FLOWS,
+    API_ASK_GROUPS,
+    API_ASK_VITALS,
+};
 
 struct api_reports {
     struct api_report {
@@ -91,6 +101,9 @@ uint64_t api_notes_of_queue(struct api_notes *n, const struct api_noted *now, st
 void api_notes_foresee(struct api_notes *n, const uint64_t *ids, size_t count);  /* these are asked next */
 json_t *api_notes_of_node(struct api_notes *n, struct server *s);                /* its message_stats */
 void api_notes_of_flows(struct api_notes *n, struct server *s, struct buf *out); /* its report */
+
+/* ---- health.c ---- */
+json_t *api_critical_partitions(struct server *s); /* those that lose their quorum without this node */
 
 /* ---- node.c ---- */
 json_t *api_node_facts(struct server *s);
