@@ -4,7 +4,7 @@ bashcompletiondir = $(datadir)/bash-completion/completions
 dist_bashcompletion_DATA = %D%/completion/gomsgctl
 # The systemd unit, with this installation's paths.
 systemdsystemunit_DATA = %D%/unit/gomsgd.service
-EXTRA_DIST += %D%/gomsgd.service
+EXTRA_DIST += %D%/gomsgd.service %D%/Containerfile %D%/Containerfile.dockerignore
 CLEANFILES += %D%/unit/gomsgd.service
 %D%/unit/gomsgd.service: %D%/gomsgd.service Makefile
 	$(AM_V_GEN)$(MKDIR_P) $(@D) && sed -e 's|/usr/sbin/|$(sbindir)/|' -e 's|/etc/gomsg/|$(sysconfdir)/gomsg/|' $(srcdir)/%D%/gomsgd.service >$@

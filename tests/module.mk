@@ -34,10 +34,11 @@ include tests/sim/os/disk.mk
 include tests/sim/storage/module.mk
 include tests/sim/cluster/module.mk
 include tests/plants/module.mk
+include tests/package/module.mk
 include tests/released/module.mk
 include tests/fuzz/module.mk
 include tests/bench/module.mk
-docs_tests = %D%/docs/callers_test.py %D%/docs/layers_test.py %D%/docs/pages_test.py %D%/docs/rules_test.py
+docs_tests = %D%/docs/callers_test.py %D%/docs/examples_test.py %D%/docs/layers_test.py %D%/docs/pages_test.py %D%/docs/rules_test.py
 TESTS += $(docs_tests)
 EXTRA_DIST += %D%/summary %D%/lint %D%/lint-requirements.txt .clang-format .clang-tidy .editorconfig ruff.toml mypy.ini \
 	$(docs_tests)
