@@ -57,11 +57,10 @@ void partition_leader_heard(struct partition *p)
         ASTORE(&p->transit_until_us, 0);
 }
 
-/* What was promised to wait in this partition's logs is not known to be done; the queues forget their memory, which belongs to the leader. */
+/* The queues forget their memory, which belongs to the leader. */
 static void stop_leading(struct partition *p)
 {
     ASTORE(&p->applied, log_end(p->main));
-    log_fail_commits(p->main, ERR_NOT_LEADER);
     partition_queues_close(&p->queues);
     kv_snapshot_restart(p->kv);
 }
@@ -79,6 +78,9 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
         partition_note_time(p); /* others wrote the log so far */
     ASTORE(&p->transit_until_us, from == PARTITION_PARKED && role == PARTITION_FOLLOWER ? clock_boot_us() + TRANSIT_US : 0);
     ASTORE(&p->role, (uint32_t)role);
+    /* What waits in the main log is not known to be done. A leader that only opens its next epoch, as when a move drops a replica, cuts nothing: that is committed then. */
+    if (from >= PARTITION_OPENING && role < PARTITION_OPENING)
+        log_fail_commits(p->main, ERR_NOT_LEADER);
     if (from >= PARTITION_LEADER && role < PARTITION_LEADER)
         stop_leading(p);
     else if (role == PARTITION_OPENING)
