@@ -17,7 +17,6 @@
 enum {
     PLAN_EVERY_US = 250000,
     ORDER_AGAIN_US = 2000000,
-    HANDOVER_AGAIN_US = 3000000,
     PLACE_WAIT_US = 5000000, /* for founders that are late */
     SLOW_MS = 2000,          /* rule 25: at least; it is quick again below half of that */
     BUILDING = 200000, /* records that memory lacks: up to a second of replay */
@@ -272,6 +271,13 @@ static uint32_t ms_since(uint64_t now, uint64_t then)
     return ms > UINT32_MAX ? UINT32_MAX : (uint32_t)ms;
 }
 
+static uint32_t handover_ago_ms(void *arg, uint32_t partition)
+{
+    const struct mark *mark = &((struct member *)arg)->marks[partition];
+
+    return mark->handover_us == 0 ? UINT32_MAX : ms_since(member_now_us(), mark->handover_us);
+}
+
 struct plan_input controller_input(struct member *m, struct plan_node *facts, unsigned max)
 {
     uint64_t now = member_now_us();
@@ -296,7 +302,7 @@ struct plan_input controller_input(struct member *m, struct plan_node *facts, un
             .full = p->condition.disk_full,
         };
     }
-    return (struct plan_input){.view = topology_view(m->o.topology), .nodes = facts, .node_count = n, .options = &m->plan, .ends = {ends_get, m}};
+    return (struct plan_input){.view = topology_view(m->o.topology), .nodes = facts, .node_count = n, .options = &m->plan, .ends = {ends_get, m}, .asked = {handover_ago_ms, m}};
 }
 
 static void decide_states(struct member *m, const struct plan_input *in)
@@ -400,7 +406,7 @@ static void act(struct member *m, const struct plan_input *in, const struct plan
         const struct plan_handover *h = &plan->handovers[i];
         struct mark *mark = &m->marks[h->partition];
 
-        if (mark->handover_us != 0 && now - mark->handover_us < HANDOVER_AGAIN_US)
+        if (mark->handover_us != 0 && now - mark->handover_us < in->options->handover_again_ms * 1000ull)
             continue;
         mark->handover_us = now;
         member_hand_over(m, h->partition, topo_partition_at(in->view, h->partition)->epoch, h->from, h->to);
@@ -438,6 +444,7 @@ void controller_tick(struct member *m)
     judge_clocks(m);
     settle_settings(m, topology_view(m->o.topology)); /* the level may have been raised only now */
     in = controller_input(m, facts, m->peer_count);
+    retire_tick(m);
     decide_states(m, &in);
     if (m->dirty || now - m->planned_us >= PLAN_EVERY_US) {
         m->dirty = false;

@@ -47,6 +47,7 @@ struct member_options {
     bool (*healthy)(void *arg);
     /* The controller, or gomsgctl through it, wants this node to hand the partition over to `to` (rule 21). */
     void (*hand_over)(void *arg, uint32_t partition, uint32_t to);
+    void (*seeds)(void *arg, struct buf *out); /* replication_put_seeds, on the control worker; NULL: there are none */
     /* This node's lease ran out, or was taken: what waits for others to agree waits in vain. Told once for each lease, a few ms later. NULL: nobody wants to know. */
     void (*lease_ended)(void *arg);
     void *arg;
@@ -77,6 +78,8 @@ struct member_node_info {
 };
 /* What the controller knows, asked of it when that is another node. Not on a worker. Returns how many, or ERR_NO_LEADER, ERR_TIMEOUT. */
 int member_nodes(struct member *m, struct member_node_info *ret, unsigned max);
+/* What that node's member_options.seeds appends; the caller frees it. Not on a worker. ERR_TIMEOUT, ERR_UNSUPPORTED. */
+int member_seeds(struct member *m, uint32_t node, struct buf *ret);
 /* Makes `to` (0: any that fits) the partition's first choice, which stands until it leaves the partition, and asks the leader to hand over; the topology shows when it did. Not on a worker. ERR_NOT_FOUND, ERR_NO_LEADER, ERR_INELIGIBLE: `to` may not lead it. */
 int member_transfer(struct member *m, uint32_t partition, uint32_t to, uint32_t *ret_to);
 /* Rule 19: partitions (UINT32_MAX: all) without a leader get the live replica with the greatest log; what only others had is lost. Not on a worker. */

@@ -11,6 +11,7 @@
 #include "cluster/topology/wish.h"
 
 #define ASK_MS 3000
+#define ASK_NODE_MS 500 /* for figures that a listing can do without */
 #define RECOVER_MS 5000
 
 /* ---- a thread that waits ------------------------------------------------------------------------------------------------------ */
@@ -22,6 +23,7 @@ struct asking {
     struct member *m;
     enum question question;
     uint32_t partition;
+    uint32_t node; /* who is asked; 0: the controller */
     struct buf answer; /* as on the wire */
     int err;
     bool detached; /* nobody waits: it is freed when it is answered */
@@ -60,7 +62,7 @@ static void answer_nodes(struct member *m, struct buf *out)
 
 static int answer(struct member *m, enum question q, uint32_t partition, struct buf *out)
 {
-    if (m->stopping || !m->leading)
+    if (m->stopping || (!m->leading && q != ASK_SEEDS))
         return ERR_NOT_LEADER;
     switch (q) {
     case ASK_NODES:
@@ -68,6 +70,10 @@ static int answer(struct member *m, enum question q, uint32_t partition, struct 
         return 0;
     case ASK_RECOVER:
         return recover(m, partition, out);
+    case ASK_SEEDS:
+        if (m->o.seeds != NULL)
+            m->o.seeds(m->o.arg, out);
+        return 0;
     }
     return ERR_UNSUPPORTED;
 }
@@ -76,29 +82,29 @@ static void ask_here(struct worker *w, struct mail *mail)
 {
     struct asking *a = CONTAINER_OF(mail, struct asking, mail);
     struct member *m = a->m;
-    uint32_t controller = topology_controller(m->o.topology);
+    uint32_t node = a->node != 0 ? a->node : topology_controller(m->o.topology);
     struct buf b = {0};
     int err;
 
-    if (controller == 0 || (a->detached && m->stopping)) {
+    if (node == 0 || (a->detached && m->stopping)) {
         finish(a, ERR_NO_LEADER, SLICE_NONE);
         return;
     }
-    if (controller == topology_node_id(m->o.topology)) {
+    if (node == topology_node_id(m->o.topology)) {
         err = answer(m, a->question, a->partition, &b);
         finish(a, err, buf_slice(&b));
     } else {
         question_put(&b, a->question);
         buf_put_be32(&b, a->partition);
         a->call = (struct bus_call){.worker = w, .done = answered};
-        bus_call(m->o.bus, controller, BUS_ASK_CONTROLLER, buf_slice(&b), ASK_MS, &a->call);
+        bus_call(m->o.bus, node, BUS_ASK_CONTROLLER, buf_slice(&b), a->node != 0 ? ASK_NODE_MS : ASK_MS, &a->call);
     }
     buf_fini(&b);
 }
 
-static int ask(struct member *m, enum question q, uint32_t partition, struct buf *answer_bytes)
+static int ask(struct member *m, uint32_t node, enum question q, uint32_t partition, struct buf *answer_bytes)
 {
-    struct asking a = {.m = m, .question = q, .partition = partition, .mail.deliver = ask_here};
+    struct asking a = {.m = m, .node = node, .question = q, .partition = partition, .mail.deliver = ask_here};
 
     CHECK(worker_current() == NULL);
     if (m->o.bus == NULL)
@@ -137,12 +143,17 @@ void people_handle(void *arg, const struct bus_peer *from, struct bus_request *r
 int member_nodes(struct member *m, struct member_node_info *ret, unsigned max)
 {
     struct buf b = {0};
-    int err = ask(m, ASK_NODES, 0, &b);
+    int err = ask(m, 0, ASK_NODES, 0, &b);
 
     if (err == 0)
         err = node_infos_get(buf_slice(&b), ret, max);
     buf_fini(&b);
     return err;
+}
+
+int member_seeds(struct member *m, uint32_t node, struct buf *ret)
+{
+    return ask(m, node, ASK_SEEDS, 0, ret);
 }
 
 /* On the controller: proposes what it can say now, asks for the ends of the rest. */
@@ -189,7 +200,7 @@ int member_recover(struct member *m, uint32_t partition, uint32_t *ret_recovered
         struct buf b = {0};
         struct reader r;
 
-        err = ask(m, ASK_RECOVER, partition, &b);
+        err = ask(m, 0, ASK_RECOVER, partition, &b);
         if (err == 0) {
             r = reader_of(buf_slice(&b));
             *ret_recovered += (uint32_t)reader_uvarint(&r);

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/moves.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/wish.h"
 
@@ -16,6 +17,7 @@ const struct plan_options plan_defaults = {
     .moves_max = 2,
     .adding_max = 8,
     .handovers_max = 4,
+    .handover_again_ms = 3000,
 };
 
 /* ---- what is known of the nodes -------------------------------------------------------------------------------------------- */
@@ -27,6 +29,7 @@ struct seat {
     unsigned load;             /* replicas it has or will have, without those that are about to leave it */
     unsigned preferred;        /* partitions it is the first choice of */
     unsigned adding;           /* being filled on it */
+    uint32_t successor;        /* it is being replaced by that node; 0: not */
 };
 
 struct work {
@@ -39,6 +42,7 @@ struct work {
     uint32_t *slots;   /* partition -> 1 + its index in out->changes */
     unsigned moving;   /* partitions that have something being added */
     bool *wished;      /* partitions that are placed by an administrator's wish, and by nothing else */
+    bool *held;        /* partitions whose moves were cancelled */
 };
 
 static const struct plan_node *fact(const struct plan_input *in, uint32_t id)
@@ -58,6 +62,7 @@ static bool add_seat(const struct topo_node *n, void *arg)
         w->seats = mem_realloc(w->seats, w->cap * sizeof(w->seats[0]));
     }
     w->seats[w->count++] = (struct seat){.n = n, .f = fact(w->in, n->id)};
+    (void)topo_retires(w->v, n->id, &w->seats[w->count - 1].successor);
     return true;
 }
 
@@ -222,13 +227,35 @@ static struct topo_replica_set all_members(const struct topo_partition_change *c
     return all;
 }
 
+static bool may_get_replicas(const struct seat *s)
+{
+    return is_active(s) && !s->n->slow && !s->n->full;
+}
+
+/* The node that an administrator named in place of one of the replicas. When it cannot take a copy now, it is waited for only while the former one is in sync. */
+static struct seat *successor_for(const struct work *w, const struct topo_partition_change *c)
+{
+    for (unsigned i = 0; i < c->replicas.count; i++) {
+        const struct seat *former = seat_of(w, c->replicas.nodes[i]);
+        struct seat *s = former == NULL ? NULL : seat_of(w, former->successor);
+
+        if (is_leaving(w, s) || topo_set_has(&c->replicas, s->n->id) || topo_set_has(&c->adding, s->n->id))
+            continue;
+        if (may_get_replicas(s) || topo_set_has(&c->insync, former->n->id))
+            return s;
+    }
+    return NULL;
+}
+
 /* The best node for one more replica: of the fewest racks met twice, then the least loaded, then the first after the partition's number (so that equals take turns). */
 static struct seat *choose(const struct work *w, const struct topo_partition_change *c)
 {
     struct topo_replica_set all = all_members(c), staying = {0};
-    struct seat *best = NULL;
+    struct seat *best = successor_for(w, c);
     unsigned best_mates = 0;
 
+    if (best != NULL)
+        return may_get_replicas(best) && best->adding < w->in->options->adding_max ? best : NULL;
     for (unsigned i = 0; i < all.count; i++)
         if (!is_leaving(w, seat_of(w, all.nodes[i])))
             topo_set_add(&staying, all.nodes[i]);
@@ -236,7 +263,7 @@ static struct seat *choose(const struct work *w, const struct topo_partition_cha
         struct seat *s = &w->seats[(i + c->index) % w->count];
         unsigned mates;
 
-        if (!is_active(s) || s->n->slow || s->n->full || topo_set_has(&all, s->n->id) || s->adding >= w->in->options->adding_max)
+        if (!may_get_replicas(s) || topo_set_has(&all, s->n->id) || s->adding >= w->in->options->adding_max)
             continue;
         mates = rack_mates(w, &staying, s, 0);
         if (best == NULL || mates < best_mates || (mates == best_mates && s->load < best->load)) {
@@ -256,14 +283,30 @@ static unsigned staying(const struct work *w, const struct topo_replica_set *set
     return n;
 }
 
+/* With one copy a partition, the copy that balance moves is the leader's. Returns the node that it hands over to before it goes; NULL: it stays. */
+static struct seat *heir(const struct work *w, const struct topo_partition_change *c)
+{
+    const struct seat *now = seat_of(w, c->leader);
+    struct seat *other;
+
+    if (w->desired != 1 || c->replicas.count != 2 || c->insync.count != 2 || c->chosen == c->leader || w->held[c->index] || !may_lead(now))
+        return NULL;
+    other = seat_of(w, c->replicas.nodes[c->replicas.nodes[0] == c->leader]);
+    return may_lead(other) && !other->n->full && other->load < now->load ? other : NULL;
+}
+
 /* Which replica goes when there is one too many: one of a leaving node, then one that is not alive, then one whose rack is met twice, then any. Of equals the one chosen to lead goes last, that of the most loaded node first.
- * Never the leader, nor one whose going would leave fewer in sync than the bar; and when the one too many is a leaving leader, its handover is waited for. NULL: none may. */
+ * Never the leader (but see heir), nor one whose going would leave fewer in sync than the bar; and when the one too many is a leaving leader, its handover is waited for. NULL: none may. */
 static struct seat *victim(const struct work *w, const struct topo_partition_change *c, uint32_t *ret_id)
 {
     struct seat *best = NULL;
     unsigned best_rank = 0;
 
     *ret_id = 0;
+    if (heir(w, c) != NULL) {
+        *ret_id = c->leader;
+        return seat_of(w, c->leader);
+    }
     for (unsigned i = 0; i < c->replicas.count; i++) {
         uint32_t id = c->replicas.nodes[i];
         struct seat *s = seat_of(w, id);
@@ -315,12 +358,28 @@ static struct topo_partition_change current(const struct work *w, uint32_t index
     return c;
 }
 
+/* Those under way keep their places. Then comes the one that has waited longest, so that those which fail again and again take turns with the rest. */
+static uint64_t urgency(const struct work *w, uint32_t partition)
+{
+    uint32_t ago_ms = w->in->asked.ago_ms == NULL ? UINT32_MAX : w->in->asked.ago_ms(w->in->asked.arg, partition);
+
+    return ago_ms < w->in->options->handover_again_ms ? UINT64_MAX : ago_ms;
+}
+
 static void ask_handover(struct work *w, uint32_t partition, uint32_t from, uint32_t to)
 {
     struct plan *o = w->out;
 
-    if (o->handover_count >= w->in->options->handovers_max)
+    if (o->handover_count >= w->in->options->handovers_max) {
+        struct plan_handover *least = NULL;
+
+        for (unsigned i = 0; i < o->handover_count; i++)
+            if (least == NULL || urgency(w, o->handovers[i].partition) < urgency(w, least->partition))
+                least = &o->handovers[i];
+        if (least != NULL && urgency(w, partition) > urgency(w, least->partition))
+            *least = (struct plan_handover){partition, from, to};
         return;
+    }
     if (o->handover_count == o->handover_cap) {
         o->handover_cap = o->handover_cap == 0 ? 8 : o->handover_cap * 2;
         o->handovers = mem_realloc(o->handovers, o->handover_cap * sizeof(o->handovers[0]));
@@ -436,7 +495,20 @@ static void drop_adding(struct work *w, uint32_t index, uint32_t node)
     }
 }
 
-/* Those being added that are gone, or were wanted in place of a node that came back. One that is added for balance is a replica too many on purpose, and stays. */
+/* Replicas that stay and whose nodes run. */
+static unsigned present(const struct work *w, const struct topo_replica_set *set)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < set->count; i++) {
+        const struct seat *s = seat_of(w, set->nodes[i]);
+
+        n += !is_leaving(w, s) && topo_node_alive(s->n);
+    }
+    return n;
+}
+
+/* Those being added that are gone, have no room, or were wanted in place of a node that came back. One that is added for balance is a replica too many on purpose, and stays unless its move was cancelled. */
 static void review_adding(struct work *w, uint32_t index)
 {
     struct topo_partition_change c = current(w, index);
@@ -446,14 +518,25 @@ static void review_adding(struct work *w, uint32_t index)
     for (unsigned i = 0; i < c.adding.count; i++) {
         const struct seat *s = seat_of(w, c.adding.nodes[i]);
 
-        if (s == NULL || is_leaving(w, s))
+        if (s == NULL || is_leaving(w, s) || s->n->full)
             drop_adding(w, index, c.adding.nodes[i]);
     }
     c = current(w, index);
-    while (c.adding.count > 1 && staying(w, &c.replicas) + c.adding.count > w->desired + 1) {
+    while ((c.adding.count > 1 && staying(w, &c.replicas) + c.adding.count > w->desired + 1) ||
+           (c.adding.count > 0 && w->held[index] && present(w, &c.replicas) + c.adding.count > w->desired)) {
         drop_adding(w, index, c.adding.nodes[c.adding.count - 1]);
         c = current(w, index);
     }
+}
+
+static void put_first(struct topo_replica_set *replicas, uint32_t node)
+{
+    struct topo_replica_set order = {0};
+
+    topo_set_add(&order, node);
+    for (unsigned i = 0; i < replicas->count; i++)
+        topo_set_add(&order, replicas->nodes[i]);
+    *replicas = order;
 }
 
 static void trim(struct work *w, uint32_t index)
@@ -465,6 +548,11 @@ static void trim(struct work *w, uint32_t index)
 
         if (c.replicas.count <= w->desired || c.leader == 0)
             return;
+        s = heir(w, &c);
+        if (s != NULL) {
+            put_first(&touch(w, index)->replicas, s->n->id); /* place_leader does the rest */
+            return;
+        }
         s = victim(w, &c, &id);
         /* Who left the set since its leader vouched for all that was committed may have the only copy of it: the leader lost power, too, perhaps, and has not said so yet (rule 19). */
         if (id == 0 || topo_set_has(&c.eligible, id) || topo_set_has(&c.last_known, id))
@@ -676,7 +764,7 @@ static bool find_move(const struct work *w, struct seat *low, uint32_t *ret, str
         struct topo_partition_change c = current(w, i);
         struct seat *from;
 
-        if (w->wished[i] || c.leader == 0 || c.adding.count != 0 || c.replicas.count != w->desired || c.insync.count != c.replicas.count || topo_set_has(&c.replicas, low->n->id))
+        if (w->wished[i] || w->held[i] || c.leader == 0 || c.adding.count != 0 || c.replicas.count != w->desired || c.insync.count != c.replicas.count || topo_set_has(&c.replicas, low->n->id))
             continue;
         from = who_leaves(w, c, low);
         if (from != NULL && (*ret_from == NULL || from->load > (*ret_from)->load)) {
@@ -690,7 +778,7 @@ static bool find_move(const struct work *w, struct seat *low, uint32_t *ret, str
 static bool all_settled(const struct work *w)
 {
     for (unsigned i = 0; i < w->count; i++)
-        if (!is_active(&w->seats[i]) && !is_leaving(w, &w->seats[i]))
+        if ((!is_active(&w->seats[i]) && !is_leaving(w, &w->seats[i])) || w->seats[i].successor != 0)
             return false;
     return true;
 }
@@ -727,7 +815,7 @@ static struct seat *least_loaded(const struct work *w, const struct topo_replica
     return low;
 }
 
-/* Replicas go from who has most to who has least, a few at a time. Who is away for a moment is waited for. */
+/* Replicas go from who has most to who has least, a few at a time. Who is away for a moment is waited for, and so is a replacement. */
 static void rebalance(struct work *w)
 {
     struct topo_replica_set tried = {0};
@@ -750,9 +838,8 @@ static void rebalance(struct work *w)
 /* First choices spread over the replicas there are: a record's order changes, nothing moves; the leadership follows by handover. Each step takes one from a node that has two more than the node it gives it to. */
 static bool spread_one(struct work *w, uint32_t index)
 {
-    struct topo_partition_change c = current(w, index), *change;
+    struct topo_partition_change c = current(w, index);
     struct seat *first = seat_of(w, c.replicas.nodes[0]), *best = NULL;
-    struct topo_replica_set order = {0};
 
     if (c.leader == 0 || c.chosen != 0 || !may_lead(first))
         return false;
@@ -764,11 +851,7 @@ static bool spread_one(struct work *w, uint32_t index)
     }
     if (best == NULL || first->preferred < best->preferred + 2)
         return false;
-    change = touch(w, index);
-    topo_set_add(&order, best->n->id);
-    for (unsigned k = 0; k < change->replicas.count; k++)
-        topo_set_add(&order, change->replicas.nodes[k]);
-    change->replicas = order;
+    put_first(&touch(w, index)->replicas, best->n->id);
     first->preferred--;
     best->preferred++;
     return true;
@@ -776,7 +859,7 @@ static bool spread_one(struct work *w, uint32_t index)
 
 static void spread_preferred(struct work *w)
 {
-    bool moved = true;
+    bool moved = w->desired > 1; /* else the replicas' balance is that of the leaders */
 
     while (moved) {
         moved = false;
@@ -814,6 +897,9 @@ void plan_partitions(const struct plan_input *in, struct plan *ret)
     w.desired = plan_effective_factor(in);
     w.slots = mem_zalloc(w.v->total_partitions * sizeof(w.slots[0]));
     w.wished = mem_zalloc(w.v->total_partitions * sizeof(w.wished[0]));
+    w.held = mem_zalloc(w.v->total_partitions * sizeof(w.held[0]));
+    if (!in->options->ignore_hold)
+        topo_held(w.v, w.held);
     count_loads(&w);
     walk(&w, recover);
     walk(&w, drop_slow);
@@ -826,6 +912,7 @@ void plan_partitions(const struct plan_input *in, struct plan *ret)
     spread_preferred(&w);
     walk(&w, place_leader);
     drop_unchanged(&w);
+    mem_free(w.held);
     mem_free(w.wished);
     mem_free(w.slots);
     mem_free(w.seats);
@@ -963,15 +1050,10 @@ uint32_t plan_handover_target(const struct plan_input *in, uint32_t partition, u
 
 bool plan_choose(const struct topology *v, uint32_t partition, uint32_t node, struct topo_partition_change *ret)
 {
-    struct topo_replica_set order = {0};
-
     topo_change_of(ret, topo_partition_at(v, partition));
     if (!topo_set_has(&ret->replicas, node) || (ret->replicas.nodes[0] == node && (ret->chosen == node || v->level < 3)))
         return false;
-    topo_set_add(&order, node);
-    for (unsigned i = 0; i < ret->replicas.count; i++)
-        topo_set_add(&order, ret->replicas.nodes[i]);
-    ret->replicas = order;
+    put_first(&ret->replicas, node);
     ret->chosen = node;
     return true;
 }

@@ -33,7 +33,9 @@ struct plan_options {
     uint32_t rebalance_permille;   /* replicas above or below the mean, with 2 between most and least, before one moves */
     uint32_t moves_max;            /* replicas on their way for balance, in the cluster */
     uint32_t adding_max;           /* being added to one node at a time */
-    uint32_t handovers_max;
+    uint32_t handovers_max;        /* under way at a time */
+    uint32_t handover_again_ms;    /* one that was asked for counts as under way for so long */
+    bool ignore_hold;              /* balance as if no move had been cancelled */
 };
 extern const struct plan_options plan_defaults;
 
@@ -43,12 +45,19 @@ struct plan_ends {
     void *arg;
 };
 
+/* How long ago a partition's leader was last asked to hand over; UINT32_MAX: never. */
+struct plan_asked {
+    uint32_t (*ago_ms)(void *arg, uint32_t partition);
+    void *arg;
+};
+
 struct plan_input {
     const struct topology *view;
     const struct plan_node *nodes;
     unsigned node_count;
     const struct plan_options *options;
     struct plan_ends ends; /* get may be NULL */
+    struct plan_asked asked; /* ago_ms may be NULL */
 };
 
 /* ---- node states ------------------------------------------------------------------------------------------------------------ */

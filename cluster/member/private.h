@@ -5,6 +5,7 @@
  *   ends.c         the controller asks replicas for the ends of their main logs (rule 19)
  *   events.c       what changed, told to people: a ring, counters
  *   people.c       questions from other threads and other nodes
+ *   retire.c       the controller removes nodes that were emptied for good
  *   wire.c         payloads */
 #ifndef GM_CLUSTER_MEMBER_PRIVATE_H
 #define GM_CLUSTER_MEMBER_PRIVATE_H
@@ -67,6 +68,7 @@ struct peer {
     bool fencing;           /* proposed: it gets no lease any more */
     bool unsure;            /* one of the proposals has an unknown outcome: only the view tells */
     uint64_t proposed_us;   /* of a change of its state; 0: none under way */
+    uint64_t empty_us;      /* since when it retires and has no replica; 0: not so */
 };
 
 /* A command of the controller's on its way. */
@@ -146,7 +148,7 @@ struct member {
     struct end *ends;
     unsigned end_count, end_cap;
     struct list end_calls;
-    uint64_t planned_us, settled_us;
+    uint64_t planned_us, settled_us, retired_us;
     bool dirty;              /* something that a plan depends on changed */
     struct plan_options plan;
 
@@ -193,6 +195,9 @@ void events_fini(struct member *m);
 void events_add(struct member *m, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void events_view_changed(struct member *m, const struct topology *v, int64_t wall_ms);
 void events_refused(struct member *m, uint32_t node_id);
+
+/* retire.c */
+void retire_tick(struct member *m);
 
 /* people.c */
 void people_handle(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload);

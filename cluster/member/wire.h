@@ -7,7 +7,8 @@
  *     answer        nothing
  *   ASK_CONTROLLER  u8 version | u8 question | by question
  *     NODES         -            answer: u count, count x: u node | v heard ms ago | u sync age | u replication age | v clock skew ms; then count x: u records that memory lacks | u free bytes
- *     RECOVER       be32 partition (UINT32_MAX: all without a leader)      answer: u how many were recovered, u how many not */
+ *     RECOVER       be32 partition (UINT32_MAX: all without a leader)      answer: u how many were recovered, u how many not
+ *     SEEDS         -            of any node; answer: as replicate/seed.h has it */
 #ifndef GM_CLUSTER_MEMBER_WIRE_H
 #define GM_CLUSTER_MEMBER_WIRE_H
 
@@ -41,7 +42,7 @@ struct handover {
 void handover_put(struct buf *b, const struct handover *h);
 int handover_get(struct slice in, struct handover *ret);
 
-enum question { ASK_NODES = 1, ASK_RECOVER = 2 };
+enum question { ASK_NODES = 1, ASK_RECOVER = 2, ASK_SEEDS = 3 };
 void question_put(struct buf *b, enum question q);
 int question_get(struct reader *r, enum question *ret);
 

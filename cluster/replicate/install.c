@@ -35,6 +35,7 @@ struct install {
     struct log_key key;
     uint32_t from;
     bool active, under_way, installing;
+    bool seeds;   /* this node was being added when it began: the leader may throttle it, so it takes no place of the others */
     bool restart; /* the log begins anew at S; else a queue's checkpoint only explains what its leader has dropped */
     struct bus_call call;
     struct bg_job job;
@@ -54,7 +55,7 @@ static void end(struct install *i)
     struct replication *r = i->r;
 
     if (i->active)
-        r->installs_running--;
+        r->installs_running[i->seeds]--;
     if (i->fd >= 0)
         close(i->fd);
     if (i->l != NULL) {
@@ -334,10 +335,11 @@ void installs_tick(struct replication *r)
         struct install *i = LIST_ENTRY(n, struct install, node);
 
         if (!i->active) {
-            if (r->installs_running >= AT_ONCE)
+            i->seeds = seed_is(&r->parts[i->key.partition], r->node_id);
+            if (r->installs_running[i->seeds] >= AT_ONCE)
                 continue;
             i->active = true;
-            r->installs_running++;
+            r->installs_running[i->seeds]++;
         }
         if (!i->installing)
             go_on(i);

@@ -59,6 +59,7 @@ struct follower {
     uint32_t behind;    /* logs in which it has not all */
     uint64_t lag_records; /* atomic */
     /* any thread */
+    uint64_t seed_bytes, seed_left; /* atomic: struct seed_progress, while it is being added; else no bytes */
     int64_t main_end, main_durable; /* atomic; -1: unknown */
 };
 
@@ -123,6 +124,11 @@ struct rpart {
     struct repair *repair;  /* owned; NULL: this copy is whole */
     uint64_t suspect_not_before_us; /* a suspect log's leader tries again to hand over */
     bool damaged;           /* atomic: the same for other threads */
+    /* discard.c */
+    uint64_t spare_us;      /* since when the partition is whole without this node; 0: it is not */
+    bool discards;          /* the step under way deletes this copy */
+    bool discarded;         /* nothing is left here since it was last a member */
+    int discard_err;
     struct list waiters;    /* of struct replication_waiter, under r->wait_mutex */
     uint32_t waiter_count;  /* atomic */
     uint32_t insync_seen;   /* atomic copy of rec.insync for replication_acked */
@@ -141,6 +147,9 @@ struct rpos {
     bool behind;
     bool cold;          /* its range is being read */
     bool read_cold;     /* ... was read */
+    bool held;          /* by the throttle: `ready` stands in seed.held */
+    bool owes;          /* seed.c: `owed` was set, */
+    int64_t owed;       /* ... the records of its backlog that are still to be paid for */
     bool sent_data;     /* what is in flight is data from `end` on */
     int64_t end, durable; /* R15: of the last fetch that did not diverge */
     int64_t ask_end;
@@ -300,7 +309,13 @@ struct replication {
     uint64_t carried_us;   /* atomic: a successor took something of queues in memory */
     struct list repairs;   /* of struct repair */
     struct list handovers; /* of struct handover_proposal, in flight */
-    unsigned installs_running;
+    unsigned installs_running[2]; /* by install.seeds */
+    struct {
+        uint64_t rate;    /* bytes a second; 0: no throttle */
+        uint64_t paid_us; /* what was sent so far is paid for by then */
+        struct list held; /* of struct rpos */
+    } seed;
+    uint64_t discard_after_us; /* atomic */
 };
 
 static inline bool rpart_leads(const struct rpart *part)
@@ -366,9 +381,32 @@ void fetcher_free(struct fetcher *f);
 void ship_init(struct replication *r);
 void ship_free(struct replication *r);
 void ships_tick(struct replication *r, uint64_t now);
+void ships_soon(struct replication *r); /* reads that the throttle holds go on, as far as it allows */
+void ships_measure(const struct rpart *part, uint32_t node, uint64_t *bytes, uint64_t *left); /* adds the snapshots that the node reads */
 
 /* The next batch of a log for a follower, in pieces that it asks for by SNAPSHOT_READ. Takes the span, which holds that batch alone; `epoch` of who leads, -1: nobody does. */
 uint64_t ship_batch(struct replication *r, uint32_t node, const struct log_key *key, int32_t epoch, struct log_span *span, struct buf *ret_header);
+void ship_throttle(struct replication *r, uint64_t handle, uint32_t node); /* its pieces are paid for (seed.c) */
+
+/* seed.c */
+bool seed_is(const struct rpart *part, uint32_t node); /* it is being added, and not about to join the in-sync set */
+bool seed_must_wait(const struct replication *r);
+void seed_pay(struct replication *r, uint64_t bytes);
+void seed_follow_throttle(struct replication *r); /* the topology changed */
+bool seed_holds(struct rpos *pos); /* it has to wait, and is considered again then */
+struct seed_read {
+    size_t max;
+    bool paid; /* seed_sent is to be told */
+};
+struct seed_read seed_read_of(struct rpos *pos, size_t max); /* of the next read for a follower */
+void seed_sent(struct rpos *pos, int64_t records, uint64_t bytes);
+void seed_scan(struct rpart *part);
+void seeds_soon(struct replication *r);
+
+/* discard.c */
+void discard_look(struct rpart *part, uint64_t now);
+void discard_run(struct rpart *part); /* within a step */
+void discard_done(struct rpart *part);
 
 /* pieces.c */
 void pieces_take(struct rlog *l, uint32_t from, const struct fetch_log *a); /* a FETCH_LONG of that node */
@@ -390,6 +428,7 @@ void session_resubscribe(struct session *s, struct rpart *part); /* NULL is fine
 void session_handle_fetch(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
 /* The partition's followers are to tell of its logs, and have told of none. In what holds something each is behind from here on (R21): who never tells leaves the set like who stopped fetching. */
 void session_expect(struct rpart *part);
+void session_consider(struct rpos *pos); /* whether there is something to tell */
 void session_news(struct rlog *l);  /* its end, start or HW moved while leading */
 void sessions_soon(struct replication *r, uint64_t now);
 void sessions_tick(struct replication *r, uint64_t now);

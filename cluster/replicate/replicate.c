@@ -78,6 +78,7 @@ static void deliver_news(struct worker *w, struct mail *m)
 
 static void plan_all(struct replication *r)
 {
+    seed_follow_throttle(r);
     for (uint32_t i = 0; i < r->count; i++)
         step_plan(&r->parts[i]);
 }
@@ -113,6 +114,7 @@ static void fire_soon(struct worker *w, struct io_timer *t)
 
     (void)w;
     r->soon_armed = false;
+    seeds_soon(r);
     sessions_soon(r, now);
     fetchers_soon(r, now);
     for (uint32_t i = 0; i < r->count; i++) {
@@ -142,6 +144,8 @@ static void fire_tick(struct worker *w, struct io_timer *t)
         if (stood != 0)
             insync_excuse(part, stood);
         insync_scan(part, now);
+        seed_scan(part);
+        discard_look(part, now);
         handover_progress(part);
         if (part->repair != NULL)
             repair_go_on(part, now);
@@ -201,6 +205,7 @@ int replication_new(const struct replication_options *options, struct replicatio
     list_init(&r->pulls);
     list_init(&r->repairs);
     list_init(&r->handovers);
+    list_init(&r->seed.held);
     mutex_init(&r->opened_mutex);
     mutex_init(&r->wait_mutex);
     r->news_mail.deliver = deliver_news;
@@ -257,6 +262,7 @@ static void deliver_stop(struct worker *w, struct mail *m)
     io_timer_stop(w, &r->soon);
     r->stopping = true;
     sessions_stop(r);
+    ships_soon(r); /* what is held is answered */
     ASTORE(&r->stopped, true);
 }
 

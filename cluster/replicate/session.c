@@ -60,6 +60,8 @@ static void consider(struct rlog *l, struct rpos *pos)
     /* A log the follower did not name has end 0 there (rule 1): nothing to tell before it holds something. */
     if (!pos->known && !pos->wrong && end == 0)
         return;
+    if (seed_holds(pos))
+        return;
     if (data) {
         if (pos->ready.next == NULL)
             list_push_back(&s->ready, &pos->ready);
@@ -71,6 +73,11 @@ static void consider(struct rlog *l, struct rpos *pos)
         s->hw_news = true;
         replication_arm_soon(s->r);
     }
+}
+
+void session_consider(struct rpos *pos)
+{
+    consider(pos->log, pos);
 }
 
 void session_news(struct rlog *l)
@@ -393,8 +400,13 @@ static void tell_to_begin_anew(const struct rlog *l, struct fetch_log *a)
 static bool put_long(struct session *s, struct rpos *pos, struct fetch_log *a, struct log_span *span, struct buf *out)
 {
     struct buf header = {0};
+    bool paid = seed_read_of(pos, 0).paid;
 
+    if (paid)
+        seed_sent(pos, span->next - span->base, 0); /* its bytes are paid for piece by piece */
     a->handle = ship_batch(s->r, s->peer->node_id, &pos->log->key, pos->log->part->epoch, span, &header);
+    if (paid)
+        ship_throttle(s->r, a->handle, s->peer->node_id);
     a->status = FETCH_LONG;
     a->data = buf_slice(&header);
     if (a->handle != 0)
@@ -475,9 +487,11 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
     struct rlog *l = pos->log;
     struct log_span span;
     struct buf bytes = {0};
-    int64_t from = pos->known ? pos->end : 0, end = log_end(l->log);
+    int64_t from = pos->known ? pos->end : 0, end = log_end(l->log), records;
+    struct seed_read read = seed_read_of(pos, max);
     int err;
 
+    max = read.max;
     if (from < log_start(l->log) || from > end || (catches_up(pos) && !note_catching_up(s, pos, from))) {
         a->status = FETCH_RANGE;
         a->end = end;
@@ -497,6 +511,7 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
         return false;
     }
     pos->read_cold = false;
+    records = err == 0 ? span.next - from : 0;
     if (err == 0 && span.len != 0) {
         err = log_span_copy(&span, &bytes);
         log_span_release(&span);
@@ -516,6 +531,8 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
     batches_begin_at(bytes.data, bytes.len, from);
     fetch_log_put(out, a);
     buf_put_lslice(out, buf_slice(&bytes));
+    if (read.paid)
+        seed_sent(pos, records, bytes.len);
     metrics_add(METRIC_REPLICA_SERVED_BYTES, bytes.len);
     buf_fini(&bytes);
     return true;
@@ -567,7 +584,7 @@ static void answer(struct session *s)
         bool alone = list_empty(&s->ready);
         struct rpos *pos = LIST_ENTRY(n, struct rpos, ready);
 
-        if (pos->log->log == NULL || log_failed(pos->log->log) == ERR_NOT_FOUND)
+        if (pos->log->log == NULL || log_failed(pos->log->log) == ERR_NOT_FOUND || seed_holds(pos))
             continue;
         put_log(s, pos, alone ? max - b.len : MIN_OF(max - b.len, (size_t)FETCH_LOG_BYTES), &b);
     }

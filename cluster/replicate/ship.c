@@ -21,6 +21,7 @@
 
 #define SHIPS_MAX 16
 #define IDLE_US 60000000
+#define HELD_MAX_US 15000000 /* half of the time after which a follower gives a read up */
 #define CHUNK (256u << 10)
 
 struct ship {
@@ -32,6 +33,8 @@ struct ship {
     int64_t start;
     uint64_t size, used_us;
     unsigned reading; /* background jobs that use fd */
+    bool paid;        /* its reads are throttled while its node is being added (seed.c) */
+    uint64_t read_to;
     /* a batch */
     bool batch;
     struct log_span span;   /* where it lies; fd is its */
@@ -46,6 +49,7 @@ struct ships {
     struct list all;
     unsigned count; /* of open snapshots */
     uint64_t next_handle;
+    struct list held; /* of struct read_job: they wait for the throttle */
 };
 
 /* ---- opening ------------------------------------------------------------------------------------------------------------------ */
@@ -155,6 +159,7 @@ static void opened(struct bg_job *job)
     s->node_id = o->node_id;
     s->key = o->key;
     s->fd = o->fd;
+    s->paid = true;
     s->start = o->start;
     s->size = o->size;
     s->used_us = replication_now_us();
@@ -250,6 +255,8 @@ static void check_sum(struct replication *r, const struct ship *s)
 
 struct read_job {
     struct bg_job job;
+    struct list node; /* ships->held */
+    uint64_t held_us;
     struct replication *r;
     struct bus_request *req;
     struct ship *ship;
@@ -305,6 +312,56 @@ static struct ship *find(struct replication *r, uint64_t handle, uint32_t node)
     return NULL;
 }
 
+void ship_throttle(struct replication *r, uint64_t handle, uint32_t node)
+{
+    struct ship *s = handle == 0 ? NULL : find(r, handle, node);
+
+    if (s != NULL)
+        s->paid = true;
+}
+
+static bool is_throttled(const struct replication *r, const struct ship *s)
+{
+    return s->paid && seed_is(&r->parts[s->key.partition], s->node_id);
+}
+
+static void submit_read(struct read_job *j)
+{
+    if (is_throttled(j->r, j->ship))
+        seed_pay(j->r, j->len);
+    j->ship->read_to = j->pos + j->len;
+    __atomic_add_fetch(&j->r->jobs, 1, __ATOMIC_ACQ_REL);
+    bg_submit(j->r->o.workers, BG_DISK, &j->job);
+}
+
+void ships_soon(struct replication *r)
+{
+    LIST_FOREACH_SAFE(n, &r->ships->held)
+    {
+        struct read_job *j = LIST_ENTRY(n, struct read_job, node);
+
+        if (!r->stopping && is_throttled(r, j->ship) && seed_must_wait(r) && replication_now_us() - j->held_us < HELD_MAX_US)
+            continue;
+        list_remove(n);
+        submit_read(j);
+    }
+    if (!list_empty(&r->ships->held))
+        replication_arm_soon(r);
+}
+
+void ships_measure(const struct rpart *part, uint32_t node, uint64_t *bytes, uint64_t *left)
+{
+    LIST_FOREACH(n, &part->r->ships->all)
+    {
+        const struct ship *s = LIST_ENTRY(n, struct ship, node);
+
+        if (s->batch || s->node_id != node || s->key.partition != part->index)
+            continue;
+        *bytes += MAX_OF(s->size, s->read_to); /* one that was closed has no size any more */
+        *left += s->size - MIN_OF(s->size, s->read_to);
+    }
+}
+
 static void handle_read(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload)
 {
     struct replication *r = arg;
@@ -332,8 +389,13 @@ static void handle_read(void *arg, const struct bus_peer *from, struct bus_reque
     j->job.run = run_read;
     j->job.done = read_done;
     j->job.reply_to = r->w;
-    __atomic_add_fetch(&r->jobs, 1, __ATOMIC_ACQ_REL);
-    bg_submit(r->o.workers, BG_DISK, &j->job);
+    if (is_throttled(r, s) && seed_must_wait(r)) {
+        j->held_us = s->used_us;
+        list_push_back(&r->ships->held, &j->node);
+        replication_arm_soon(r);
+        return;
+    }
+    submit_read(j);
 }
 
 /* ---- closing ------------------------------------------------------------------------------------------------------------------------ */
@@ -400,6 +462,7 @@ void ship_init(struct replication *r)
     r->ships = mem_zalloc(sizeof(*r->ships));
     r->ships->r = r;
     list_init(&r->ships->all);
+    list_init(&r->ships->held);
     bus_handle(r->o.bus, BUS_SNAPSHOT_OPEN, handle_open, r);
     bus_handle(r->o.bus, BUS_SNAPSHOT_READ, handle_read, r);
     bus_handle(r->o.bus, BUS_SNAPSHOT_CLOSE, handle_close, r);

@@ -262,6 +262,8 @@ void step_run(struct rpart *part)
         fail_commits(part);
     }
     each_log(part, recover);
+    if (want == PARTITION_NONE && part->discards)
+        discard_run(part);
     if (want == PARTITION_FOLLOWER)
         each_log(part, replicate_on);
     ASTORE(&part->replicated, want == PARTITION_FOLLOWER && part->target.count > 1);
@@ -296,14 +298,18 @@ void step_done(struct rpart *part)
     struct replication *r = part->r;
     bool led = rpart_leads(part), held = part->role != PARTITION_NONE, leads;
 
+    if (part->discards)
+        discard_done(part);
     if (part->work_err != 0) {
         if (part->work_err == ERR_AGAIN)
             part->step_wanted = !plays(part, &part->rec);
         else
             diag_error("a partition cannot be opened", "partition=%u epoch=%d error=%s", part->index, part->target.epoch,
                        err_name(part->work_err));
-        if (led)
+        if (led) {
             end_leading(part);
+            fail_commits(part); /* they were to be committed in the epoch that did not open */
+        }
         part->role = partition_role(part->p);
         part->epoch = part->target.epoch;
         part->retry_step_us = replication_now_us() + 1000000;

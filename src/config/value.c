@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "base/slice.h"
 #include "config/internal.h"
+#include "config/size.h"
 
 struct unit {
     const char *name;
@@ -136,6 +137,11 @@ static int parse_with_unit(const struct option *o, const char *text, int64_t *re
         return invalid(why, "is too large");
     *ret = v;
     return check_range(o, v, why);
+}
+
+int config_parse_size(const char *text, int64_t *ret, struct buf *why)
+{
+    return parse_with_unit(&(struct option){.type = OPT_BYTES, .max = INT64_MAX}, text, ret, why);
 }
 
 static int parse_word(const struct option *o, const char *text, int64_t *ret, struct buf *why)

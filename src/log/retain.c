@@ -12,6 +12,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "log/effect.h"
+#include "log/discard.h"
 #include "log/private.h"
 
 #define ROLL_EMPTY (1u << 20) /* a log emptied by log_advance_start keeps at most this much of dead active segment */
@@ -553,7 +554,7 @@ int log_restart_at(struct log *l, int64_t start)
     return err;
 }
 
-int log_begin_anew(struct log *l, bool whole_too)
+static int begin_anew(struct log *l, bool whole_too, void (*take_away)(struct log_store *s, const char *dir))
 {
     int err;
 
@@ -568,7 +569,7 @@ int log_begin_anew(struct log *l, bool whole_too)
     err = l->number == 0 ? 0 : drop_marks(l, 0);
     log_cut_begin(l); /* what a reader still finds in the old files is not this log's fault */
     if (err == 0) {
-        store_put_aside(l->store, l->dir);
+        take_away(l->store, l->dir);
         empty(l, 0);
         l->created = false;
         err = log_create_files(l);
@@ -583,6 +584,22 @@ int log_begin_anew(struct log *l, bool whole_too)
         hw_bound(l);
     }
     return err;
+}
+
+int log_begin_anew(struct log *l, bool whole_too)
+{
+    return begin_anew(l, whole_too, store_put_aside);
+}
+
+void log_store_discard(struct log_store *s, const char *dir)
+{
+    (void)store_trash(s, dir);
+    ASTOREX(&s->new_names, true);
+}
+
+int log_discard(struct log *l)
+{
+    return begin_anew(l, true, log_store_discard);
 }
 
 /* ---- participants ----------------------------------------------------------------------------------------------------------- */

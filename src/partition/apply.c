@@ -10,6 +10,8 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "kv/snapshot.h"
+#include "log/discard.h"
+#include "partition/discard.h"
 #include "partition/private.h"
 
 #define WINDOW (64u << 10)
@@ -158,7 +160,7 @@ int partition_append_arrival(struct partition *p, struct log_arrival *a, int64_t
     return err;
 }
 
-int partition_begin_anew(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
+static int begin_anew(struct partition *p, bool damaged) NO_THREAD_SAFETY_ANALYSIS
 {
     char dir[32];
     int64_t shown;
@@ -172,10 +174,13 @@ int partition_begin_anew(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
     shown = MAX_OF(ALOAD(&p->applied), log_replicated(p->main) ? log_hw(p->main) : 0);
     kv_snapshot_restart(p->kv);
     mutex_lock(&p->replica_mutex);
-    err = log_begin_anew(p->main, true);
+    err = damaged ? log_begin_anew(p->main, true) : log_discard(p->main);
     mutex_unlock(&p->replica_mutex);
     if (err == 0) {
-        log_store_put_aside(p->ps->o.store, dir);
+        if (damaged)
+            log_store_put_aside(p->ps->o.store, dir);
+        else
+            log_store_discard(p->ps->o.store, dir);
         kv_clear(p->kv);
         ASTOREX(&p->snapshot_start, -1);
         ASTOREX(&p->snapshot_data, 0);
@@ -189,4 +194,14 @@ int partition_begin_anew(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
     partition_note_counts(p);
     partition_unlock(p);
     return err;
+}
+
+int partition_begin_anew(struct partition *p)
+{
+    return begin_anew(p, true);
+}
+
+int partition_discard(struct partition *p)
+{
+    return begin_anew(p, false);
 }

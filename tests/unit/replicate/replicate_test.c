@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/moves.h"
 #include "random.h"
 #include "sim.h"
 
@@ -893,6 +894,122 @@ Test(replicate, a_follower_too_far_behind_gets_the_leaders_snapshot)
     fill(3200, 3300);
     sim_start(&s, leader);
     cr_assert(SIM_WAIT(sim_equal(&s)));
+    sim_end(&s);
+}
+
+/* ---- moves ---- */
+
+/* Node `added` begins to be added to partition 0, and node `dropped` leaves it; 0: none. */
+static void change_members(uint32_t added, uint32_t dropped)
+{
+    struct topo_partition_change c;
+    struct buf b = {0};
+
+    do {
+        pthread_mutex_lock(&s.mutex);
+        topo_change_of(&c, topo_partition_at(&s.state.v, 0));
+        pthread_mutex_unlock(&s.mutex);
+        if (added != 0)
+            topo_set_add(&c.adding, added);
+        topo_set_remove(&c.replicas, dropped);
+        topo_set_remove(&c.insync, dropped);
+        topo_cmd_partition_change(&b, 1, &c, 1);
+    } while (sim_apply(&s, &b) == ERR_MISMATCH);
+}
+
+static void throttle(uint64_t bytes_per_s)
+{
+    struct buf b = {0};
+
+    topo_cmd_throttle(&b, bytes_per_s);
+    cr_assert_eq(sim_apply(&s, &b), 0);
+}
+
+static void naps(int count)
+{
+    while (count-- > 0)
+        sim_nap();
+}
+
+Test(moves, a_write_that_waits_while_a_replica_is_dropped_is_answered)
+{
+    struct held h = {.err = 1};
+
+    sim_init(&s, 3, 1);
+    s.lag_max_ms = 60000;
+    sim_begin(&s, 3);
+    sim_isolate(&s, 3, true);
+    cr_assert_eq(set("k", "v", &h.end), 0);
+    h.log = main_log(1, 0);
+    worker_run(workers_get(s.node[1].ws, 0), hold, &h);
+    change_members(0, 3);
+    cr_assert(SIM_WAIT(h.err != 1));
+    cr_assert_eq(h.err, 0);
+    cr_assert_geq(log_end(main_log(2, 0)), h.end);
+    sim_end(&s);
+}
+
+Test(moves, the_throttle_holds_a_backlog_but_no_commit_and_no_new_write)
+{
+    int64_t backlog, end;
+
+    sim_init(&s, 3, 1);
+    sim_begin(&s, 2);
+    fill(0, 1000);
+    backlog = log_end(main_log(1, 0));
+    throttle(1);
+    change_members(3, 0);
+    cr_assert(SIM_WAIT(log_end(main_log(3, 0)) > 0));
+    fill(1000, 1300);
+    end = log_end(main_log(1, 0));
+    cr_assert(SIM_WAIT(log_hw(main_log(1, 0)) == end));
+    cr_assert(SIM_WAIT(end - log_end(main_log(3, 0)) <= backlog));
+    naps(200);
+    cr_assert_lt(log_end(main_log(3, 0)), backlog / 2);
+    throttle(0);
+    cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 3) && sim_equal(&s)));
+    sim_end(&s);
+}
+
+Test(moves, the_throttle_holds_a_snapshot)
+{
+    sim_init(&s, 3, 1);
+    s.segment_bytes = 128 << 10;
+    sim_begin(&s, 2);
+    fill(0, 3000);
+    cr_assert(SIM_WAIT(sim_equal(&s)));
+    cr_assert(take_snapshot(1));
+    cr_assert_gt(log_start(main_log(1, 0)), 0);
+    throttle(1);
+    change_members(3, 0);
+    naps(500);
+    cr_assert_eq(log_end(main_log(3, 0)), 0);
+    sim_stop(&s, 1); /* with a read that waits */
+    sim_start(&s, 1);
+    throttle(0);
+    cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 3) && sim_equal(&s)));
+    sim_end(&s);
+}
+
+Test(moves, a_copy_that_left_is_deleted_only_when_the_others_are_whole_and_can_come_back)
+{
+    sim_init(&s, 3, 1);
+    sim_begin(&s, 3);
+    fill(0, 100);
+    cr_assert(SIM_WAIT(sim_equal(&s)));
+    for (uint32_t n = 1; n <= 3; n++)
+        replication_set_discard_after(s.node[n].r, 1);
+    sim_fence(&s, 2, false);
+    change_members(0, 3);
+    naps(1000);
+    cr_assert_gt(log_end(main_log(3, 0)), 0);
+    sim_activate(&s, 2);
+    cr_assert(SIM_WAIT(log_end(main_log(3, 0)) == 0));
+    sim_stop(&s, 3);
+    sim_start(&s, 3);
+    change_members(3, 0);
+    cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 3) && sim_equal(&s)));
+    cr_assert_gt(log_end(main_log(2, 0)), 0);
     sim_end(&s);
 }
 

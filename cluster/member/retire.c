@@ -1,0 +1,72 @@
+/* The controller's last step for a node that retires (topology/moves.h): the plan has emptied it, and it is
+ * removed. A removed node ends, so it first stays for a moment and tells late clients where the leaders are. */
+#include "base/check.h"
+#include "cluster/member/private.h"
+#include "cluster/topology/moves.h"
+#include "cluster/topology/partition.h"
+
+enum { LINGER_US = 2000000, AGAIN_US = 500000 };
+
+static bool holds_replicas(const struct topology *v, uint32_t node)
+{
+    for (uint32_t i = 0; topo_partition_at(v, i) != NULL; i++)
+        if (topo_is_replica(topo_partition_at(v, i), node))
+            return true;
+    return false;
+}
+
+/* Its vote is taken out by a majority of the voters that are left. */
+static bool majority_stays(struct member *m, const struct topology *v, uint32_t node)
+{
+    struct topology_group g;
+    unsigned others = 0, alive = 0;
+
+    topology_group_get(m->o.topology, &g);
+    for (unsigned i = 0; i < MIN_OF(g.count, (unsigned)ARRAY_LEN(g.members)); i++) {
+        if (!g.members[i].voter || g.members[i].node_id == node)
+            continue;
+        others++;
+        alive += topo_node_alive(topo_node_find(v, g.members[i].node_id));
+    }
+    return alive > others / 2;
+}
+
+static void look_at(uint32_t node, void *arg)
+{
+    struct member *m = arg;
+    const struct topology *v = topology_view(m->o.topology);
+    struct peer *p = controller_peer(m, node);
+    uint64_t now = member_now_us();
+    uint32_t successor;
+    struct buf b = {0};
+
+    if (topo_node_find(v, node) == NULL) {
+        topo_cmd_retire_end(&b, node);
+        controller_order(m, &b, 0);
+        return;
+    }
+    if (p == NULL)
+        return;
+    if (!topo_retires(v, node, &successor) || holds_replicas(v, node)) {
+        p->empty_us = 0;
+        return;
+    }
+    if (p->empty_us == 0)
+        p->empty_us = now;
+    /* A controller that is drained hands that role on; the next one removes it. */
+    if (now - p->empty_us < LINGER_US || node == topology_node_id(m->o.topology) ||
+        !majority_stays(m, v, node))
+        return;
+    topo_cmd_node_remove(&b, node);
+    controller_order(m, &b, 0);
+}
+
+void retire_tick(struct member *m)
+{
+    uint64_t now = member_now_us();
+
+    if (now - m->retired_us < AGAIN_US || !list_empty(&m->orders))
+        return;
+    m->retired_us = now;
+    topo_each_retirement(topology_view(m->o.topology), look_at, m);
+}
