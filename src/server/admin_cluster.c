@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/partition.h"
-#include "server/internal.h"
+#include "server/admin_moves.h"
 
 /* cluster form [--without HOST:PORT ...]: without those seeds. */
 json_t *admin_cluster_form(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
@@ -79,7 +79,9 @@ static json_t *set_drain(struct server *s, struct slice arg, enum topo_drain dra
         return NULL;
     }
     topo_cmd_node_drain(&p.command, (uint32_t)id, drain);
-    err = topology_propose_wait(s->topology, &p);
+    err = admin_end_retirement(s, (uint32_t)id); /* the later word counts */
+    if (err == 0)
+        err = topology_propose_wait(s->topology, &p);
     buf_fini(&p.command);
     switch (err) {
     case 0:

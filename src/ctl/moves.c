@@ -1,0 +1,337 @@
+/* See moves.h. */
+#include "ctl/moves.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/mem.h"
+#include "ctl/client.h"
+#include "ctl/progress.h"
+
+enum { STILL_MS = 60000, ASK_AGAIN_MS = 200, STEP = 1000 /* what one move counts in the bar */ };
+
+#define MOVE_COLUMNS                                                                                         \
+    "partition:PARTITION:n|what:MOVES:s|from:FROM:n|to:TO:n|why:WHY:s|phase:PHASE:s|bytes:SIZE:b|left:LEFT:" \
+    "b"
+
+bool moves_has_verb(const char *words)
+{
+    static const char *const verbs[] = {"cluster drain", "cluster decommission", "cluster replace",
+                                        "cluster rebalance", "cluster moves"};
+
+    for (size_t i = 0; i < ARRAY_LEN(verbs); i++)
+        if (strcmp(words, verbs[i]) == 0)
+            return true;
+    return false;
+}
+
+/* ---- asking and showing ---- */
+
+static json_t *ask(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
+{
+    char *text = client_ask(o, argc, argv, quiet, ret_code);
+    json_t *answer = text == NULL ? NULL : json_loads(text, JSON_ALLOW_NUL, NULL);
+
+    if (text != NULL && answer == NULL) {
+        if (!quiet)
+            fprintf(stderr, "gomsgctl: the server's answer is not JSON\n");
+        *ret_code = EXIT_REFUSED;
+    }
+    mem_free(text);
+    return answer;
+}
+
+/* `cluster WORD [ARGUMENT]` */
+static json_t *ask_cluster(const struct ctl_options *o, const char *word, const char *argument, bool quiet,
+                           int *ret_code)
+{
+    char *argv[] = {(char[]){"cluster"}, (char *)word, (char *)argument};
+
+    return ask(o, argument == NULL ? 2 : 3, argv, quiet, ret_code);
+}
+
+static int64_t number_of(const json_t *object, const char *name)
+{
+    return json_integer_value(json_object_get(object, name));
+}
+
+static const json_t *row_of(const json_t *rows, int64_t node)
+{
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        if (number_of(json_array_get(rows, i), "node") == node)
+            return json_array_get(rows, i);
+    return NULL;
+}
+
+static void show_notes(const json_t *answer)
+{
+    size_t held = json_array_size(json_object_get(answer, "held"));
+    const json_t *away = json_object_get(answer, "away");
+
+    if (number_of(answer, "throttle") != 0)
+        printf("Each node sends new replicas at most %.3g MiB a second.\n",
+               (double)number_of(answer, "throttle") / (1 << 20));
+    if (held != 0)
+        printf("Balance leaves %zu of %lld partitions alone until gomsgctl cluster rebalance.\n", held,
+               (long long)number_of(answer, "partitions"));
+    for (size_t i = 0; i < json_array_size(away); i++)
+        printf("Balance waits for node %lld, which is away.\n",
+               (long long)json_integer_value(json_array_get(away, i)));
+    if (json_is_false(json_object_get(answer, "complete")))
+        printf("More moves follow these.\n");
+}
+
+static void show_moves(const struct ctl_options *o, const json_t *answer)
+{
+    const json_t *jobs = json_object_get(answer, "jobs"), *moves = json_object_get(answer, "moves");
+
+    if (o->json) {
+        render_as_json(answer);
+        return;
+    }
+    if (json_array_size(jobs) != 0 && !o->style.bare) {
+        render_table(jobs, "node:NODE:n|job:JOB:s|to:TO:n|leads:LEADS:n|replicas:REPLICAS:n", o->style);
+        putchar('\n');
+    }
+    if (json_array_size(moves) != 0)
+        render_table(moves, MOVE_COLUMNS, o->style);
+    else
+        fprintf(stderr, "gomsgctl: no moves\n");
+    if (!o->style.bare)
+        show_notes(answer);
+}
+
+static void show_object(const struct ctl_options *o, const json_t *answer)
+{
+    if (o->json)
+        render_as_json(answer);
+    else
+        render_object(answer);
+}
+
+/* ---- waiting ---- */
+
+enum goal { NO_LEADERS, NO_REPLICAS, REMOVED, BALANCED };
+enum outcome { GOES_ON, REACHED, CANCELLED, BLOCKED };
+
+struct watch {
+    const struct ctl_options *o;
+    enum goal goal;
+    int64_t node;
+    int64_t leads, replicas; /* of the node, as last seen */
+    uint64_t left;           /* moves, times STEP */
+    uint64_t bytes_left;
+    bool seen;
+};
+
+/* What is copied already counts as a part of its move. */
+static void count_copies(struct watch *w, const json_t *moves)
+{
+    w->bytes_left = 0;
+    for (size_t i = 0; i < json_array_size(moves); i++) {
+        const json_t *row = json_array_get(moves, i);
+        int64_t bytes = number_of(row, "bytes"), left = number_of(row, "left");
+
+        if (bytes <= 0 || left > bytes || (w->goal != BALANCED && number_of(row, "from") != w->node))
+            continue;
+        w->bytes_left += (uint64_t)left;
+        w->left -= MIN_OF(w->left, (uint64_t)((double)(bytes - left) / (double)bytes * (STEP - 1)));
+    }
+}
+
+static enum outcome look_at_balance(struct watch *w, const json_t *answer)
+{
+    const json_t *moves = json_object_get(answer, "moves");
+
+    if (answer == NULL)
+        return GOES_ON;
+    w->left = json_array_size(moves) * STEP;
+    count_copies(w, moves);
+    if (json_array_size(moves) != 0)
+        return GOES_ON;
+    if (json_array_size(json_object_get(answer, "held")) == (size_t)number_of(answer, "partitions"))
+        return CANCELLED;
+    return json_array_size(json_object_get(answer, "away")) == 0 ? REACHED : BLOCKED;
+}
+
+/* `moves` is NULL on a node of an older build, too, which is drained for its upgrade. */
+static enum outcome look_at_node(struct watch *w, const json_t *moves)
+{
+    int code;
+    json_t *nodes = ask_cluster(w->o, "nodes", NULL, true, &code);
+    const json_t *row = row_of(nodes, w->node);
+    bool answered = nodes != NULL, known = row != NULL;
+
+    if (known) {
+        w->leads = number_of(row, "leads");
+        w->replicas = number_of(row, "replicas");
+        w->left = (uint64_t)(w->leads + (w->goal == NO_LEADERS ? 0 : w->replicas)) * STEP;
+        w->seen = true;
+    }
+    json_decref(nodes);
+    if (!answered) /* the node that is asked may be the one that ends when it is removed */
+        return w->goal == REMOVED && w->seen && w->left == 0 && code == EXIT_UNREACHABLE ? REACHED : GOES_ON;
+    if (!known || (w->goal != REMOVED && w->left == 0))
+        return REACHED;
+    if (w->goal != NO_LEADERS)
+        count_copies(w, json_object_get(moves, "moves"));
+    return moves != NULL && row_of(json_object_get(moves, "jobs"), w->node) == NULL ? CANCELLED : GOES_ON;
+}
+
+static enum outcome look(struct watch *w)
+{
+    int code;
+    json_t *moves = ask_cluster(w->o, "moves", NULL, true, &code);
+    enum outcome outcome = w->goal == BALANCED ? look_at_balance(w, moves) : look_at_node(w, moves);
+
+    json_decref(moves);
+    return outcome;
+}
+
+/* GOES_ON: nothing has moved for all the time. */
+static enum outcome watch(struct watch *w, const char *what)
+{
+    uint64_t still_us = (uint64_t)(w->o->timeout_ms != 0 ? w->o->timeout_ms : STILL_MS) * 1000;
+    uint64_t until = clock_mono_us() + still_us, before = UINT64_MAX;
+    struct progress bar;
+    enum outcome outcome;
+
+    progress_begin(&bar, what, 0);
+    while ((outcome = look(w)) == GOES_ON) {
+        if (w->left + w->bytes_left != before)
+            until = clock_mono_us() + still_us;
+        if (clock_mono_us() >= until)
+            break;
+        before = w->left + w->bytes_left;
+        bar.total = MAX_OF(bar.total, w->left + STEP); /* the end is a step, too */
+        progress_look(&bar, bar.total - w->left - STEP, 0);
+        nanosleep(&(struct timespec){0, ASK_AGAIN_MS * 1000000L}, NULL);
+    }
+    progress_end(&bar);
+    return outcome;
+}
+
+static int wait_for(struct watch *w, const char *what)
+{
+    enum outcome outcome = watch(w, what);
+
+    if (outcome == REACHED)
+        return EXIT_DONE;
+    if (outcome == CANCELLED)
+        fprintf(stderr, "gomsgctl: the %s was cancelled\n", what);
+    else if (outcome == BLOCKED)
+        fprintf(stderr, "gomsgctl: balance waits for a node that is away; start it, or take it out with "
+                        "gomsgctl cluster forget\n");
+    else if (w->goal == BALANCED)
+        fprintf(stderr,
+                "gomsgctl: nothing moves any more; gomsgctl cluster moves and cluster health tell more\n");
+    else
+        fprintf(
+            stderr,
+            "gomsgctl: node %lld still leads %lld partitions and has %lld replicas, and nothing moves any "
+            "more; gomsgctl cluster moves and cluster health tell more\n",
+            (long long)w->node, (long long)w->leads, (long long)w->replicas);
+    return EXIT_REFUSED;
+}
+
+/* ---- the verbs ---- */
+
+static int run_drain(const struct ctl_options *o, int argc, char **argv, bool wait)
+{
+    struct watch w = {.o = o, .goal = argc > 3 ? NO_REPLICAS : NO_LEADERS};
+    int code;
+    json_t *answer = ask(o, argc, argv, false, &code);
+
+    if (answer != NULL && wait) {
+        w.node = number_of(answer, "node");
+        code = wait_for(&w, "drain");
+        json_object_set_new(answer, "leads", json_integer(w.leads));
+        json_object_set_new(answer, "replicas", json_integer(w.replicas));
+    }
+    if (code == EXIT_DONE)
+        show_object(o, answer);
+    json_decref(answer);
+    return code;
+}
+
+static int run_retire(const struct ctl_options *o, int argc, char **argv, bool wait)
+{
+    struct watch w = {.o = o, .goal = REMOVED, .node = strtoll(argv[2], NULL, 10)};
+    int code;
+    json_t *answer = ask(o, argc, argv, false, &code);
+
+    if (answer != NULL && !wait)
+        show_moves(o, answer);
+    json_decref(answer);
+    if (code != EXIT_DONE || !wait)
+        return code;
+    code = wait_for(&w, argc == 3 ? "decommission" : "replacement");
+    answer = json_pack("{s:I, s:b}", "node", (json_int_t)w.node, "removed", true);
+    if (code == EXIT_DONE)
+        show_object(o, answer);
+    json_decref(answer);
+    return code;
+}
+
+static int run_listing(const struct ctl_options *o, const char *word, const char *argument)
+{
+    int code;
+    json_t *answer = ask_cluster(o, word, argument, false, &code);
+
+    if (answer != NULL)
+        show_moves(o, answer);
+    json_decref(answer);
+    return code;
+}
+
+static int wrong_usage(const char *text)
+{
+    fprintf(stderr, "gomsgctl: %s\n", text);
+    return EXIT_USAGE;
+}
+
+static int run_rebalance(const struct ctl_options *o, bool plan, bool wait)
+{
+    struct watch w = {.o = o, .goal = BALANCED};
+    int code;
+
+    if (plan && wait)
+        return wrong_usage("--plan moves nothing, so there is nothing to wait for");
+    code = run_listing(o, plan ? "plan" : "rebalance", NULL);
+    fflush(stdout);
+    return code == EXIT_DONE && wait ? wait_for(&w, "rebalance") : code;
+}
+
+/* The server has a verb for each option, since looking needs fewer rights than changing. */
+static int run_moves(const struct ctl_options *o, int argc, char **argv)
+{
+    const char *option = NULL, *argument = NULL;
+
+    if (argc == 2)
+        return run_listing(o, "moves", NULL);
+    for (int i = 2; i < argc; i++)
+        *(option == NULL && strncmp(argv[i], "--", 2) == 0 ? &option : &argument) = argv[i];
+    if (option == NULL || (argument != NULL && strncmp(argument, "--", 2) == 0))
+        option = "";
+    if (strcmp(option, "--cancel") == 0)
+        return run_listing(o, "cancel-moves", argument);
+    if (strcmp(option, "--throttle") == 0 && argument != NULL)
+        return run_listing(o, "throttle-moves", argument);
+    return wrong_usage("cluster moves takes --cancel [PARTITION] or --throttle RATE");
+}
+
+int moves_main(const struct ctl_options *o, int argc, char **argv, bool wait)
+{
+    if (strcmp(argv[1], "drain") == 0)
+        return run_drain(o, argc, argv, wait);
+    if (strcmp(argv[1], "moves") == 0)
+        return run_moves(o, argc, argv);
+    if (strcmp(argv[1], "rebalance") != 0)
+        return run_retire(o, argc, argv, wait);
+    if (argc > 2 && strcmp(argv[2], "--plan") != 0)
+        return wrong_usage("cluster rebalance takes no argument");
+    return run_rebalance(o, argc > 2, wait);
+}
