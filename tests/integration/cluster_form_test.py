@@ -177,7 +177,7 @@ def a_seed_that_names_only_itself_is_a_cluster_of_one():
 
 
 def a_cluster_that_grows_is_healthy_only_once_three_vote():
-    one_copy = ("--cluster.replication_factor=1", "--cluster.min_insync=1")  # nothing else to wait for
+    one_copy = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.total_partitions=1")  # nothing else to wait for
     with Cluster(1, *one_copy) as c:
         first = c.members[0]
         for m in [c.add(name, *one_copy) for name in ("n2", "n3")]:

@@ -12,6 +12,7 @@ from node import BUILD, eventually, free_port, run_tests
 from wire import Kafka, Notified, Resp, RespError
 
 PARTITIONS = 8  # as Member forms them
+ONE_PARTITION = "--cluster.total_partitions=1"  # balance has nothing to move
 
 
 def slot_of(key):
@@ -399,7 +400,7 @@ def a_transfer_whose_target_loses_its_copy_says_so():
 
 
 def the_vote_of_a_removed_node_does_not_make_a_cluster_healthy():
-    args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m")
+    args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m", ONE_PARTITION)
     with Cluster(1, *args) as c:  # the first node keeps every copy: only votes are waited for
         first = c.members[0]
         healthy(c)
@@ -417,7 +418,7 @@ def the_vote_of_a_removed_node_does_not_make_a_cluster_healthy():
 
 
 def the_controller_of_two_is_not_removed_before_it_has_handed_over():
-    args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m")
+    args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m", ONE_PARTITION)
     with Cluster(1, *args) as c:  # the first node keeps every copy
         first = c.members[0]
         healthy(c)
@@ -437,7 +438,7 @@ def the_controller_of_two_is_not_removed_before_it_has_handed_over():
 
 
 def a_voter_is_not_removed_while_the_majority_needs_it():
-    args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m")
+    args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m", ONE_PARTITION)
     with Cluster(1, *args) as c:
         first = c.members[0]
         healthy(c)
