@@ -21,6 +21,7 @@
 #include "ctl/import.h"
 #include "ctl/line.h"
 #include "ctl/logdump.h"
+#include "ctl/moves.h"
 #include "ctl/render.h"
 #include "ctl/verbs.h"
 
@@ -143,84 +144,6 @@ static int run_check(const struct call *c)
     return code;
 }
 
-static int number_of(const json_t *row, const char *name)
-{
-    return (int)json_integer_value(json_object_get(row, name));
-}
-
-/* What `node` leads and holds; false: no answer. */
-static bool ask_share(const struct ctl_options *o, int node, int *ret_leads, int *ret_replicas)
-{
-    char *words[] = {(char[]){"cluster"}, (char[]){"nodes"}}, *text;
-    json_t *rows, *row;
-    bool found = false;
-    size_t i;
-    int code;
-
-    text = client_ask(o, 2, words, true, &code);
-    rows = text == NULL ? NULL : json_loads(text, 0, NULL);
-    mem_free(text);
-    json_array_foreach (rows, i, row) {
-        if (number_of(row, "node") != node)
-            continue;
-        found = true;
-        *ret_leads = number_of(row, "leads");
-        *ret_replicas = number_of(row, "replicas");
-    }
-    json_decref(rows);
-    return found;
-}
-
-/* The server's answer to the drain was given before anything moved: it is shown with what is so now. */
-static int show_drained(const struct call *c, const char *text, int leads, int replicas)
-{
-    json_t *answer = json_loads(text, 0, NULL);
-    char *now;
-    int code;
-
-    json_object_set_new(answer, "leads", json_integer(leads));
-    json_object_set_new(answer, "replicas", json_integer(replicas));
-    now = json_dumps(answer, 0);
-    code = show(c, now == NULL ? text : now);
-    free(now);
-    json_decref(answer);
-    return code;
-}
-
-/* cluster drain --wait: until the node has given up what it shall; 1 when nothing has moved for all the time. */
-static int run_drain(const struct call *c)
-{
-    int node = atoi(c->argv[2]), leads = 0, replicas = 0, before = -1, code;
-    bool all = c->argc > 3, done = false;
-    char *text;
-    uint64_t until;
-
-    if (!c->wait)
-        return run_plainly(c);
-    text = client_ask(c->options, c->argc, c->argv, false, &code);
-    if (text == NULL)
-        return code;
-    until = wait_until(c);
-    while (!done && clock_mono_us() < until) {
-        if (ask_share(c->options, node, &leads, &replicas)) {
-            done = leads == 0 && (!all || replicas == 0);
-            if (leads + replicas != before)
-                until = wait_until(c);
-            before = leads + replicas;
-        }
-        if (!done)
-            nap();
-    }
-    if (done) {
-        code = show_drained(c, text, leads, replicas);
-    } else {
-        fprintf(stderr, "gomsgctl: node %d still leads %d partitions and has %d replicas, and nothing moves any more; gomsgctl cluster partitions and cluster events tell more\n", node, leads, replicas);
-        code = EXIT_REFUSED;
-    }
-    mem_free(text);
-    return code;
-}
-
 /* The verb's words and arguments in their order, its options where it shows them: in front of the arguments or behind. False: wrong usage, which was said. */
 static bool arrange(const struct ctl_line *l, int words, struct call *c)
 {
@@ -285,6 +208,8 @@ static int run(const struct ctl_line *l)
         code = run_check(&c);
     } else if (strncmp(c.verb->words, "definitions ", 12) == 0) {
         code = definitions_main(c.options, c.argc, c.argv);
+    } else if (moves_has_verb(c.verb->words)) {
+        code = moves_main(c.options, c.argc, c.argv, c.wait);
     } else if (is(c.verb, "import rdb")) {
         code = import_rdb_main(c.options, c.argc - 2, c.argv + 2);
     } else if (is(c.verb, "import redis")) {
@@ -298,7 +223,7 @@ static int run(const struct ctl_line *l)
         code = password == NULL ? EXIT_USAGE : run_plainly(&c);
         mem_free(password);
     } else {
-        code = is(c.verb, "cluster health") ? run_health(&c) : is(c.verb, "cluster drain") ? run_drain(&c) : run_plainly(&c);
+        code = is(c.verb, "cluster health") ? run_health(&c) : run_plainly(&c);
     }
     mem_free(c.argv);
     mem_free(plain);

@@ -7,3 +7,4 @@ liblog_a_SOURCES = \
 	%D%/replica.c %D%/retain.c %D%/salvage.c %D%/scrub.c %D%/segment.c %D%/spare.c %D%/store.c %D%/sync.c %D%/torn.c %D%/walk.c
 # What a program links behind liblog.a.
 LOG_LIBS = $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS)
+liblog_a_SOURCES += %D%/discard.h

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/mutex.h"
+#include "server/admin_moves.h"
 #include "server/api/api.h"
 #include "server/internal.h"
 
@@ -60,6 +61,14 @@ static const struct verb {
     {{"cluster", "recover"}, 0, 1, true, true, admin_cluster_recover},
     {{"cluster", "drain"}, 1, 2, true, false, admin_cluster_drain},
     {{"cluster", "undrain"}, 1, 1, true, false, admin_cluster_undrain},
+    {{"cluster", "decommission"}, 1, 1, true, false, admin_cluster_decommission},
+    {{"cluster", "replace"}, 2, 2, true, false, admin_cluster_replace},
+    {{"cluster", "forget"}, 1, 1, true, false, admin_cluster_forget},
+    {{"cluster", "rebalance"}, 0, 0, true, false, admin_cluster_rebalance},
+    {{"cluster", "plan"}, 0, 0, false, false, admin_cluster_plan},
+    {{"cluster", "moves"}, 0, 0, false, false, admin_cluster_moves},
+    {{"cluster", "cancel-moves"}, 0, 1, true, false, admin_cluster_cancel_moves},
+    {{"cluster", "throttle-moves"}, 1, 1, true, false, admin_cluster_throttle_moves},
     {{"cluster", "remove"}, 1, 1, true, false, admin_cluster_remove},
     {{"doctor"}, 0, 0, false, true, admin_doctor},
     {{"check", "certificates"}, 0, 1, false, true, admin_check_certificates},

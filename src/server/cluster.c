@@ -21,6 +21,7 @@
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
+#include "cluster/replicate/seed.h"
 #include "cluster/topology/identity.h"
 #include "log/effect.h"
 #include "metrics/metrics.h"
@@ -340,6 +341,14 @@ static void hand_over(void *arg, uint32_t partition, uint32_t to)
         replication_hand_over(s->replication, partition, to);
 }
 
+static void seeds(void *arg, struct buf *out)
+{
+    struct server *s = arg;
+
+    if (__atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE))
+        replication_put_seeds(s->replication, out);
+}
+
 bool server_has_majority(const struct server *s)
 {
     return !server_is_clustered(s) || partitions_lease_ok(s->partitions);
@@ -376,8 +385,10 @@ void server_set_timing(struct server *s)
 {
     struct replication *r = __atomic_load_n(&s->replication, __ATOMIC_ACQUIRE);
 
-    if (r != NULL)
-        replication_set_timing(r, (uint32_t)CONFIG_GET(s->config, cluster_lease_ms), (uint32_t)CONFIG_GET(s->config, cluster_replica_lag_max_ms));
+    if (r == NULL)
+        return;
+    replication_set_timing(r, (uint32_t)CONFIG_GET(s->config, cluster_lease_ms), (uint32_t)CONFIG_GET(s->config, cluster_replica_lag_max_ms));
+    replication_set_discard_after(r, 2 * (uint64_t)CONFIG_GET(s->config, cluster_replace_after_ms));
 }
 
 static int make_member(struct server *s)
@@ -396,6 +407,7 @@ static int make_member(struct server *s)
         .condition = condition,
         .healthy = healthy,
         .hand_over = hand_over,
+        .seeds = seeds,
         .lease_ended = lease_ended,
         .arg = s,
     };
@@ -491,6 +503,7 @@ int server_start_cluster(struct server *s)
         err = make_member(s);
     if (err < 0)
         return err;
+    server_set_timing(s);
     resp_front_set_replication(s->resp, s->replication);
     bus_handle(s->bus, BUS_PUBSUB, hear_pubsub, s);
     topology_set_unclean(s->topology, log_store_power_lost(s->logs));

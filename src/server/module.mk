@@ -1,6 +1,7 @@
 noinst_LIBRARIES += libserver.a
 libserver_a_SOURCES = \
 	%D%/admin.c %D%/admin_cluster.c %D%/admin_change.c %D%/admin_doctor.c %D%/admin_member.c %D%/admin_recover.c %D%/admin_show.c %D%/change.c %D%/cluster.c %D%/damage.c %D%/gauges.c %D%/internal.h %D%/limits.c %D%/limits.h %D%/notify.c %D%/notify.h %D%/shared.c \
+	%D%/admin_jobs.c %D%/admin_moves.c %D%/admin_moves.h \
 	%D%/admin_acl.c %D%/admin_policy.c %D%/audit.c \
 	%D%/policies.c %D%/queues.c %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)

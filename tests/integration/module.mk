@@ -13,6 +13,7 @@ integration_tests = \
 	%D%/cluster_tls_test.py \
 	%D%/cluster_form_test.py \
 	%D%/cluster_member_test.py \
+	%D%/cluster_moves_test.py \
 	%D%/cluster_resp_test.py \
 	%D%/cluster_replicate_test.py \
 	%D%/cluster_damage_test.py \
