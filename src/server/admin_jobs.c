@@ -6,7 +6,6 @@
 #include "cluster/topology/partition.h"
 #include "cluster/topology/wish.h"
 #include "config/size.h"
-#include "log/effect.h"
 #include "server/admin_moves.h"
 
 enum { THROTTLE_MIN = 64 << 10, MOVES_LEVEL = 5 };
@@ -35,7 +34,7 @@ static bool all_know_moves(struct server *s, struct buf *why)
     uint32_t level = topology_pin(s->topology)->level;
 
     topology_unpin(s->topology);
-    if (level >= MOVES_LEVEL || level == EFFECT_LEVEL_MAX)
+    if (level >= MOVES_LEVEL)
         return true;
     buf_put_str(why, "not before every node runs a build that knows this verb");
     return false;
