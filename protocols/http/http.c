@@ -27,6 +27,7 @@
 #include "base/mem.h"
 #include "io/listener.h"
 #include "protocols/http/calls.h"
+#include "protocols/http/console.h"
 #include "protocols/http/secure.h"
 
 enum { CONNECTIONS_MAX = 64, CONNECTION_MEMORY = 16384, IDLE_SECONDS = 10, EMFILE_PAUSE_MS = 100 };
@@ -56,7 +57,6 @@ struct guest {
 };
 
 static const char text_plain[] = "text/plain; charset=utf-8";
-static const char text_html[] = "text/html; charset=utf-8";
 static const char application_json[] = "application/json";
 static const char prometheus[] = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -160,6 +160,18 @@ static enum MHD_Result answer_metrics(struct http *h, struct MHD_Connection *c)
     return answer(c, MHD_HTTP_OK, prometheus, &body);
 }
 
+static enum MHD_Result answer_file(struct MHD_Connection *c, const char *url)
+{
+    struct MHD_Response *r = http_console_file(url);
+    enum MHD_Result result;
+
+    if (r == NULL)
+        return answer_text(c, MHD_HTTP_NOT_FOUND, "not found; there are /, /metrics, /healthz, /readyz and /api\n");
+    result = MHD_queue_response(c, MHD_HTTP_OK, r);
+    MHD_destroy_response(r);
+    return result;
+}
+
 static void refresh(struct http *h, struct MHD_Connection *c)
 {
     const union MHD_ConnectionInfo *info = MHD_get_connection_info(c, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
@@ -240,14 +252,7 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
         return answer_check(h, c, h->options.ready);
     if (is_path(url, "/healthz"))
         return answer_check(h, c, h->options.healthy);
-    if (strcmp(url, "/") == 0) { /* somebody with a browser */
-        struct buf body = {0};
-
-        buf_put_str(&body, "<!doctype html><title>GoMsg</title><p>This is a GoMsg node: <a href=\"/readyz\">/readyz</a>, "
-                           "<a href=\"/healthz\">/healthz</a>, <a href=\"/metrics\">/metrics</a>.\n");
-        return answer(c, MHD_HTTP_OK, text_html, &body);
-    }
-    return answer_text(c, MHD_HTTP_NOT_FOUND, "not found; there are /metrics, /healthz, /readyz and /api\n");
+    return answer_file(c, url);
 }
 
 static void connection_changed(void *arg, struct MHD_Connection *c, void **state,

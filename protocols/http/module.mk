@@ -1,3 +1,15 @@
 noinst_LIBRARIES += libhttp.a
 libhttp_a_SOURCES = %D%/call.c %D%/call.h %D%/calls.c %D%/calls.h %D%/http.c %D%/http.h %D%/secure.c %D%/secure.h
 libhttp_a_CFLAGS = $(AM_CFLAGS) $(MICROHTTPD_CFLAGS)
+
+# The assembler reads the console's files. The object's name is in a variable: automake would take a
+# rule for the name itself in the place of its own.
+libhttp_a_SOURCES += %D%/console.c %D%/console.h
+libhttp_a_CFLAGS += -Wa,-I$(top_srcdir)
+console_files = %D%/console/index.html %D%/console/style.css %D%/console/icon.svg \
+	%D%/console/app.js %D%/console/api.js %D%/console/dom.js %D%/console/text.js %D%/console/chart.js \
+	%D%/console/overview.js %D%/console/nodes.js %D%/console/keys.js %D%/console/topics.js \
+	%D%/console/groups.js %D%/console/queues.js %D%/console/users.js
+console_object = %D%/libhttp_a-console.$(OBJEXT)
+$(console_object): $(console_files)
+EXTRA_DIST += $(console_files)

@@ -1,0 +1,66 @@
+// Kafka's groups with their lag.
+import {verb} from "./api.js";
+import {back, badge, card, code, facts, h, link, nameFilter, note, pageOf, pager, subtitle, table,
+  title} from "./dom.js";
+import {number} from "./text.js";
+
+const TONES = {stable: "good", empty: "plain", dead: "plain"};
+
+// The verbs tell of partitions without an answer in a row that has nothing else.
+const isRow = row => row.name !== undefined || row.group !== undefined;
+const errors = rows => [...new Set(rows.map(row => row.error).filter(Boolean))].map(text => note(text));
+
+const lagCell = (lag, most) =>
+  h("span.lag", number(lag), h("meter", {value: lag ?? 0, max: most || 1, "aria-hidden": "true"}));
+const mostLag = rows => rows.reduce((most, row) => Math.max(most, row.lag ?? 0), 0);
+
+async function loadGroups(page) {
+  const rows = await verb("groups"), part = (page.params.name ?? "").toLowerCase();
+  const found = rows.filter(g => isRow(g) && g.name.toLowerCase().includes(part)), most = mostLag(found);
+  if (page.params.sort === "lag") found.sort((a, b) => b.lag - a.lag);
+  const list = pageOf(found, page.params.page);
+  return card(null, table([
+    {head: "Name", sort: "name", kind: "wide", cell: g => link("group", {name: g.name}, g.name)},
+    {head: "State", cell: g => badge(g.state, TONES[g.state.toLowerCase()] ?? "warn")},
+    {head: "Type", kind: "minor", cell: g => g.type},
+    {head: "Topics", kind: "label minor",
+      cell: g => code(g.topics.slice(0, 3).join(", ") + (g.topics.length > 3 ? ", …" : ""))},
+    {head: "Members", kind: "number minor", cell: g => number(g.members)},
+    {head: "Lag", sort: "lag", kind: "number", cell: g => lagCell(g.lag, most)},
+  ], list.items, part ? "No group has such a name." : "No groups yet. A Kafka consumer makes the first.", page),
+  pager(page, list, "group"), errors(rows));
+}
+
+export const groups = page => [
+  title("Groups", subtitle("Kafka's consumers, and how many records they are behind.")),
+  page.lacks("monitor", "This page") ?? [nameFilter(page), page.live(() => loadGroups(page), 5000)],
+];
+
+async function loadGroup(page) {
+  const lags = await verb("groups.lag", page.params.name);
+  const places = lags.filter(isRow), most = mostLag(places);
+  const members = (await verb("groups.members", page.params.name)).filter(isRow);
+  const list = pageOf(places, page.params.page), people = pageOf(members, page.params.members);
+  const known = places.filter(p => p.lag !== null);
+  const start = p => ({name: p.topic, partition: p.partition, offset: p.committed});
+  return [
+    card(null, facts([["Lag", number(known.length > 0 ? known.reduce((sum, p) => sum + p.lag, 0) : null)],
+      ["Members", number(members.length)], ["Partitions", number(places.length)]])),
+    card("Offsets", table([
+      {head: "Topic", kind: "wide", cell: p => link("topic", start(p), p.topic)},
+      {head: "Partition", kind: "number", cell: p => p.partition},
+      {head: "Committed", kind: "number minor", cell: p => number(p.committed)},
+      {head: "End", kind: "number minor", cell: p => number(p.end)},
+      {head: "Lag", kind: "number", cell: p => lagCell(p.lag, most)},
+    ], list.items, "It has committed nothing."), pager(page, list, "partition"), errors(lags)),
+    card("Members", table([
+      {head: "Client", kind: "label", cell: m => code(m.client)},
+      {head: "Id", kind: "wide minor", cell: m => code(m.instance ?? m.id)},
+      {head: "Host", cell: m => code(m.host)},
+      {head: "Partitions", kind: "number", cell: m => number(m.partitions)},
+    ], people.items, "No consumer is connected."), pager(page, people, "member", "members")),
+  ];
+}
+
+export const group = page =>
+  [back("groups", "Groups"), title(code(page.params.name)), page.live(() => loadGroup(page))];

@@ -1,0 +1,89 @@
+// Health with what to do, totals, and charts of what all nodes count.
+import {get, verb, verbIfAllowed} from "./api.js";
+import {WINDOW_MS, chart} from "./chart.js";
+import {badge, card, h, href, note, subtitle, table, title} from "./dom.js";
+import {brief, counted, moment, number, size} from "./text.js";
+
+const COUNTERS = ["commands", "records_in", "bytes_in", "bytes_out", "published", "delivered"];
+const CHARTS = [
+  {heading: "Redis", tone: "redis", format: brief, lines: [{key: "commands", label: "commands/s"}]},
+  {heading: "Kafka", tone: "kafka", format: size, base: 2,
+    lines: [{key: "bytes_in", label: "produced/s"}, {key: "bytes_out", label: "fetched/s"}]},
+  {heading: "AMQP", tone: "amqp", format: brief,
+    lines: [{key: "published", label: "published/s"}, {key: "delivered", label: "delivered/s"}]},
+  {heading: "Memory", tone: "memory", format: size, base: 2, lines: [{key: "memory", label: "of all nodes"}]},
+];
+
+let samples = [];
+let before = null;
+
+export function forgetSamples() {
+  samples = [];
+  before = null;
+}
+
+const sum = (nodes, key) => nodes.reduce((total, node) => total + node[key], 0);
+
+// Rates are taken node by node, so that a node that comes, goes or restarts makes no spike.
+function addSample(nodes) {
+  const time = performance.now();
+  const sample = {time, memory: sum(nodes, "memory")};
+  for (const node of before && time - before.time < 30000 ? nodes : []) {
+    const old = before.nodes.find(n => n.node === node.node);
+    if (!old || node.uptime_ms <= old.uptime_ms) continue;
+    for (const key of COUNTERS) {
+      const grown = Math.max(0, node[key] - old[key]);
+      sample[key] = (sample[key] ?? 0) + grown * 1000 / (node.uptime_ms - old.uptime_ms);
+    }
+  }
+  before = {time, nodes};
+  samples = [...samples.filter(s => time - s.time <= WINDOW_MS), sample];
+}
+
+const tile = (label, value, page) =>
+  h(page ? "a.tile" : "div.tile", {href: page && href(page)}, h("span", label), h("strong", value));
+
+async function pulse() {
+  const {nodes, whole, topics, queues} = await get("console/pulse");
+  addSample(nodes);
+  return [
+    h("div.tiles", tile("Keys", number(sum(nodes, "keys")), "keys"), tile("Topics", number(topics), "topics"),
+      tile("Queues", number(queues), "queues"), tile("Records/s", brief(samples.at(-1).records_in)),
+      tile("Connections", number(sum(nodes, "connections"))),
+      tile("Least free disk", size(Math.min(...nodes.map(n => n.disk_free))), "nodes")),
+    !whole && note("A node does not answer: its share is missing from these numbers."),
+    h("div.charts", CHARTS.map(options => chart(options, samples))),
+  ];
+}
+
+const finding = ({level, finding: text, advice}) => h("li",
+  badge(level === "bad" ? "problem" : "advice", level), h("div", h("p", text), advice && h("p.advice", advice)));
+
+async function health() {
+  const state = await verb("cluster.health");
+  const why = await verbIfAllowed("why"), doctor = await verbIfAllowed("doctor");
+  const reasons = why ?? state.reasons.map(text => ({level: "bad", finding: text}));
+  const found = [...reasons, ...doctor ?? []].filter(f => f.level !== "ok");
+  const well = state.healthy && !found.some(f => f.level === "bad");
+  return h(`section.card.health.${well ? "good" : "bad"}`,
+    h("div.verdict", h("h2", well ? "Healthy" : "Needs attention"),
+      h("span", `${state.active} of ${counted(state.nodes, "node")} up · ` +
+        `${number(state.whole)} of ${counted(state.partitions, "partition")} in sync`)),
+    found.length > 0 && h("ul.findings", found.map(finding)));
+}
+
+export const eventTable = events => table([
+  {head: "Time", kind: "time", cell: e => moment(e.time)},
+  {head: "Event", kind: "wide", cell: e => e.event},
+], events.sort((a, b) => b.time.localeCompare(a.time)), "Nothing has happened since this node started.");
+
+async function events() {
+  const rows = await verbIfAllowed("cluster.events", 6);
+  return rows?.length > 0 && card("Latest events", eventTable(rows));
+}
+
+export const overview = page => [
+  title("Overview", subtitle(page.session.clustered ? "The whole cluster, as it is now." : "This node, as it is now.")),
+  page.lacks("monitor", "The overview") ??
+    [page.live(health, 10000), page.live(pulse, 2000), page.session.clustered && page.live(events, 10000)],
+];

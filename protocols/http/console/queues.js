@@ -1,0 +1,210 @@
+// Queues and exchanges with their bindings; publishing and getting. By the management API.
+import {get, path, query, send} from "./api.js";
+import {PAGE_SIZE, back, badge, card, choice, code, danger, drawer, facts, field, form, h, href, jsonField, link,
+  message, nameFilter, note, pager, pairs, subtitle, table, title} from "./dom.js";
+import {counted, number, rate} from "./text.js";
+
+const DEFAULT_EXCHANGE = "amq.default";
+const BODY_SHOWN = 16384;
+const FLAGS = {exclusive: "exclusive", auto_delete: "auto-delete", internal: "internal"};
+const LIST_COLUMNS = "name,vhost,type,state,durable,exclusive,auto_delete,messages_ready," +
+  "messages_unacknowledged,consumers,message_stats";
+
+const traits = o => h("span.badges", o.state && o.state !== "running" && badge(o.state, "bad"),
+  o.type && badge(o.type), !o.durable && badge("transient"),
+  Object.entries(FLAGS).map(([flag, text]) => o[flag] && badge(text)));
+const linkTo = (kind, vhost, name) => link(kind, {vhost, name: name || DEFAULT_EXCHANGE}, name || "(default)");
+const inVhost = vhost => vhost !== "/" && h("span.more", ` in ${vhost}`);
+const vhostField = () => field("Virtual host", "vhost", {value: "/", required: true});
+const argumentsField = example => field("Arguments", "args", {placeholder: example});
+const paging = ({name, page = 1}) => ({name, page, page_size: PAGE_SIZE});
+
+// ---- lists ----
+
+async function loadQueues(page) {
+  const {sort, name} = page.params, full = page.session.may.manage;
+  const list = await get((full ? "queues" : "console/queues") +
+    query({...paging(page.params), sort, sort_reverse: sort && sort !== "name", columns: LIST_COLUMNS}));
+  return card(null, table([
+    {head: "Name", sort: "name", kind: "wide",
+      cell: q => [full ? linkTo("queue", q.vhost, q.name) : code(q.name), inVhost(q.vhost)]},
+    {head: "Kind", kind: "minor", cell: traits},
+    {head: "Ready", sort: "messages_ready", kind: "number", cell: q => number(q.messages_ready)},
+    {head: "Unacked", sort: "messages_unacknowledged", kind: "number", cell: q => number(q.messages_unacknowledged)},
+    {head: "Consumers", sort: "consumers", kind: "number minor", cell: q => number(q.consumers)},
+    full && {head: "In", kind: "number minor", cell: q => rate(q.message_stats?.publish_details)},
+    full && {head: "Out", kind: "number minor", cell: q => rate(q.message_stats?.deliver_get_details)},
+  ], list.items, name ? "No queue has such a name." : "No queues yet.", page), pager(page, list, "queue"));
+}
+
+function declaring(page, kind, types, example, definition) {
+  return drawer(`New ${kind}`, form([field("Name", "name", {required: true}), vhostField(),
+    choice("Type", "type", types), argumentsField(example)], "Declare", async ({name, vhost, type, args}) => {
+    await send("PUT", path`${kind}s/${vhost}/${name}`, definition(type, jsonField(args, "Arguments")));
+    page.go(href(kind, {vhost, name}));
+  }));
+}
+
+export const queues = page => [
+  title("Queues", subtitle(page.session.user ? "AMQP's queues in all your virtual hosts."
+    : "AMQP's queues. Log in to open one.")),
+  nameFilter(page), page.live(() => loadQueues(page)),
+  page.session.may.manage && declaring(page, "queue", ["classic", "quorum", "stream"], '{"x-max-length": 1000}',
+    (type, args) => ({durable: true, arguments: {"x-queue-type": type, ...args}})),
+];
+
+async function loadExchanges(page) {
+  const list = await get("exchanges" + query(paging(page.params)));
+  return card(null, table([
+    {head: "Name", kind: "wide", cell: x => [linkTo("exchange", x.vhost, x.name), inVhost(x.vhost)]},
+    {head: "Kind", cell: traits},
+    {head: "In", kind: "number", cell: x => rate(x.message_stats?.publish_in_details)},
+    {head: "Out", kind: "number minor", cell: x => rate(x.message_stats?.publish_out_details)},
+  ], list.items, "No exchange has such a name."), pager(page, list, "exchange"));
+}
+
+export const exchanges = page => [
+  title("Exchanges", subtitle("They route what is published to queues.")),
+  page.lacks("manage", "This page") ?? [nameFilter(page), page.live(() => loadExchanges(page), 5000),
+    declaring(page, "exchange", ["direct", "topic", "fanout", "headers"], '{"alternate-exchange": "rest"}',
+      (type, args) => ({type, durable: true, arguments: args}))],
+];
+
+// ---- what both have ----
+
+const bindingPath = b =>
+  path`bindings/${b.vhost}/e/${b.source}/${b.destination_type[0]}/${b.destination}`;
+
+function bindings(page, heading, route, parameter = "page") {
+  const unbind = b => b.source !== "" && danger("Unbind", `Unbind ${b.destination} from ${b.source}?`,
+    async () => {
+      await send("DELETE", bindingPath(b) + path`/${b.properties_key}`);
+      page.refresh();
+    });
+  return page.live(async () => {
+    const list = await get(route() + query({page: page.params[parameter] ?? 1, page_size: 20}));
+    return card(heading, table([
+      {head: "From", kind: "label", cell: b => linkTo("exchange", b.vhost, b.source)},
+      {head: "Routing key", kind: "label", cell: b => [code(b.routing_key), h("div.pairs", pairs(b.arguments))]},
+      {head: "To", kind: "label", cell: b => linkTo(b.destination_type, b.vhost, b.destination)},
+      {head: h("span.unseen", "Action"), kind: "number", cell: unbind},
+    ], list.items, "None."), list.page_count > 1 && pager(page, list, "binding", parameter));
+  }, 10000);
+}
+
+function binder(page, fields, ends) {
+  return drawer("Bind", form([fields, field("Routing key", "key"), argumentsField('{"x-match": "all"}')], "Bind",
+    async values => {
+      await send("POST", bindingPath({...ends, ...values}),
+        {routing_key: values.key, arguments: jsonField(values.args, "Arguments")});
+      page.refresh();
+      return "Bound.";
+    }));
+}
+
+// With `queueName` it goes through the default exchange.
+function publisher(page, vhost, exchangeName, queueName) {
+  const fields = [queueName === undefined && field("Routing key", "key"),
+    field("Headers", "headers", {placeholder: '{"trace": "abc"}'}),
+    choice("Body is", "encoding", [["string", "text"], "base64"]),
+    h("label.field.whole", h("span", "Body"), h("textarea", {name: "payload", rows: 4, spellcheck: "false"}))];
+  return drawer("Publish", form(fields, "Publish", async ({key, headers, encoding, payload}) => {
+    const {routed} = await send("POST", path`exchanges/${vhost}/${exchangeName}/publish`, {
+      routing_key: queueName ?? key, payload, payload_encoding: encoding,
+      properties: {delivery_mode: 2, headers: jsonField(headers, "Headers")},
+    });
+    page.refresh();
+    return routed ? "Published." : "Published, but no queue is bound for it: it was dropped.";
+  }));
+}
+
+const deleter = (page, kind, question) => danger("Delete", question, async () => {
+  await send("DELETE", path`${kind}s/${page.params.vhost ?? "/"}/${page.params.name}`);
+  page.go(href(kind + "s"));
+});
+
+const settings = o => h("div.pairs", traits(o), pairs({vhost: o.vhost, ...o.policy && {policy: o.policy}}),
+  pairs(o.arguments));
+
+// ---- one queue ----
+
+function gotten(m, i) {
+  const {headers, ...properties} = m.properties;
+  return message([h("strong", i + 1), m.redelivered && badge("redelivered")],
+    {base64: m.payload, size: m.payload_bytes},
+    [pairs({exchange: m.exchange || "(default)", "routing key": m.routing_key}), pairs(properties), pairs(headers)],
+    i === 0);
+}
+
+function getter(page, vhost, name) {
+  const modes = [["ack_requeue_true", "put them back"], ["ack_requeue_false", "remove them for good"]];
+  const fields = [field("How many", "count", {type: "number", min: 1, max: 100, value: 5, required: true}),
+    choice("Afterwards", "ackmode", modes)];
+  return drawer("Get messages",
+    note("This is a delivery: messages that are put back count as redelivered, also towards a delivery limit."),
+    form(fields, "Get", async values => {
+      const messages = await send("POST", path`queues/${vhost}/${name}/get`,
+        {...values, encoding: "base64", truncate: BODY_SHOWN});
+      page.refresh();
+      return messages.length > 0 ? messages.map(gotten) : "No message is ready.";
+    }));
+}
+
+async function loadQueue(vhost, name) {
+  const q = await get(path`queues/${vhost}/${name}`), consumers = q.consumer_details;
+  return [
+    card(null, facts([["Ready", number(q.messages_ready)], ["Unacked", number(q.messages_unacknowledged)],
+      ["Consumers", number(q.consumers)], ["In", rate(q.message_stats?.publish_details)],
+      ["Out", rate(q.message_stats?.deliver_get_details)], ["Node", q.node?.replace("gomsg@", "") ?? "–"]]),
+    settings(q), q.type === "stream" && note(h("a", {href: href("topic", {name})}, "Read it as a topic"))),
+    consumers.length > 0 && card("Consumers", table([
+      {head: "Tag", kind: "wide", cell: c => code(c.consumer_tag)},
+      {head: "Channel", kind: "label minor", cell: c => code(c.channel_details?.name)},
+      {head: "Prefetch", kind: "number", cell: c => number(c.prefetch_count)},
+    ], consumers.slice(0, PAGE_SIZE)),
+    consumers.length > PAGE_SIZE && note(`And ${counted(consumers.length - PAGE_SIZE, "other")}.`)),
+  ];
+}
+
+export function queue(page) {
+  const {vhost = "/", name = ""} = page.params, lack = page.lacks("manage", "This page");
+  const purge = async () => {
+    await send("DELETE", path`queues/${vhost}/${name}/contents`);
+    page.refresh();
+  };
+  return [
+    back("queues", "Queues"),
+    title(code(name), !lack && h("div.steps", danger("Purge", `Remove all ready messages of ${name}?`, purge),
+      deleter(page, "queue", `Delete the queue ${name} with its messages?`))),
+    lack ?? [page.live(() => loadQueue(vhost, name)),
+      bindings(page, "Bindings", () => path`queues/${vhost}/${name}/bindings`),
+      getter(page, vhost, name), publisher(page, vhost, DEFAULT_EXCHANGE, name),
+      binder(page, field("From exchange", "source", {required: true}),
+        {vhost, destination: name, destination_type: "queue"})],
+  ];
+}
+
+// ---- one exchange ----
+
+async function loadExchange(vhost, name) {
+  const x = await get(path`exchanges/${vhost}/${name}`), stats = x.message_stats;
+  return card(null, facts([["Published", number(stats?.publish_in ?? 0)], ["In", rate(stats?.publish_in_details)],
+    ["Out", rate(stats?.publish_out_details)]]), settings(x));
+}
+
+export function exchange(page) {
+  const {vhost = "/", name = ""} = page.params, lack = page.lacks("manage", "This page");
+  const target = [choice("To", "destination_type", ["queue", "exchange"]),
+    field("Named", "destination", {required: true})];
+  return [
+    back("exchanges", "Exchanges"),
+    title(code(name), !lack && !name.startsWith("amq.") &&
+      deleter(page, "exchange", `Delete the exchange ${name} with its bindings?`)),
+    lack ?? [page.live(() => loadExchange(vhost, name)),
+      name === DEFAULT_EXCHANGE ? note("Every queue is bound here by its name.") : [
+        bindings(page, "Bindings from here", () => path`exchanges/${vhost}/${name}/bindings/source`),
+        bindings(page, "Bindings to here", () => path`exchanges/${vhost}/${name}/bindings/destination`, "to"),
+        binder(page, target, {vhost, source: name})],
+      publisher(page, vhost, name)],
+  ];
+}

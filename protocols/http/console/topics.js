@@ -1,0 +1,59 @@
+// Topics, and the messages of one partition.
+import {get, path, query} from "./api.js";
+import {PAGE_SIZE, back, button, card, code, facts, field, filter, h, inline, link, message, nameFilter, pager,
+  step, subtitle, table, title} from "./dom.js";
+import {moment, number, size} from "./text.js";
+
+const MESSAGES_A_PAGE = 25;
+
+async function loadTopics(page) {
+  const {name, page: at = 1} = page.params;
+  const list = await get("console/topics" + query({name, page: at, page_size: PAGE_SIZE}));
+  return card(null, table([
+    {head: "Name", kind: "wide", cell: t => link("topic", {name: t.name}, t.name)},
+    {head: "Partitions", kind: "number minor", cell: t => number(t.partitions)},
+    {head: "Records", kind: "number", cell: t => number(t.records)},
+    {head: "Size", kind: "number", cell: t => size(t.bytes)},
+  ], list.items, name ? "No topic has such a name." : "No topics yet. A Kafka client makes the first."),
+  pager(page, list, "topic"));
+}
+
+export const topics = page => [
+  title("Topics", subtitle("Kafka's topics, and stream queues.")), nameFilter(page),
+  page.live(() => loadTopics(page), 5000),
+];
+
+function record(m) {
+  const lead = [h("strong", number(m.offset)), h("span.more.minor", moment(m.time_ms))];
+  const details = [h("span.pair", h("span", "time"), moment(m.time_ms)),
+    h("span.pair", h("span", "key"), inline(m.key)),
+    m.headers.map(([name, value]) => h("span.pair", h("span", inline(name)), inline(value)))];
+  return message(lead, m.value, details);
+}
+
+async function loadMessages(page) {
+  const {name = "", partition, offset} = page.params;
+  const read = await get(path`console/topics/${name}/messages` + query({partition, offset}));
+  const older = Math.max(read.start, read.first - MESSAGES_A_PAGE);
+  return [
+    card(null, facts([["Partition", `${partition ?? 0} of 0–${read.partitions - 1}`],
+      ["First offset", number(read.start)], ["End offset", number(read.end)]])),
+    card("Messages",
+      h("div", read.messages.length > 0 ? read.messages.map(record) : h("p.empty", "No messages are here.")),
+      h("div.pager", h("span", "Looking commits nothing."), h("div.steps",
+        step("oldest", "Oldest", read.first > read.start && page.with({offset: read.start})),
+        step("older", "Older", read.first > read.start && page.with({offset: older})),
+        step("newer", "Newer", read.next < read.end && page.with({offset: read.next})),
+        step("newest", "Newest", offset && page.with({offset: null}))))),
+  ];
+}
+
+export function topic(page) {
+  const {name, partition = 0, offset} = page.params;
+  return [
+    back("topics", "Topics"), title(code(name), button("Refresh", () => page.refresh())),
+    filter(page, [field("Partition", "partition", {type: "number", min: 0, value: partition}),
+      field("From offset", "offset", {type: "number", min: 0, value: offset, placeholder: "newest"})], "Show"),
+    page.live(() => loadMessages(page), 0),
+  ];
+}

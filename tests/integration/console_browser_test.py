@@ -1,0 +1,252 @@
+#!/usr/bin/env python3
+"""The console in Chromium; skipped without it (Debian: chromium chromium-driver python3-selenium).
+
+--long          a million keys and 100,000 queues, with the times until the pages are there
+--shots=DIR     a busy cluster: every page at three widths and in both themes, as pictures
+"""
+
+import contextlib
+import json
+import os
+import random
+import shutil
+import sys
+import threading
+import time
+
+from amqp_cluster import amqp, formed
+from console_test import commit, fill, timed, user, visitor
+from logins import admin
+from node import Node, eventually, run_tests
+from wire import Kafka, Resp, batch
+
+SYSTEM_PYTHON = "/usr/bin/python3"
+try:
+    from selenium import webdriver
+    from selenium.webdriver.chrome.service import Service
+    from selenium.webdriver.common.keys import Keys
+except ImportError:
+    if sys.executable != SYSTEM_PYTHON and os.path.exists(SYSTEM_PYTHON) and "GOMSG_TEST_AGAIN" not in os.environ:
+        os.execve(SYSTEM_PYTHON, [SYSTEM_PYTHON, "-B", *sys.argv], {**os.environ, "GOMSG_TEST_AGAIN": "1"})
+    webdriver = None
+
+MARKUP = "<img src=x onerror=alert(1)>"
+
+
+class Browser:
+    def __init__(self, driver, node):
+        self.driver, self.run = driver, driver.execute_script
+        self.base = f"http://{getattr(node, 'host', '127.0.0.1')}:{node.ports['http']}/"
+
+    def sees(self, *texts):
+        def shown():
+            text = self.run("return document.body.innerText")
+            assert all(t in text for t in texts) and "Loading…" not in text, (texts, text)
+            return text
+
+        return eventually(shown, 30, 0.05)
+
+    def open(self, page, *texts):
+        self.driver.get(self.base + "#/" + page)
+        return self.sees(*texts)
+
+    def press(self, *keys):
+        webdriver.ActionChains(self.driver).send_keys(*keys).perform()
+
+    def tab_to(self, text):
+        """Presses Tab until the focus is on something that says so."""
+        said = "const e = document.activeElement; return (e.labels?.[0]?.firstChild ?? e).textContent"
+        for _ in range(60):
+            self.press(Keys.TAB)
+            if self.run(said) == text:
+                return
+        raise AssertionError(f"the keyboard does not reach {text}")
+
+    def use(self, text):
+        self.tab_to(text)
+        self.press(Keys.ENTER)
+
+    def log_in(self, name, password):
+        self.sees("Password or token")
+        self.press(name, Keys.TAB, password, Keys.ENTER)
+        self.sees("Log out")
+
+    def look(self, width, theme="light", height=900):
+        metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
+        self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+        features = [{"name": "prefers-color-scheme", "value": theme}]
+        self.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": features})
+
+    def fits(self):
+        return self.run("const e = document.documentElement; return e.scrollWidth <= e.clientWidth")
+
+
+@contextlib.contextmanager
+def browser(node):
+    options = webdriver.ChromeOptions()
+    options.binary_location = shutil.which("chromium")
+    for flag in ("headless=new", "no-sandbox", "disable-gpu", "disable-dev-shm-usage", "hide-scrollbars"):
+        options.add_argument("--" + flag)
+    for flag in ("disable-background-networking", "disable-component-update", "no-proxy-server"):
+        options.add_argument("--" + flag)
+    options.add_argument("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*")
+    options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
+    driver = webdriver.Chrome(service=Service(shutil.which("chromedriver")), options=options)
+    try:
+        yield Browser(driver, node)
+        errors = [line for line in driver.get_log("browser") if line["source"] != "network"]
+        assert errors == [], errors
+    finally:
+        driver.quit()
+
+
+def every_page_by_keyboard_on_a_narrow_screen():
+    with Node().start() as node, browser(node) as b:
+        r, k, root = Resp(node.ports["resp"]), Kafka(node.ports["kafka"]), user(node, "root", "administrator")
+        r.call("HSET", b"odd:\xff\\\xe2\x80\xae" + b"w" * 80, MARKUP, b"\0\xfe")
+        k.create_topic("orders", 1)
+        k.produce("orders", 0, batch([MARKUP.encode()] * 77))
+        commit(k, MARKUP, "orders", {0: 10})
+        root("PUT", "/queues/%2F/work", {"durable": True})
+        b.look(360)
+
+        def sees(*texts):
+            b.sees(*texts)
+            assert b.fits() and b.run("return document.querySelector('main img')") is None, texts
+
+        b.open("", "1 of 1 node up", "commands/s")
+        b.open("nodes", "Partitions")
+        b.open("keys", "odd:")
+        b.use("odd:")
+        name = r"odd:\xff\\\xe2\x80\xae" + "w" * 80
+        sees(name)
+        b.use(name)
+        sees(MARKUP, r"\x00\xfe")
+        b.open("groups")
+        sees(MARKUP, "67")
+        assert "New queue" not in b.open("queues", "work")
+        b.open("topic?name=orders", "Log in to read messages")
+        b.use("Log in")
+        b.log_in("root", "s3cret")
+        sees(MARKUP, "76")
+
+        b.open("queue?name=work&vhost=/", "Bindings")
+        b.use("Publish")
+        b.tab_to("Body")
+        b.press(MARKUP, Keys.TAB, Keys.ENTER)
+        sees("Published.")
+        b.use("Bind")
+        b.press(Keys.TAB, "amq.topic", Keys.TAB, "eu.#", Keys.ENTER)
+        sees("Bound.", "Unbind")
+        b.run("document.querySelector('h1').focus()")
+        b.use("Get messages")
+        b.use("Get")
+        sees(MARKUP)
+        b.open("exchange?name=amq.topic&vhost=/", "eu.#")
+        b.use("Unbind")
+        b.use("Unbind")
+        eventually(lambda: root.get("/exchanges/%2F/amq.topic/bindings/source") == [])
+        b.open("users", "guest")
+        b.press("/", "roo", Keys.ENTER)
+        sees("1 user")
+
+        admin(node, "config", "set", "security.trust_loopback", "false")
+        b.run("document.querySelector('#account button:last-child').click()")
+        assert "Overview" not in b.sees("Password or token")
+
+
+def pages_with_a_million_keys_and_100000_queues():
+    with Node().start() as node, browser(node) as b:
+        fill(node, 1000000, 100000)
+        for page, text in (
+            ("", "1,000,000"),
+            ("keys", "1,000,000 keys"),
+            ("keys?prefix=user:", "Scan on"),
+            ("queues", "100,000 queues"),
+            ("queues?name=q9999", "11 queues"),
+        ):
+            timed(page or "overview", lambda page=page, text=text: b.open(page, text))
+            assert b.run("return document.querySelectorAll('tr').length") < 300
+
+
+def order(i):
+    return json.dumps({"order": 48000 + i, "customer": f"c-{i * 7 % 90}", "total": i * 3.5, "lines": [1, 2]}).encode()
+
+
+def furnish(cluster, api):
+    commands = [("SET", f"session:{i:x}", "v", "EX", 9000) for i in range(900)]
+    commands += [("HSET", f"user:{i}", "name", "Ada", "last order", order(i), "seal", b"\0\xfe") for i in range(240)]
+    commands += [("SET", "settings", order(1), "EX", 5000), ("SET", b"blob\xff", bytes(range(256)))]
+    commands += [("ZADD", "scores", i * 1.5, f"player-{i}") for i in range(12)]
+    commands += [("XADD", "visits", "*", "page", f"/shop/{i}", "from", "eu") for i in range(12)]
+    for topic in ("orders", "payments", "clicks.web"):
+        cluster.nodes[1].kafka(20).create_topic(topic, 3, 3)
+    for queue in ("emails", "invoices", "thumbnails.retry"):
+        api("PUT", f"/queues/%2F/{queue}", {"durable": True, "arguments": {"x-max-length": 10000}})
+        api("POST", f"/bindings/%2F/e/amq.topic/q/{queue}", {"routing_key": f"eu.{queue}.#"})
+    for node in cluster.living():
+        node.resp(20).pipeline(commands)
+        k = node.kafka(20)
+        for p in range(3):
+            k.produce("orders", p, batch([order(i) for i in range(90)]))
+        for i, group in enumerate(("billing", "analytics", "shipping")):
+            commit(k, group, "orders", {0: 90 - 30 * i, 1: 88, 2: 80 - 9 * i})
+
+
+def keep_busy(cluster, done):
+    a, clients = amqp(cluster.nodes[1]), [(n.resp(20), n.kafka(20)) for n in cluster.living()]
+    while not done.wait(0.4):
+        for r, k in clients:
+            r.pipeline([("GET", "settings")] * random.randrange(20, 90))
+            k.produce("payments", 0, batch([order(1)] * random.randrange(1, 9)))
+        for i in range(random.randrange(3, 12)):
+            a.publish("emails", order(i))
+        a.get("emails", no_ack=True)
+
+
+def shoot(b, folder, name):
+    for width in (360, 768, 1400):
+        b.look(width)
+        height = b.run("return document.documentElement.scrollHeight")
+        assert b.fits(), (name, width)
+        for theme in ("light", "dark"):
+            b.look(width, theme, min(height, 2000))
+            b.driver.save_screenshot(f"{folder}/{name}-{width}-{theme}.png")
+
+
+def pictures():
+    folder = next(a for a in sys.argv if a.startswith("--shots=")).split("=", 1)[1]
+    pages = {name: name for name in ("nodes", "keys", "topics", "groups", "queues", "exchanges", "users")}
+    pages |= {"hash": "key?name=user:7", "bytes": r"key?name=blob\xff", "stream": "key?name=visits"}
+    pages |= {"topic": "topic?name=orders", "group": "group?name=shipping", "queue": "queue?name=emails"}
+    with formed() as cluster, browser(cluster.nodes[1]) as b:
+        furnish(cluster, visitor(cluster.nodes[1], "rig", "rig"))
+        done = threading.Event()
+        load = threading.Thread(target=keep_busy, args=(cluster, done), daemon=True)
+        load.start()
+        b.open("", "Overview")
+        b.use("Log in")
+        shoot(b, folder, "login")
+        b.log_in("rig", "rig")
+        time.sleep(45)  # for the charts
+        shoot(b, folder, "overview")
+        done.set()
+        load.join()
+        for name, page in pages.items():
+            b.open(page)
+            b.run("[...document.querySelectorAll('details')].slice(0, 2).forEach(d => d.open = true)")
+            shoot(b, folder, name)
+        cluster.nodes[3].kill()
+        eventually(lambda: not cluster.nodes[1].ctl("cluster", "health", check=False)["healthy"], 30, 0.5)
+        b.open("", "Needs attention")
+        shoot(b, folder, "trouble")
+
+
+if __name__ == "__main__":
+    if webdriver is None or not (shutil.which("chromium") and shutil.which("chromedriver")):
+        print("SKIP: it needs the Debian packages chromium, chromium-driver and python3-selenium")
+        sys.exit(77)
+    if any(a.startswith("--shots=") for a in sys.argv):
+        run_tests([pictures])
+    LONG = "--long" in sys.argv
+    run_tests([pages_with_a_million_keys_and_100000_queues if LONG else every_page_by_keyboard_on_a_narrow_screen])
