@@ -7,8 +7,20 @@
 
 #define CONSOLE_FILES(X)                                                                                     \
     X(index, html)                                                                                           \
-    X(style, css) X(icon, svg) X(app, js) X(api, js) X(dom, js) X(text, js) X(chart, js) X(overview, js)     \
-        X(nodes, js) X(keys, js) X(topics, js) X(groups, js) X(queues, js) X(users, js)
+    X(style, css)                                                                                            \
+    X(icon, svg)                                                                                             \
+    X(app, js)                                                                                               \
+    X(api, js)                                                                                               \
+    X(dom, js)                                                                                               \
+    X(text, js)                                                                                              \
+    X(chart, js)                                                                                             \
+    X(overview, js)                                                                                          \
+    X(nodes, js)                                                                                             \
+    X(keys, js)                                                                                              \
+    X(topics, js)                                                                                            \
+    X(groups, js)                                                                                            \
+    X(queues, js)                                                                                            \
+    X(users, js)
 
 #define INCLUDE(name, kind)                                                                                  \
     __asm__(".pushsection .rodata\n"                                                                         \

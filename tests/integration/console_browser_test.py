@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """The console in Chromium; skipped without it (Debian: chromium chromium-driver python3-selenium).
 
---long          a million keys and 100,000 queues, with the times until the pages are there
+--long          all forms; a million keys and 100,000 queues, with the times until the pages are there
 --shots=DIR     a busy cluster: every page at three widths and in both themes, as pictures
 """
 
 import contextlib
+import functools
 import json
 import os
 import random
@@ -31,6 +32,10 @@ except ImportError:
     webdriver = None
 
 MARKUP = "<img src=x onerror=alert(1)>"
+
+
+class NetworkChangedError(Exception):
+    """Chromium drops its requests when the machine's interfaces change, as they do in tests of faults."""
 
 
 class Browser:
@@ -94,12 +99,31 @@ def browser(node):
     driver = webdriver.Chrome(service=Service(shutil.which("chromedriver")), options=options)
     try:
         yield Browser(driver, node)
+    except Exception as failure:
+        said = driver.get_log("browser")
+        print("# the browser said:", said)
+        if "ERR_NETWORK_CHANGED" in str(said):
+            raise NetworkChangedError from failure
+        raise
+    else:
         errors = [line for line in driver.get_log("browser") if line["source"] != "network"]
         assert errors == [], errors
     finally:
         driver.quit()
 
 
+def again_if_disturbed(test):
+    @functools.wraps(test)
+    def run():
+        for _ in range(3):
+            with contextlib.suppress(NetworkChangedError):
+                return test()
+        return test()
+
+    return run
+
+
+@again_if_disturbed
 def every_page_by_keyboard_on_a_narrow_screen():
     with Node().start() as node, browser(node) as b:
         r, k, root = Resp(node.ports["resp"]), Kafka(node.ports["kafka"]), user(node, "root", "administrator")
@@ -153,6 +177,61 @@ def every_page_by_keyboard_on_a_narrow_screen():
         admin(node, "config", "set", "security.trust_loopback", "false")
         b.run("document.querySelector('#account button:last-child').click()")
         assert "Overview" not in b.sees("Password or token")
+
+
+@again_if_disturbed
+def forms_change_what_they_say():
+    with Node().start() as node, browser(node) as b:
+        root = user(node, "root", "administrator")
+        fill(node, 0, 60)
+        b.open("exchanges", "needs a login")
+        b.use("Log in")
+        b.sees("Password or token")
+        b.press("root", Keys.TAB, "wrong", Keys.ENTER)
+        b.sees("is wrong")
+        b.use("Go on without a login")
+        b.use("Log in")
+        b.log_in("root", "s3cret")
+        b.use("New exchange")
+        b.press(Keys.TAB, "a/b %", Keys.ENTER)
+        b.sees("Bindings from here")
+        assert root.get("/exchanges/%2F/a%2Fb%20%25")["type"] == "direct"
+
+        b.open("queues", "60 queues")
+        b.use("Next")
+        b.sees("2 of 2")
+        b.use("New queue")
+        b.press(Keys.TAB, "contents", Keys.TAB * 3, "{", Keys.ENTER)
+        b.sees("must be a JSON object")
+        b.press('"x-max-length": 7}', Keys.ENTER)
+        b.sees("x-max-length", "Purge")
+        root.publish("%2F", "amq.default", "contents", "m")
+        b.open("queue?vhost=/&name=.", "cannot ask for this name")  # its path would be that of "contents"
+        b.use("Purge")
+        b.use("Purge")
+        b.press(Keys.ESCAPE)
+        b.open("queue?vhost=/&name=contents", "x-max-length")
+        b.use("Purge")
+        b.use("Purge")
+        eventually(lambda: root.get("/queues/%2F/contents")["messages"] == 0)
+        eventually(lambda: b.run("return document.querySelector('dialog')") is None)
+        b.use("Delete")
+        b.use("Delete")
+        b.sees("60 queues")
+
+        b.open("users", "guest")
+        b.use("New user")
+        b.press(Keys.TAB, "bob", Keys.TAB, "s3cret", Keys.ENTER)
+        b.sees("It is let into none")
+        b.use("Let it into a virtual host")
+        b.use("Set")
+        b.sees("Clear")
+        assert root.get("/permissions/%2F/bob")["read"] == ".*"
+        b.open("nodes", "Partitions")
+        node.stop()
+        b.sees("The node does not answer", "Partitions")
+        node.start()
+        eventually(lambda: "does not answer" not in b.sees("Partitions"), 60)
 
 
 def pages_with_a_million_keys_and_100000_queues():
@@ -214,6 +293,7 @@ def shoot(b, folder, name):
             b.driver.save_screenshot(f"{folder}/{name}-{width}-{theme}.png")
 
 
+@again_if_disturbed
 def pictures():
     folder = next(a for a in sys.argv if a.startswith("--shots=")).split("=", 1)[1]
     pages = {name: name for name in ("nodes", "keys", "topics", "groups", "queues", "exchanges", "users")}
@@ -228,7 +308,7 @@ def pictures():
         b.use("Log in")
         shoot(b, folder, "login")
         b.log_in("rig", "rig")
-        time.sleep(45)  # for the charts
+        time.sleep(30)  # for the charts
         shoot(b, folder, "overview")
         done.set()
         load.join()
@@ -248,5 +328,6 @@ if __name__ == "__main__":
         sys.exit(77)
     if any(a.startswith("--shots=") for a in sys.argv):
         run_tests([pictures])
-    LONG = "--long" in sys.argv
-    run_tests([pages_with_a_million_keys_and_100000_queues if LONG else every_page_by_keyboard_on_a_narrow_screen])
+    if "--long" in sys.argv:
+        run_tests([forms_change_what_they_say, pages_with_a_million_keys_and_100000_queues])
+    run_tests([every_page_by_keyboard_on_a_narrow_screen])

@@ -218,7 +218,7 @@ def without_a_login_it_shows_no_more_than_the_redis_port():
         admin(node, "config", "set", "security.allow_unauthenticated", "true")
         assert open_routes() == {"session", "keys", "key?name=k"} and open_routes(Host="shop.example") == set()
         admin(node, "config", "set", "security.trust_loopback", "true")
-        r.call("CONFIG", "SET", "requirepass", "s3cret")
+        Resp(node.ports["resp"]).call("CONFIG", "SET", "requirepass", "s3cret")
         assert open_routes() == open_routes(visitor(node, "default", "wrong")) == set()
         assert open_routes(visitor(node, "default")) == set(ROUTES)
 

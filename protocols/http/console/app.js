@@ -129,7 +129,9 @@ function showLogin() {
     ], "Log in", logIn)),
     note("On the server's machine, ", h("code", "gomsgctl user add NAME"), " makes a user, and ",
       h("code", "gomsgctl user tags NAME administrator"), " lets it see everything."),
-    session && button("Go on without a login", show)));
+    session ? button("Go on without a login", show) : note("For programs, this node has ",
+      ["readyz", "healthz", "metrics"].map((name, i) => [["", ", ", " and "][i], h("a", {href: name}, "/" + name)]),
+      ".")));
   main.querySelector("input").focus();
 }
 

@@ -1,7 +1,9 @@
-// A chart of the last two minutes. Samples are {time, …}; a line is {key, label}.
+// A chart of the time that was watched, up to two minutes. Samples are {time, …}; a line is {key, label}.
 import {h, svg} from "./dom.js";
+import {duration} from "./text.js";
 
 export const WINDOW_MS = 120000;
+const LEAST_WINDOW_MS = 30000;
 const GAP_MS = 12000;
 
 function ceiling(most, base) {
@@ -22,9 +24,11 @@ function runsOf(samples, key) {
   return runs;
 }
 
+const spanOf = samples => Math.max(LEAST_WINDOW_MS, samples.at(-1).time - samples[0].time);
+
 function draw(samples, key, top, second) {
-  const now = samples.at(-1).time;
-  const x = sample => (100 - (now - sample.time) / WINDOW_MS * 100).toFixed(2);
+  const now = samples.at(-1).time, span = spanOf(samples);
+  const x = sample => (100 - (now - sample.time) / span * 100).toFixed(2);
   return runsOf(samples, key).map(run => {
     const points = run.map(s => `${x(s)},${(100 - s[key] / top * 100).toFixed(2)}`).join(" ");
     return [
@@ -37,7 +41,8 @@ function draw(samples, key, top, second) {
 export function chart({heading, tone, lines, format, base = 10}, samples) {
   const most = Math.max(0, ...lines.flatMap(({key}) => samples.map(s => s[key] ?? 0)));
   const top = ceiling(most, base);
-  const label = `${heading}: at most ${format(most)} in the last two minutes`;
+  const span = duration(Math.round(spanOf(samples) / 5000) * 5000);
+  const label = `${heading}: at most ${format(most)} in the last ${span}`;
   return h(`section.card.chart.${tone}`, h("h2", heading),
     h("div.readings", lines.map(({key, label: text}, i) =>
       h("div", h("strong", format(samples.at(-1)[key])), h("span", {class: i ? "second" : "first"}, text)))),
@@ -45,5 +50,5 @@ export function chart({heading, tone, lines, format, base = 10}, samples) {
       svg("svg", {viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": label},
         svg("path", {d: "M0 0H100M0 50H100M0 100H100"}),
         lines.map(({key}, i) => draw(samples, key, top, i > 0)))),
-    h("div.axis", h("span", "2 min ago"), h("span", "now")));
+    h("div.axis", h("span", `${span} ago`), h("span", "now")));
 }

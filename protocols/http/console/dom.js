@@ -39,6 +39,7 @@ export function update(parent, children) {
 }
 
 function updateElement(old, node) {
+  if (old instanceof HTMLDetailsElement) node.open = old.open;
   for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
   for (const {name, value} of node.attributes) {
     if (old.getAttribute(name) !== value) old.setAttribute(name, value);
@@ -107,13 +108,6 @@ export function pageOf(rows, wanted, length = PAGE_SIZE) {
   const page = Math.max(1, Math.min(Number(wanted) || 1, count));
   const items = rows.slice((page - 1) * length, page * length);
   return {items, page, page_count: count, filtered_count: rows.length};
-}
-
-// For answers whose members the page does not know one by one.
-export function anyTable(rows, empty) {
-  const names = [...new Set(rows.flatMap(Object.keys))];
-  const text = value => typeof value === "object" && value !== null ? JSON.stringify(value) : value;
-  return table(names.map(n => ({head: n.replaceAll("_", " "), cell: row => text(row[n])})), rows, empty);
 }
 
 export const pairs = object => Object.entries(object ?? {}).map(([name, value]) =>

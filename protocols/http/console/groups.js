@@ -11,7 +11,7 @@ const isRow = row => row.name !== undefined || row.group !== undefined;
 const errors = rows => [...new Set(rows.map(row => row.error).filter(Boolean))].map(text => note(text));
 
 const lagCell = (lag, most) =>
-  h("span.lag", number(lag), h("meter", {value: lag ?? 0, max: most || 1, "aria-hidden": "true"}));
+  h("span.lag", h("meter", {value: lag ?? 0, max: most || 1, "aria-hidden": "true"}), h("span", number(lag)));
 const mostLag = rows => rows.reduce((most, row) => Math.max(most, row.lag ?? 0), 0);
 
 async function loadGroups(page) {

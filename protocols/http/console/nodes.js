@@ -1,8 +1,8 @@
 // Nodes, moves, partitions, events.
 import {get, verb, verbIfAllowed} from "./api.js";
-import {anyTable, badge, card, code, facts, h, note, pageOf, pager, subtitle, table, title} from "./dom.js";
+import {badge, card, code, facts, h, note, pageOf, pager, subtitle, table, title} from "./dom.js";
 import {eventTable} from "./overview.js";
-import {duration, number, size} from "./text.js";
+import {counted, duration, number, size} from "./text.js";
 
 const STATES = {active: "good", failed: "bad"};
 const MAP_MAX = 512;
@@ -20,9 +20,27 @@ function nodeCard(node, pulse) {
 
 const toneOf = p => p.health === "ok" ? "good" : p.leader === 0 || p.state === "failed" ? "bad" : "warn";
 
-function partitions(page, rows, nodes) {
-  const names = new Map(nodes.map(n => [String(n.node), n.name]));
-  const named = ids => String(ids).split(",").map(id => names.get(id) ?? "–").join(", ");
+const progress = m => m.bytes !== undefined && h("span.lag",
+  h("meter", {value: m.bytes - m.left, max: m.bytes || 1, "aria-hidden": "true"}), h("span", size(m.left)));
+
+function movesCard(page, {jobs, moves, held}, named) {
+  const list = pageOf(moves, page.params.moves, 16);
+  const job = j => note(h("strong", `${j.job} ${named(j.node)}`), j.to && ` by ${named(j.to)}`,
+    `: it still leads ${number(j.leads)} and holds ${counted(j.replicas, "replica")}`);
+  return jobs.length + moves.length + held.length > 0 && card("Moves", jobs.map(job),
+    held.length > 0 && note(`Cancelled: ${counted(held.length, "partition")}. `,
+      h("code", "gomsgctl cluster rebalance"), " lets them move again."),
+    moves.length > 0 && table([
+      {head: "No.", cell: m => m.partition},
+      {head: "What", kind: "minor", cell: m => m.what},
+      {head: "Way", cell: m => code(`${named(m.from)} → ${named(m.to)}`)},
+      {head: "Why", kind: "minor", cell: m => m.why},
+      {head: "Phase", cell: m => badge(m.phase, m.phase === "planned" ? "plain" : "good")},
+      {head: "Left", kind: "number", cell: progress},
+    ], list.items), pager(page, list, "move", "moves"));
+}
+
+function partitions(page, rows, named) {
   const ailing = rows.filter(p => p.health !== "ok");
   const list = pageOf([...ailing, ...rows.filter(p => p.health === "ok")], page.params.page, 16);
   return card("Partitions",
@@ -47,12 +65,14 @@ async function load(page) {
     const own = here[p.partition];
     return {...own, ...p, health: own?.state === "failed" ? `failed here: ${own.error}` : p.health};
   });
+  const names = new Map(all.map(n => [String(n.node), n.name]));
+  const named = ids => String(ids).split(",").map(id => names.get(id) ?? "–").join(", ");
   const moves = page.session.clustered && await verbIfAllowed("cluster.moves");
   const events = page.session.clustered && await verbIfAllowed("cluster.events", 20);
   return [
     h("div.nodes", all.map(node => nodeCard(node, pulse.nodes.find(n => n.node === node.node)))),
-    h("div.optional", moves?.length > 0 && card("Moves", anyTable(moves.slice(0, 50)))),
-    partitions(page, rows, all),
+    h("div.optional", moves && movesCard(page, moves, named)),
+    partitions(page, rows, named),
     events && card("Events", eventTable(events)),
   ];
 }

@@ -14,6 +14,8 @@ const CHARTS = [
   {heading: "Memory", tone: "memory", format: size, base: 2, lines: [{key: "memory", label: "of all nodes"}]},
 ];
 
+const LEVELS = {bad: ["problem", "bad"], warn: ["warning", "warn"]};
+
 let samples = [];
 let before = null;
 
@@ -57,25 +59,30 @@ async function pulse() {
 }
 
 const finding = ({level, finding: text, advice}) => h("li",
-  badge(level === "bad" ? "problem" : "advice", level), h("div", h("p", text), advice && h("p.advice", advice)));
+  badge(...LEVELS[level] ?? ["note"]), h("div", h("p", text), advice && h("p.advice", advice)));
 
 async function health() {
   const state = await verb("cluster.health");
-  const why = await verbIfAllowed("why"), doctor = await verbIfAllowed("doctor");
-  const reasons = why ?? state.reasons.map(text => ({level: "bad", finding: text}));
-  const found = [...reasons, ...doctor ?? []].filter(f => f.level !== "ok");
-  const well = state.healthy && !found.some(f => f.level === "bad");
+  const why = await verbIfAllowed("why"), doctor = await verbIfAllowed("doctor") ?? [];
+  const explained = state.healthy || why?.some(f => f.level === "bad");
+  const reasons = [...explained ? [] : state.reasons.map(text => ({level: "bad", finding: text})), ...why ?? []];
+  const more = doctor.filter(f => !reasons.some(known => known.finding === f.finding));
+  const urgent = [...reasons.filter(f => f.level in LEVELS), ...more.filter(f => f.level === "bad")];
+  const advice = [...more.filter(f => f.level === "warn"), ...reasons.filter(f => f.level === "note")];
+  const well = state.healthy && !urgent.some(f => f.level === "bad");
   return h(`section.card.health.${well ? "good" : "bad"}`,
     h("div.verdict", h("h2", well ? "Healthy" : "Needs attention"),
       h("span", `${state.active} of ${counted(state.nodes, "node")} up · ` +
         `${number(state.whole)} of ${counted(state.partitions, "partition")} in sync`)),
-    found.length > 0 && h("ul.findings", found.map(finding)));
+    h("ul.findings", urgent.map(finding)),
+    advice.length > 0 && h("details", h("summary.note", counted(advice.length, "hint")),
+      h("ul.findings", advice.map(finding))));
 }
 
 export const eventTable = events => table([
   {head: "Time", kind: "time", cell: e => moment(e.time)},
   {head: "Event", kind: "wide", cell: e => e.event},
-], events.sort((a, b) => b.time.localeCompare(a.time)), "Nothing has happened since this node started.");
+], events.reverse().sort((a, b) => b.time.localeCompare(a.time)), "Nothing has happened since this node started.");
 
 async function events() {
   const rows = await verbIfAllowed("cluster.events", 6);

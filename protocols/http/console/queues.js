@@ -75,7 +75,8 @@ export const exchanges = page => [
 const bindingPath = b =>
   path`bindings/${b.vhost}/e/${b.source}/${b.destination_type[0]}/${b.destination}`;
 
-function bindings(page, heading, route, parameter = "page") {
+// `parameter` has the page of this table in the address: "from" for those that lead here, or "to".
+function bindings(page, heading, route, parameter) {
   const unbind = b => b.source !== "" && danger("Unbind", `Unbind ${b.destination} from ${b.source}?`,
     async () => {
       await send("DELETE", bindingPath(b) + path`/${b.properties_key}`);
@@ -84,9 +85,9 @@ function bindings(page, heading, route, parameter = "page") {
   return page.live(async () => {
     const list = await get(route() + query({page: page.params[parameter] ?? 1, page_size: 20}));
     return card(heading, table([
-      {head: "From", kind: "label", cell: b => linkTo("exchange", b.vhost, b.source)},
+      parameter === "from" ? {head: "From", kind: "label", cell: b => linkTo("exchange", b.vhost, b.source)}
+        : {head: "To", kind: "label", cell: b => linkTo(b.destination_type, b.vhost, b.destination)},
       {head: "Routing key", kind: "label", cell: b => [code(b.routing_key), h("div.pairs", pairs(b.arguments))]},
-      {head: "To", kind: "label", cell: b => linkTo(b.destination_type, b.vhost, b.destination)},
       {head: h("span.unseen", "Action"), kind: "number", cell: unbind},
     ], list.items, "None."), list.page_count > 1 && pager(page, list, "binding", parameter));
   }, 10000);
@@ -177,7 +178,7 @@ export function queue(page) {
     title(code(name), !lack && h("div.steps", danger("Purge", `Remove all ready messages of ${name}?`, purge),
       deleter(page, "queue", `Delete the queue ${name} with its messages?`))),
     lack ?? [page.live(() => loadQueue(vhost, name)),
-      bindings(page, "Bindings", () => path`queues/${vhost}/${name}/bindings`),
+      bindings(page, "Bindings", () => path`queues/${vhost}/${name}/bindings`, "from"),
       getter(page, vhost, name), publisher(page, vhost, DEFAULT_EXCHANGE, name),
       binder(page, field("From exchange", "source", {required: true}),
         {vhost, destination: name, destination_type: "queue"})],
@@ -202,8 +203,8 @@ export function exchange(page) {
       deleter(page, "exchange", `Delete the exchange ${name} with its bindings?`)),
     lack ?? [page.live(() => loadExchange(vhost, name)),
       name === DEFAULT_EXCHANGE ? note("Every queue is bound here by its name.") : [
-        bindings(page, "Bindings from here", () => path`exchanges/${vhost}/${name}/bindings/source`),
-        bindings(page, "Bindings to here", () => path`exchanges/${vhost}/${name}/bindings/destination`, "to"),
+        bindings(page, "Bindings from here", () => path`exchanges/${vhost}/${name}/bindings/source`, "to"),
+        bindings(page, "Bindings to here", () => path`exchanges/${vhost}/${name}/bindings/destination`, "from"),
         binder(page, target, {vhost, source: name})],
       publisher(page, vhost, name)],
   ];

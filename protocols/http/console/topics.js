@@ -36,9 +36,9 @@ async function loadMessages(page) {
   const read = await get(path`console/topics/${name}/messages` + query({partition, offset}));
   const older = Math.max(read.start, read.first - MESSAGES_A_PAGE);
   return [
-    card(null, facts([["Partition", `${partition ?? 0} of 0–${read.partitions - 1}`],
+    card(null, facts([["Partitions", number(read.partitions)],
       ["First offset", number(read.start)], ["End offset", number(read.end)]])),
-    card("Messages",
+    card(`Messages of partition ${partition || 0}`,
       h("div", read.messages.length > 0 ? read.messages.map(record) : h("p.empty", "No messages are here.")),
       h("div.pager", h("span", "Looking commits nothing."), h("div.steps",
         step("oldest", "Oldest", read.first > read.start && page.with({offset: read.start})),

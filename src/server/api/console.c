@@ -57,13 +57,13 @@ bool console_admits(struct api_request *r, struct slice user)
     return api_fail(r, 401, "not_authorized", "Log in to go on");
 }
 
-static bool may_run_command(const struct api_request *r, const char *command)
+static bool may_send_verbs(const struct api_request *r)
 {
     struct acl_rules rules;
     bool allowed;
 
     console_rules(r->server, console_redis_user(r), &rules);
-    allowed = console_rules_allow(&rules, r->host, command, SLICE_LIT("0"));
+    allowed = console_rules_allow(&rules, r->host, "gomsg", SLICE_LIT("status"));
     acl_rules_fini(&rules);
     return allowed;
 }
@@ -82,7 +82,7 @@ bool console_may_look(const struct api_request *r, const char *verb)
 
     api_unpin(r);
     access_rights_free(rights);
-    return allowed && may_run_command(r, "gomsg");
+    return allowed && may_send_verbs(r);
 }
 
 bool console_require_verb(struct api_request *r, const char *verb)
@@ -95,9 +95,9 @@ bool console_require_verb(struct api_request *r, const char *verb)
 
 void api_console_session(struct api_request *r)
 {
-    json_t *may = json_pack("{s:b, s:b, s:b, s:b}", "monitor", console_may_look(r, "status"), "scan",
-                            may_run_command(r, "scan"), "manage", (r->tags & API_MANAGEMENT) != 0,
-                            "administer", (r->tags & API_ADMINISTRATOR) != 0);
+    json_t *may =
+        json_pack("{s:b, s:b, s:b}", "monitor", console_may_look(r, "status"), "manage",
+                  (r->tags & API_MANAGEMENT) != 0, "administer", (r->tags & API_ADMINISTRATOR) != 0);
 
     api_answer(r, 200,
                json_pack("{s:o, s:o, s:s, s:b, s:i, s:o}", "user",
