@@ -17,7 +17,7 @@ libamqp_a_SOURCES = \
 	%D%/serve.c %D%/serve.h %D%/served.c %D%/served.h %D%/session.c %D%/session.h %D%/source.c \
 	%D%/stream.h %D%/stream_call.c %D%/stream_keep.c %D%/stream_lead.c %D%/stream_methods.c \
 	%D%/stream_private.h %D%/stream_read.c %D%/stream_record.c %D%/stream_record.h \
-	%D%/stream_scan.c %D%/stream_write.c \
+	%D%/stream_scan.c %D%/stream_scan.h %D%/stream_write.c \
 	%D%/spec.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/turn.c %D%/tx.c %D%/tx.h \
 	%D%/alarm.c %D%/alarm.h %D%/events.def %D%/fit.c %D%/fit.h %D%/past.c %D%/past.h \
 	%D%/flow.c %D%/flow.h \

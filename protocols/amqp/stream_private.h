@@ -17,6 +17,7 @@
 #include "protocols/amqp/stream.h"
 #include "protocols/amqp/stream_record.h"
 #include "stream/stream.h"
+#include "protocols/amqp/stream_scan.h"
 
 enum {
     STREAM_HEAD = 12,
@@ -43,11 +44,6 @@ struct amqp_streams {
 };
 
 /* ---- stream_scan.c: any thread ---- */
-/* Consumers read up to here. */
-int64_t stream_scan_end(struct stream *s);
-/* Appends the records from *offset on that pass the filter, some hundred KiB, and moves *offset behind
- * what was looked at. ERR_AGAIN: that takes the disk or long, and `may_wait` is false. */
-int stream_scan(struct stream *s, int64_t *offset, struct slice filter, bool may_wait, struct buf *out);
 /* Reads the disk. */
 int stream_scan_find(struct stream *s, enum stream_from from, int64_t value, int64_t *ret);
 
@@ -55,7 +51,6 @@ int stream_scan_find(struct stream *s, enum stream_from from, int64_t value, int
 struct amqp_streams *streams_of(struct amqp_worker *aw);
 int64_t stream_topic_number(const struct topo_topic *t, const char *config, int64_t unset);
 /* Its name is the topic's. */
-struct stream_place stream_place_of(const struct amqp_front *f, const struct topo_topic *t, uint32_t index);
 struct stream_job;
 /* A request to this node. `done` never runs from within. */
 struct stream_job *stream_job_start(struct amqp_worker *aw, enum bus_type type, struct slice request,

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "server/api/api.h"
+#include "server/groups.h"
 #include "server/internal.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
@@ -43,6 +44,11 @@ static const struct verb {
     {{"partitions", "recover"}, 1, 2, true, false, admin_partitions_recover},
     {{"partitions"}, 0, 0, false, true, admin_partitions},
     {{"topics"}, 0, 0, false, false, admin_topics},
+    {{"groups", "members"}, 0, 1, false, false, admin_groups_members},
+    {{"groups", "lag"}, 0, 1, false, false, admin_groups_lag},
+    {{"groups", "reset"}, 2, 256, true, false, admin_groups_reset},
+    {{"groups", "delete"}, 1, 1, true, false, admin_groups_delete},
+    {{"groups"}, 0, 0, false, false, admin_groups},
     {{"queues"}, 0, 1, false, false, admin_queues},
     {{"connections"}, 0, 0, false, true, admin_connections},
     {{"consumers"}, 0, 1, false, false, admin_consumers},

@@ -2,10 +2,13 @@ noinst_LIBRARIES += libserver.a
 libserver_a_SOURCES = \
 	%D%/admin.c %D%/admin_cluster.c %D%/admin_change.c %D%/admin_doctor.c %D%/admin_member.c %D%/admin_recover.c %D%/admin_show.c %D%/change.c %D%/cluster.c %D%/damage.c %D%/gauges.c %D%/internal.h %D%/limits.c %D%/limits.h %D%/notify.c %D%/notify.h %D%/shared.c \
 	%D%/admin_acl.c %D%/admin_policy.c %D%/audit.c \
+	%D%/admin_groups.c %D%/groups.c %D%/groups.h \
 	%D%/policies.c %D%/queues.c %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 libserver_a_SOURCES += \
 	%D%/api/api.h %D%/api/binding.c %D%/api/by_id.c %D%/api/by_id.h %D%/api/changes.c %D%/api/clients.c %D%/api/counts.c \
+	%D%/api/console.c %D%/api/console.h %D%/api/console_keys.c %D%/api/console_pulse.c \
+	%D%/api/console_topics.c %D%/api/origin.c \
 	%D%/api/dispatch.c %D%/api/exchange.c %D%/api/export.c %D%/api/health.c %D%/api/import.c \
 	%D%/api/listing.c %D%/api/listing.h %D%/api/message.c %D%/api/node.c %D%/api/overview.c \
 	%D%/api/parameter.c %D%/api/permission.c %D%/api/queue.c %D%/api/reports.c %D%/api/reports.h \

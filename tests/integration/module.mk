@@ -41,6 +41,8 @@ integration_tests = \
 	%D%/stream_queue_test.py \
 	%D%/audit_test.py \
 	%D%/management_test.py \
+	%D%/console_test.py \
+	%D%/console_browser_test.py \
 	%D%/policy_test.py \
 	%D%/kafka_admin_test.py \
 	%D%/kafka_group_test.py \

@@ -2,19 +2,21 @@
 #include <netinet/in.h>
 
 #include "base/budget.h"
-#include "server/api/request.h"
+#include "server/api/console.h"
 
 enum { WORDS_MAX = 8, BODY_MAX = 1 << 20, LONG_BODY_MAX = 32 << 20, PARSED_A_BYTE = 4 };
 /* Of values in memory, without their texts: in any body, and in definitions. */
 enum { VALUES_MAX = 16 << 20, DEFINED_VALUES_MAX = 768 << 20 };
 
-/* OBSERVER is MANAGEMENT, but monitoring does in the place of being let into the vhost. */
-enum who { ANYBODY, MANAGEMENT, OBSERVER, POLICYMAKER, MONITORING, ADMINISTRATOR };
+/* OBSERVER is MANAGEMENT, but monitoring does in the place of being let into the vhost. A VISITOR
+ * needs no tag, and no login where the Redis port asks for none: its handler asks the rules. */
+enum who { ANYBODY, VISITOR, MANAGEMENT, OBSERVER, POLICYMAKER, MONITORING, ADMINISTRATOR };
 
 static const struct {
     unsigned tag;
     const char *refusal;
 } needs[] = {
+    [VISITOR] = {0, "Not a user"},
     [MANAGEMENT] = {API_MANAGEMENT, "Not management user"},
     [OBSERVER] = {API_MANAGEMENT, "Not management user"},
     [POLICYMAKER] = {API_POLICYMAKER, "User not authorised to access object"},
@@ -157,6 +159,8 @@ static bool has_tag(struct api_request *r, const struct admitted *a)
     r->tags = u == NULL ? 0 : tags_of(u);
     held_back = u != NULL && topo_tags_administer(u->tags);
     api_unpin(r);
+    if (a->route->who == VISITOR && u != NULL)
+        return true;
     if (r->tags & needs[a->route->who].tag)
         return true;
     if (held_back)
@@ -185,12 +189,22 @@ static bool log_in(struct api_request *r, struct admitted *a)
     return has_tag(r, a);
 }
 
-/* A browser sends the credentials that it remembers with the forms of any page. */
-static bool is_from_foreign_page(const struct api_request *r)
+static bool let_in(struct api_request *r, struct admitted *a)
 {
-    struct slice site = http_call_header(r->call, "Sec-Fetch-Site");
+    struct http_call *call = r->call;
+    bool visits = a->route->who == VISITOR;
 
-    return !api_is(r, "GET") && (slice_ieq(site, "cross-site") || slice_ieq(site, "same-site"));
+    /* A stranger's page whose name leads here is not on this machine, though its browser is. */
+    if ((visits || http_call_header(call, "Origin").len != 0) && !api_is_to_own_name(r))
+        call->from_loopback = false;
+    if (visits && !console_admits(r, call->user))
+        return false;
+    if (a->route->who != ANYBODY && !(visits && call->user.data == NULL) && !log_in(r, a))
+        return false;
+    /* A browser sends the credentials that it remembers with the forms of any page. */
+    if ((visits || !api_is(r, "GET")) && api_is_from_other_site(r))
+        return api_refuse(r, "Pages of other sites may not change anything, or use the console");
+    return true;
 }
 
 static bool admit(struct api_request *r, struct admitted *a)
@@ -200,10 +214,8 @@ static bool admit(struct api_request *r, struct admitted *a)
     r->route = a->route->path;
     if (__atomic_load_n(&r->server->state, __ATOMIC_ACQUIRE) != SERVER_READY)
         return api_fail(r, 503, "service_unavailable", "the node does not serve yet, or no longer");
-    if (a->route->who != ANYBODY && !log_in(r, a))
+    if (!let_in(r, a))
         return false;
-    if (is_from_foreign_page(r))
-        return api_refuse(r, "Pages of other sites may not change anything");
     r->call->body_max = a->route->handler == api_definitions_post || a->route->handler == api_publish
                             ? LONG_BODY_MAX
                             : BODY_MAX;
@@ -309,7 +321,9 @@ static void request_fini(struct api_request *r)
 
 static void serve(struct api_request *r, const struct admitted *a)
 {
-    if (a->route->who != ANYBODY && !has_tag(r, a))
+    bool is_nobody = a->route->who == ANYBODY || (a->route->who == VISITOR && a->login.user[0] == '\0');
+
+    if (!is_nobody && !has_tag(r, a))
         return;
     read_host(&r->call->address, r->host);
     if (!(r->tags & API_ADMINISTRATOR)) {

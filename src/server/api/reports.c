@@ -7,6 +7,8 @@
 
 #include "base/clock.h"
 #include "protocols/amqp/census.h"
+#include "server/api/console.h"
+#include "server/groups.h"
 
 enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, REPORT_LEVEL = 3, READY_AGAIN_US = 500000 };
 
@@ -86,6 +88,10 @@ static int report(struct api *a, struct slice question, struct buf *out)
     case API_ASK_CLOSE:
         buf_put_uvarint(out, amqp_census_close(s->amqp, &which, reader_lslice(&r)));
         return 0;
+    case API_ASK_CONSOLE:
+        return console_report(s, &r, out);
+    case API_ASK_GROUPS:
+        return server_groups_report(s, &r, out);
     case API_ASK_FLOWS:
         api_notes_of_flows(a->notes, s, out);
         return 0;
@@ -269,7 +275,8 @@ static bool note_node(const struct topo_node *n, void *arg)
     return true;
 }
 
-void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *ret)
+/* `only` 0: all nodes. */
+static void ask(struct server *s, uint32_t only, struct buf *question, struct api_reports *ret)
 {
     struct asking a = {.bus = s->api->bus, .question = buf_slice(question), .reports = ret};
     const struct topology *v = topology_pin(s->topology);
@@ -277,14 +284,17 @@ void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *r
 
     *ret = (struct api_reports){.of = mem_calloc(v->nodes.count + 1, sizeof(*ret->of)), .count = 1};
     ret->of[0].node = topology_node_id(s->topology);
-    if (a.bus != NULL)
+    if (a.bus != NULL && only == 0)
         topo_each_node(v, note_node, ret);
+    else if (a.bus != NULL && topo_node_find(v, only) != NULL)
+        note_node(topo_node_find(v, only), ret);
     topology_unpin(s->topology);
     a.calls = mem_calloc(ret->count, sizeof(*a.calls));
     CHECK(sem_init(&a.answers, 0, 0) == 0);
     if (others_can && ret->count > 1)
         worker_run(data_worker(s), ask_others, &a);
-    ret->whole = ret->of[0].answered = report(s->api, a.question, &ret->of[0].bytes) == 0;
+    if (only == 0 || only == ret->of[0].node)
+        ret->whole = ret->of[0].answered = report(s->api, a.question, &ret->of[0].bytes) == 0;
     for (unsigned i = 1; others_can && i < ret->count; i++)
         while (sem_wait(&a.answers) < 0)
             continue;
@@ -293,6 +303,16 @@ void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *r
     sem_destroy(&a.answers);
     mem_free(a.calls);
     buf_fini(question);
+}
+
+void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *ret)
+{
+    ask(s, 0, question, ret);
+}
+
+void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret)
+{
+    ask(s, node, question, ret);
 }
 
 void api_reports_fini(struct api_reports *reports)

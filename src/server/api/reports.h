@@ -14,7 +14,8 @@
 #include "server/api/listing.h"
 #include "server/api/rates.h"
 
-enum api_question { API_ASK_COUNTS = 1, API_ASK_CENSUS, API_ASK_CLOSE, API_ASK_NODE, API_ASK_FLOWS };
+enum api_question { API_ASK_COUNTS = 1, API_ASK_CENSUS, API_ASK_CLOSE, API_ASK_NODE, API_ASK_FLOWS, API_ASK_GROUPS,
+                    API_ASK_CONSOLE = 16 /* console.h */ };
 
 struct api_reports {
     struct api_report {
@@ -28,6 +29,8 @@ struct api_reports {
 
 /* Waits a second at most for the others. Takes the question. */
 void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *ret);
+/* The same of one node; the reports of others are not answered. */
+void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret);
 void api_reports_fini(struct api_reports *reports);
 struct api_notes *api_notes_of(const struct server *s);
 
