@@ -47,6 +47,8 @@ integration_tests = \
 	%D%/events_test.py \
 	%D%/management_test.py \
 	%D%/metrics_test.py \
+	%D%/console_test.py \
+	%D%/console_browser_test.py \
 	%D%/policy_test.py \
 	%D%/kafka_admin_test.py \
 	%D%/kafka_group_test.py \

@@ -8,7 +8,8 @@
  *   API_ASK_NODE                                     JSON: node.c
  *   API_ASK_FLOWS                                    flows.c
  *   API_ASK_GROUPS   server/groups.c                 protocols/kafka/group_census.h
- *   API_ASK_VITALS                                   JSON: server/vitals.c */
+ *   API_ASK_VITALS                                   JSON: server/vitals.c
+ *   API_ASK_CONSOLE  console.h                       JSON */
 #ifndef GM_SERVER_API_REPORTS_H
 #define GM_SERVER_API_REPORTS_H
 
@@ -24,6 +25,7 @@ enum api_question {
     API_ASK_FLOWS,
     API_ASK_GROUPS,
     API_ASK_VITALS,
+    API_ASK_CONSOLE,
 };
 
 struct api_reports {
@@ -38,6 +40,8 @@ struct api_reports {
 
 /* Waits a second at most for the others. Takes the question. */
 void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *ret);
+/* The same of one node; the reports of others are not answered. */
+void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret);
 void api_reports_fini(struct api_reports *reports);
 struct api_notes *api_notes_of(const struct server *s);
 

@@ -1,0 +1,83 @@
+// Nodes, moves, partitions, events.
+import {get, verb, verbIfAllowed} from "./api.js";
+import {badge, card, code, facts, h, note, pageOf, pager, subtitle, table, title} from "./dom.js";
+import {eventTable} from "./overview.js";
+import {counted, duration, number, size} from "./text.js";
+
+const STATES = {active: "good", failed: "bad"};
+const MAP_MAX = 512;
+
+function nodeCard(node, pulse) {
+  const addresses = [["Redis", node.resp || node.resp_tls], ["Kafka", node.kafka || node.kafka_tls],
+    ["AMQP", node.amqp || node.amqp_tls]].filter(([, address]) => address);
+  return h("section.card.node",
+    h("div.verdict", h("h2", node.name), badge(node.state, STATES[node.state] ?? "warn")),
+    note([`node ${node.node}`, node.rack && `rack ${node.rack}`, node.notes].filter(Boolean).join(" · ")),
+    facts([["Leads", number(node.leads)], ["Replicas", number(node.replicas)], ["Keys led", number(pulse?.keys)],
+      ["Memory", size(pulse?.memory)], ["Free disk", size(pulse?.disk_free)], ["Up", duration(pulse?.uptime_ms)]]),
+    h("div.pairs", addresses.map(([name, address]) => h("span.pair", h("span", name), address))));
+}
+
+const toneOf = p => p.health === "ok" ? "good" : p.leader === 0 || p.state === "failed" ? "bad" : "warn";
+
+const progress = m => m.bytes !== undefined && h("span.lag",
+  h("meter", {value: m.bytes - m.left, max: m.bytes || 1, "aria-hidden": "true"}), h("span", size(m.left)));
+
+function movesCard(page, {jobs, moves, held}, named) {
+  const list = pageOf(moves, page.params.moves, 16);
+  const job = j => note(h("strong", `${j.job} ${named(j.node)}`), j.to && ` by ${named(j.to)}`,
+    `: it still leads ${number(j.leads)} and holds ${counted(j.replicas, "replica")}`);
+  return jobs.length + moves.length + held.length > 0 && card("Moves", jobs.map(job),
+    held.length > 0 && note(`Cancelled: ${counted(held.length, "partition")}. `,
+      h("code", "gomsgctl cluster rebalance"), " lets them move again."),
+    moves.length > 0 && table([
+      {head: "No.", cell: m => m.partition},
+      {head: "What", kind: "minor", cell: m => m.what},
+      {head: "Way", cell: m => code(`${named(m.from)} → ${named(m.to)}`)},
+      {head: "Why", kind: "minor", cell: m => m.why},
+      {head: "Phase", cell: m => badge(m.phase, m.phase === "planned" ? "plain" : "good")},
+      {head: "Left", kind: "number", cell: progress},
+    ], list.items), pager(page, list, "move", "moves"));
+}
+
+function partitions(page, rows, named) {
+  const ailing = rows.filter(p => p.health !== "ok");
+  const list = pageOf([...ailing, ...rows.filter(p => p.health === "ok")], page.params.page, 16);
+  return card("Partitions",
+    rows.length <= MAP_MAX && h("div.map", {role: "img", "aria-label": `${ailing.length} are not well`},
+      rows.map(p => h(`span.${toneOf(p)}`, {title: `${p.partition}: ${p.health}, led by ${named(p.leader)}`}))),
+    table([
+      {head: "No.", cell: p => p.partition},
+      {head: "Health", cell: p => badge(p.health, toneOf(p))},
+      {head: "Leader", cell: p => code(named(p.leader))},
+      {head: "In sync", cell: p => code(named(p.insync))},
+      {head: "Replicas", kind: "minor", cell: p => code(named(p.replicas))},
+      {head: "Epoch", kind: "number minor", cell: p => p.epoch},
+      {head: "Keys here", kind: "number minor", cell: p => number(p.keys)},
+      {head: "Log here", kind: "number minor", cell: p => size(p.log_bytes)},
+    ], list.items, "The partitions are not placed yet."), pager(page, list, "partition"));
+}
+
+async function load(page) {
+  const all = await verb("cluster.nodes"), placed = await verb("cluster.partitions");
+  const here = await verbIfAllowed("partitions") ?? [], pulse = await get("console/pulse");
+  const rows = placed.map(p => {
+    const own = here[p.partition];
+    return {...own, ...p, health: own?.state === "failed" ? `failed here: ${own.error}` : p.health};
+  });
+  const names = new Map(all.map(n => [String(n.node), n.name]));
+  const named = ids => String(ids).split(",").map(id => names.get(id) ?? "–").join(", ");
+  const moves = page.session.clustered && await verbIfAllowed("cluster.moves");
+  const events = page.session.clustered && await verbIfAllowed("cluster.events", 20);
+  return [
+    h("div.nodes", all.map(node => nodeCard(node, pulse.nodes.find(n => n.node === node.node)))),
+    h("div.optional", moves && movesCard(page, moves, named)),
+    partitions(page, rows, named),
+    events && card("Events", eventTable(events)),
+  ];
+}
+
+export const nodes = page => [
+  title("Nodes", subtitle("Who leads what, and which copies are in sync.")),
+  page.lacks("monitor", "This page") ?? page.live(() => load(page)),
+];
