@@ -1,0 +1,407 @@
+/* See restore.h.
+ *
+ * Logs are written as a follower writes its leader's, so they keep their offsets and epochs and get this
+ * build's ledger and the new identity. node.id comes first and raft/ last: a node refuses a directory that
+ * has the one without the other. */
+#include "cluster/backup/restore.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <stdio.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/fileio.h"
+#include "base/mem.h"
+#include "cluster/topology/refound.h"
+#include "kv/snapshot_adopt.h"
+#include "log/clean.h"
+#include "partition/partition.h"
+#include "stream/txn.h"
+
+#define PID_FILE "gomsgd.pid"
+#define RAFT_UNFINISHED "raft.unfinished"
+
+enum { TOPIC_NAME_MAX = 249, SEGMENT_SLACK = 1 << 20 };
+
+struct restoring {
+    const struct restore_source *from;
+    struct buf *why;
+    struct topo_state state;
+    struct identity identity;
+    const char *data_dir;    /* NULL: it is only verified */
+    struct log_store *store; /* owned */
+    int err;
+    /* the log at hand */
+    struct log *log;
+    bool purged;
+    int state_fd;
+    uint64_t state_pos;
+};
+
+/* ---- one log ---- */
+
+static int pass_over(void *arg, struct slice bytes)
+{
+    const struct restoring *r = arg;
+
+    r->from->progress(r->from->arg, bytes.len);
+    return 0;
+}
+
+static int append_run(void *arg, struct slice batches)
+{
+    struct restoring *r = arg;
+    int64_t end;
+
+    if (batches.len == 0)
+        return 0;
+    r->purged |= batches_were_purged(batches);
+    (void)pass_over(r, batches);
+    return log_append_replica(r->log, batches.data, batches.len, &end);
+}
+
+static int write_run(void *arg, struct slice bytes)
+{
+    struct restoring *r = arg;
+
+    r->state_pos += bytes.len;
+    (void)pass_over(r, bytes);
+    return file_pwrite_all(r->state_fd, bytes.data, bytes.len, r->state_pos - bytes.len);
+}
+
+static int read_piece(struct restoring *r, const struct backup_log *l, const struct backup_piece *p,
+                      folder_run_fn *fn)
+{
+    return folder_read(r->from->folder, r->from->manifest, l, p, fn, r, r->why);
+}
+
+static int write_state(struct restoring *r, const struct backup_log *l, const struct backup_piece *p)
+{
+    char *within = backup_state_path(l, log_dir(r->log), p->base);
+    char *path = mem_printf("%s/%s", r->data_dir, within), *slash = strrchr(path, '/');
+    int err;
+
+    *slash = '\0';
+    err = file_make_dirs(path);
+    *slash = '/';
+    r->state_pos = 0;
+    r->state_fd = err != 0 ? -1 : open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (err == 0)
+        err = r->state_fd < 0 ? err_from_errno(errno) : read_piece(r, l, p, write_run);
+    if (err == 0 && l->kind == LOG_MAIN)
+        err = kv_snapshot_adopt(r->state_fd, r->identity.cluster_id);
+    if (r->state_fd >= 0)
+        close(r->state_fd);
+    mem_free(path);
+    mem_free(within);
+    return err;
+}
+
+/* The batch goes to `offset`, in the new cluster's first epoch. */
+static int append_own(struct restoring *r, struct batch_builder *b, int64_t offset)
+{
+    struct slice batch = batch_finish(b);
+    int64_t end;
+    int err;
+
+    batch_assign(b->bytes.data, offset, log_epoch(r->log));
+    err = log_append_replica(r->log, batch.data, batch.len, &end);
+    batch_builder_fini(b);
+    return err;
+}
+
+/* A main log says that writes were lost, which aborts open transactions and fences their producers: those
+ * have gone on since the backup. A queue whose last segments were settled and dropped ends where it did. */
+static int write_end(struct restoring *r, const struct backup_log *l)
+{
+    struct batch_builder b = {0};
+    struct effects fx = {.batch = &b,
+                         .now_ms = MAX_OF(r->from->manifest->time_ms, log_last_timestamp(r->log))};
+
+    if (l->kind == LOG_MAIN && r->state.v.level >= TXN_LEVEL) {
+        struct kv_ctx c = {.kv = kv_new(NULL), .fx = &fx, .db = KV_DB_INTERNAL, .now_ms = fx.now_ms};
+
+        batch_begin(&b, fx.now_ms);
+        txn_begin_era(&c, log_epoch(r->log));
+        kv_free(c.kv);
+    } else if (log_end(r->log) < l->end) {
+        batch_begin(&b, fx.now_ms);
+        effect_add(&fx, EFFECT_NOOP, 0, SLICE_NONE, SLICE_NONE);
+    } else {
+        return 0;
+    }
+    return append_own(r, &b, l->end);
+}
+
+/* Segments end where they did, so that retention goes on in the same steps. */
+static int write_segments(struct restoring *r, const struct backup_log *l, size_t first)
+{
+    const struct backup_piece *pieces = r->from->manifest->pieces;
+    size_t end = l->first + l->count;
+    int64_t base = first < end ? pieces[first].base : l->end;
+    int err = base == 0 ? 0 : log_restart_at(r->log, base);
+
+    for (size_t i = first; i < end && err == 0; i++) {
+        err = read_piece(r, l, &pieces[i], append_run);
+        if (err == 0 && i + 1 < end)
+            err = log_seal(r->log);
+    }
+    if (err == 0)
+        err = write_end(r, l);
+    return err != 0 ? err : log_advance_start(r->log, l->start);
+}
+
+static int write_log(struct restoring *r, const struct backup_log *l, const char *dir)
+{
+    const struct backup_piece *pieces = r->from->manifest->pieces;
+    bool has_state = l->count != 0 && pieces[l->first].role == PIECE_STATE;
+    struct log_options o = {.kind = l->kind, .dir = dir, .log_id = l->id, .segment_bytes = SEGMENT_SLACK};
+    int err;
+
+    for (size_t i = l->first + has_state; i < l->first + l->count; i++)
+        o.segment_bytes = MAX_OF(o.segment_bytes, pieces[i].bytes + SEGMENT_SLACK);
+    r->log = NULL;
+    r->purged = false;
+    err = log_open(r->store, &o, &r->log);
+    if (err == 0) {
+        /* A node alone goes on in the epoch that the ledger has, which must not lie before the batches'. */
+        log_set_epoch(r->log, topo_partition_at(&r->state.v, l->partition)->epoch);
+        err = write_segments(r, l, l->first + has_state);
+    }
+    /* The producers of a log from which markers were purged are rebuilt: see LOG_PRODUCERS_FILE. */
+    if (err == 0 && has_state)
+        err =
+            r->purged ? read_piece(r, l, &pieces[l->first], pass_over) : write_state(r, l, &pieces[l->first]);
+    if (r->log != NULL)
+        log_close(r->log);
+    return err;
+}
+
+/* ---- all logs that the topology names ---- */
+
+static bool visit(struct restoring *r, enum log_kind kind, uint64_t id, uint32_t partition,
+                  struct slice topic)
+{
+    const struct manifest *m = r->from->manifest;
+    const struct backup_log *l = manifest_find(m, kind, id);
+    char *dir;
+
+    if (l == NULL) /* nothing was ever written to it */
+        return true;
+    dir = backup_log_dir(l, topic);
+    if (l->partition != partition)
+        r->err = ERR_CORRUPT;
+    else if (r->data_dir != NULL)
+        r->err = write_log(r, l, dir);
+    for (size_t i = 0; r->data_dir == NULL && i < l->count && r->err == 0; i++)
+        r->err = read_piece(r, l, &m->pieces[l->first + i], pass_over);
+    if (r->err != 0 && r->why->len == 0)
+        buf_printf(r->why, "%s: %s", dir, err_text(r->err));
+    mem_free(dir);
+    return r->err == 0;
+}
+
+static bool visit_queue(const struct topo_queue *q, void *arg)
+{
+    return visit(arg, LOG_QUEUE, q->id, q->partition, SLICE_NONE);
+}
+
+/* It becomes part of a path. */
+static bool is_topic_name(struct slice name)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        if (name.data[i] == '/' || name.data[i] < ' ')
+            return false;
+    }
+    return name.len != 0 && name.len <= TOPIC_NAME_MAX;
+}
+
+static bool visit_topic(const struct topo_topic *t, void *arg)
+{
+    struct restoring *r = arg;
+
+    if (!is_topic_name(t->name) || t->partitions > backup_topic_log_id(1, 0)) {
+        buf_put_str(r->why, "the backup's topology has a topic that no cluster can have");
+        r->err = ERR_CORRUPT;
+    }
+    for (uint32_t i = 0; i < t->partitions && r->err == 0; i++)
+        visit(r, LOG_TOPIC, backup_topic_log_id(t->id, i),
+              placement_of_topic(t->name, i, r->state.v.total_partitions), t->name);
+    return r->err == 0;
+}
+
+static int visit_all(struct restoring *r)
+{
+    for (uint32_t i = 0; i < r->state.v.total_partitions && r->err == 0; i++)
+        visit(r, LOG_MAIN, i, i, SLICE_NONE);
+    if (r->err == 0)
+        topo_each_queue_and_hidden(&r->state.v, visit_queue, r);
+    if (r->err == 0)
+        topo_each_topic(&r->state.v, visit_topic, r);
+    return r->err;
+}
+
+static bool count_queue(const struct topo_queue *q, void *count)
+{
+    (void)q;
+    ++*(uint64_t *)count;
+    return true;
+}
+
+static int read_topology(struct restoring *r, struct backup_contents *ret)
+{
+    const struct manifest *m = r->from->manifest;
+    int err = topo_state_decode(&r->state, buf_slice(&m->topology));
+
+    if (err == 0 && r->state.v.total_partitions != m->partitions)
+        err = ERR_CORRUPT;
+    if (err != 0) {
+        buf_printf(r->why, "the backup's topology: %s", err_text(err));
+        return err;
+    }
+    topo_refound(&r->state, &r->identity);
+    *ret = (struct backup_contents){.topics = r->state.v.topics.count, .users = r->state.v.users.count};
+    topo_each_queue(&r->state.v, SLICE_NONE, count_queue, &ret->queues);
+    return 0;
+}
+
+int backup_verify(const struct restore_source *from, struct buf *why, struct backup_contents *ret)
+{
+    struct restoring r = {.from = from, .why = why};
+    int err = read_topology(&r, ret);
+
+    if (err == 0)
+        err = visit_all(&r);
+    topo_state_free(&r.state);
+    return err;
+}
+
+/* ---- the data directory ---- */
+
+static int write_logs(struct restoring *r)
+{
+    struct log_store_options o = {.data_dir = r->data_dir, .level = r->identity.level};
+    int err;
+
+    memcpy(o.cluster_id, r->identity.cluster_id, sizeof(o.cluster_id));
+    err = log_store_open(&o, NULL, &r->store);
+    if (err != 0)
+        return err;
+    err = visit_all(r);
+    if (err == 0)
+        err = log_store_sync(r->store);
+    log_store_close(r->store);
+    return err;
+}
+
+static struct stat owner; /* nftw has no argument */
+
+static int give_one(const char *path, const struct stat *st, int flag, struct FTW *at)
+{
+    (void)st, (void)flag, (void)at;
+    return lchown(path, owner.st_uid, owner.st_gid);
+}
+
+/* Root restores into the directory of the user that the server runs as. */
+static int give_to_owner(const char *data_dir, int fd)
+{
+    char *itself = mem_printf("%s/.", data_dir); /* the name may be a link */
+    bool done = fstat(fd, &owner) == 0 &&
+                (geteuid() != 0 || owner.st_uid == 0 || nftw(itself, give_one, 16, FTW_PHYS) == 0);
+    int err = done ? 0 : err_from_errno(errno);
+
+    mem_free(itself);
+    return err;
+}
+
+static int fill(struct restoring *r, int fd)
+{
+    char *raft = mem_printf("%s/" RAFT_UNFINISHED, r->data_dir);
+    int err = identity_save(r->data_dir, &r->identity);
+
+    if (err == 0)
+        err = write_logs(r);
+    if (err == 0)
+        err = topo_refound_write(&r->state.v, &r->identity, raft);
+    if (err == 0)
+        err = give_to_owner(r->data_dir, fd);
+    if (err == 0 && (syncfs(fd) != 0 || renameat(fd, RAFT_UNFINISHED, fd, "raft") != 0 || fsync(fd) != 0))
+        err = err_from_errno(errno);
+    mem_free(raft);
+    return err;
+}
+
+/* It was empty, and is locked: all in it is ours. node.id goes last, so no node starts on the rest. */
+static void empty_again(const char *data_dir, int fd)
+{
+    DIR *d = opendir(data_dir);
+
+    for (struct dirent *e; d != NULL && (e = readdir(d)) != NULL;) {
+        char *path = mem_printf("%s/%s", data_dir, e->d_name);
+
+        if (e->d_name[0] != '.' && strcmp(e->d_name, "lost+found") != 0 && strcmp(e->d_name, "node.id") != 0)
+            (void)file_remove_tree(path);
+        mem_free(path);
+    }
+    if (d != NULL)
+        closedir(d);
+    unlinkat(fd, "node.id", 0);
+}
+
+/* Takes the lock that a node takes. Returns its descriptor, or ERR_*. */
+static int claim(const char *data_dir, int fd, struct buf *why)
+{
+    int lock;
+
+    if (!backup_dir_is_empty(fd, PID_FILE)) {
+        buf_printf(why, "%s is not empty: stop its node, and move away what is in it", data_dir);
+        return ERR_NOT_EMPTY;
+    }
+    lock = openat(fd, PID_FILE, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (lock < 0)
+        return err_from_errno(errno);
+    if (flock(lock, LOCK_EX | LOCK_NB) == 0 && backup_dir_is_empty(fd, PID_FILE))
+        return lock;
+    close(lock);
+    return ERR_IN_USE;
+}
+
+static int restore_into(struct restoring *r)
+{
+    int fd, lock, err = file_make_dirs(r->data_dir);
+
+    if (err != 0)
+        return err;
+    fd = open(r->data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return err_from_errno(errno);
+    lock = claim(r->data_dir, fd, r->why);
+    err = lock < 0 ? lock : fill(r, fd);
+    if (lock >= 0 && err != 0)
+        empty_again(r->data_dir, fd);
+    if (lock >= 0)
+        close(lock);
+    close(fd);
+    return err;
+}
+
+int backup_restore(const struct restore_source *from, const char *data_dir, struct buf *why,
+                   struct backup_contents *ret, struct identity *ret_identity)
+{
+    struct restoring r = {.from = from, .why = why, .data_dir = data_dir};
+    int err = read_topology(&r, ret);
+
+    if (err == 0)
+        err = restore_into(&r);
+    if (err != 0 && why->len == 0)
+        buf_printf(why, "%s: %s", data_dir, err_text(err));
+    *ret_identity = r.identity;
+    topo_state_free(&r.state);
+    return err;
+}

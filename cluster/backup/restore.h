@@ -1,0 +1,27 @@
+/* From a backup to the data directory of a new cluster's first node. No server runs; one thread. An error
+ * comes with its reason in `why`. */
+#ifndef GM_CLUSTER_BACKUP_RESTORE_H
+#define GM_CLUSTER_BACKUP_RESTORE_H
+
+#include "cluster/backup/folder.h"
+#include "cluster/topology/identity.h"
+
+struct restore_source {
+    struct backup_folder *folder;
+    const struct manifest *manifest;
+    void (*progress)(void *arg, size_t bytes); /* so many more of the pieces were read */
+    void *arg;
+};
+
+struct backup_contents {
+    uint64_t queues, topics, users;
+};
+
+/* Reads all that a restore would, and writes nothing. */
+int backup_verify(const struct restore_source *from, struct buf *why, struct backup_contents *ret);
+/* `data_dir` must be empty or missing, and is so again after an error. No node starts from it before all is
+ * checked and durable. */
+int backup_restore(const struct restore_source *from, const char *data_dir, struct buf *why,
+                   struct backup_contents *ret, struct identity *ret_identity);
+
+#endif

@@ -1,0 +1,426 @@
+/* See backup.h. A backup goes in rounds: a cut of the whole cluster, then the pieces of it that the folder
+ * lacks. When a node fails, the next round takes a new cut and uses all that was fetched so far. */
+#include "ctl/backup.h"
+
+#include <jansson.h>
+#include <math.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <time.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "cluster/backup/restore.h"
+#include "cluster/backup/steps.h"
+#include "ctl/backup_nodes.h"
+#include "ctl/client.h"
+#include "ctl/progress.h"
+
+#define MIB (1024.0 * 1024.0)
+#define RATE_LEAST 0.01 /* MiB a second */
+
+enum {
+    RATE_DEFAULT = 100,
+    SUM_DISCOUNT = 8, /* what a node only sums loads its disk, but no network */
+    CANDIDATES = 3,   /* pieces of the folder that are tried for one of the cut */
+    BROKEN_MAX = 20,  /* rounds that fail while pieces are fetched */
+    DAMAGED_MAX = 3,  /* of those, for a damaged piece: it may be one that was just compacted */
+    AGAIN_MS = 250,
+    RANGE_LEAST = 4096,
+};
+
+struct meter {
+    struct progress progress;
+    uint64_t done;
+};
+
+struct backup {
+    const struct ctl_options *options;
+    const char *dir;
+    double rate; /* bytes a second; 0: no bound */
+    struct backup_folder *folder;
+    struct backup_nodes *nodes;
+    struct manifest cut;
+    struct buf why;
+    struct meter meter;
+    uint64_t due_us; /* when what was asked for so far is paid for */
+    uint64_t fetched;
+    bool folder_failed; /* no other round would help */
+};
+
+/* ---- telling ---- */
+
+static int refuse(struct buf *why)
+{
+    fprintf(stderr, "gomsgctl: %.*s\n", (int)why->len, (const char *)why->data);
+    buf_fini(why);
+    return EXIT_REFUSED;
+}
+
+static void count(void *arg, size_t bytes)
+{
+    struct meter *m = arg;
+
+    m->done += bytes;
+    progress_look(&m->progress, m->done, 0);
+}
+
+static void put_number(json_t *facts, const char *name, uint64_t n)
+{
+    json_object_set_new(facts, name, json_integer((json_int_t)n));
+}
+
+static void put_id(json_t *facts, const char *name, const uint8_t id[16])
+{
+    char text[33];
+
+    identity_hex(id, text);
+    json_object_set_new(facts, name, json_string(text));
+}
+
+static json_t *facts_of(const struct manifest *m, const struct backup_contents *contents)
+{
+    json_t *facts = json_object();
+    char time[CLOCK_TEXT];
+
+    put_id(facts, "cluster_id", m->cluster_id);
+    json_object_set_new(facts, "time", json_string(clock_text(m->time_ms, time)));
+    put_number(facts, "level", m->level);
+    put_number(facts, "partitions", m->partitions);
+    if (contents != NULL) {
+        put_number(facts, "topics", contents->topics);
+        put_number(facts, "queues", contents->queues);
+        put_number(facts, "users", contents->users);
+    }
+    put_number(facts, "pieces", m->piece_count);
+    put_number(facts, "total_bytes", manifest_bytes(m));
+    return facts;
+}
+
+static int show(const struct ctl_options *o, json_t *facts)
+{
+    char *text = json_dumps(facts, JSON_COMPACT);
+
+    if (o->json)
+        render_json(text);
+    else
+        render_object(facts);
+    free(text);
+    json_decref(facts);
+    return EXIT_DONE;
+}
+
+/* ---- one piece ---- */
+
+static void nap(uint64_t us)
+{
+    struct timespec pause = {(time_t)(us / 1000000), (long)(us % 1000000 * 1000)};
+
+    nanosleep(&pause, NULL);
+}
+
+/* Waits for the turn of a range that costs so much. Time that was not used is saved up for one range only. */
+static void pace(struct backup *b, size_t cost)
+{
+    uint64_t now = clock_mono_us();
+
+    backup_nodes_keep(b->nodes);
+    if (b->rate == 0)
+        return;
+    if (b->due_us > now)
+        nap(b->due_us - now);
+    b->due_us = MAX_OF(b->due_us, now) + (uint64_t)((double)cost * 1e6 / b->rate);
+}
+
+/* A tenth of a second's worth. */
+static size_t range_of(const struct backup *b, uint64_t left)
+{
+    double most = b->rate == 0 ? BACKUP_RANGE_MAX
+                               : MIN_OF(MAX_OF(b->rate / 10, (double)RANGE_LEAST), (double)BACKUP_RANGE_MAX);
+
+    return (size_t)MIN_OF(left, (uint64_t)most);
+}
+
+static int in_folder(struct backup *b, int err)
+{
+    b->folder_failed |= err != 0 && err != ERR_CORRUPT;
+    return err;
+}
+
+static int keep_cut(void *arg, struct slice bytes)
+{
+    (void)bytes;
+    backup_nodes_keep(((struct backup *)arg)->nodes);
+    return 0;
+}
+
+static int copy_run(void *arg, struct slice bytes)
+{
+    struct backup *b = arg;
+
+    backup_nodes_keep(b->nodes);
+    return in_folder(b, folder_write(b->folder, bytes, &b->why));
+}
+
+/* 1: the node's file begins with what the folder has as `old`; 0; ERR_*. */
+static int begins_with(struct backup *b, const struct backup_log *l, const struct backup_piece *p,
+                       const struct backup_piece *old)
+{
+    uint32_t crc = 0;
+
+    if (p->summed && old->bytes == p->bytes)
+        return old->crc == p->crc;
+    for (uint64_t pos = 0, len; pos < old->bytes; pos += len) {
+        int err;
+
+        len = range_of(b, old->bytes - pos);
+        pace(b, len / SUM_DISCOUNT);
+        err = backup_nodes_sum(b->nodes, l, p, pos, len, &b->why, &crc);
+        if (err != 0)
+            return err;
+    }
+    return crc == old->crc;
+}
+
+/* 1: the folder has all of the piece or its beginning, as *ret; 0; ERR_*. */
+static int find_old(struct backup *b, const struct backup_log *l, const struct backup_piece *p,
+                    struct backup_piece *ret)
+{
+    int found = 0;
+
+    for (unsigned i = 0; i < CANDIDATES && found == 0 && folder_find(b->folder, l, p, i, ret); i++)
+        found = begins_with(b, l, p, ret);
+    return found;
+}
+
+/* Whether an old piece is still sound. One that is not is fetched again. */
+static bool read_old(struct backup *b, const struct backup_log *l, const struct backup_piece *old,
+                     folder_run_fn *fn)
+{
+    struct buf damage = {0};
+    int err = folder_read(b->folder, &b->cut, l, old, fn, b, &damage);
+
+    if (damage.len != 0)
+        fprintf(stderr, "gomsgctl: %.*s; it is fetched again\n", (int)damage.len, (const char *)damage.data);
+    buf_fini(&damage);
+    return err == 0;
+}
+
+static int fetch_from(struct backup *b, const struct backup_log *l, struct backup_piece *p, uint64_t pos)
+{
+    count(&b->meter, pos);
+    while (pos < p->bytes) {
+        size_t len = range_of(b, p->bytes - pos);
+        struct slice range;
+        int err;
+
+        pace(b, len);
+        err = backup_nodes_read(b->nodes, l, p, pos, len, &b->why, &range);
+        if (err == 0)
+            err = in_folder(b, folder_write(b->folder, range, &b->why));
+        if (err != 0)
+            return err;
+        pos += len;
+        b->fetched += len;
+        count(&b->meter, len);
+    }
+    return in_folder(b, folder_end(b->folder, &b->cut, l, p, keep_cut, b, &b->why));
+}
+
+static int get_piece(struct backup *b, const struct backup_log *l, struct backup_piece *p)
+{
+    struct backup_piece old;
+    int found = find_old(b, l, p, &old), err;
+
+    if (found < 0)
+        return found;
+    if (found && old.bytes == p->bytes && read_old(b, l, &old, keep_cut)) {
+        p->crc = old.crc;
+        count(&b->meter, p->bytes);
+        return 0;
+    }
+    err = in_folder(b, folder_begin(b->folder, &b->why));
+    if (err != 0 || !found || old.bytes == p->bytes)
+        return err != 0 ? err : fetch_from(b, l, p, 0);
+    if (read_old(b, l, &old, copy_run))
+        return fetch_from(b, l, p, old.bytes);
+    err = b->folder_failed ? ERR_IO : in_folder(b, folder_begin(b->folder, &b->why));
+    return err != 0 ? err : fetch_from(b, l, p, 0);
+}
+
+/* ---- rounds ---- */
+
+/* A new, empty cluster at the old address must not take the place of the backup that it needs. */
+static int check_folder(struct backup *b)
+{
+    struct manifest last;
+    int err = folder_load(b->folder, &b->why, &last);
+
+    if (err == 0 && memcmp(last.cluster_id, b->cut.cluster_id, sizeof(last.cluster_id)) != 0) {
+        buf_printf(&b->why, "%s holds the backup of another cluster; name a new folder", b->dir);
+        err = ERR_FOREIGN;
+    } else if (err == ERR_NOT_FOUND || err == ERR_CORRUPT) {
+        buf_clear(&b->why);
+        err = 0;
+    }
+    manifest_fini(&last);
+    return in_folder(b, err != 0 ? err : folder_look(b->folder, &b->why));
+}
+
+static int get_pieces(struct backup *b)
+{
+    int err = check_folder(b);
+
+    b->meter.done = 0;
+    progress_begin(&b->meter.progress, "backup", manifest_bytes(&b->cut));
+    for (const struct backup_log *l = b->cut.logs; l < b->cut.logs + b->cut.log_count && err == 0; l++) {
+        for (size_t i = 0; i < l->count && err == 0; i++)
+            err = get_piece(b, l, &b->cut.pieces[l->first + i]);
+    }
+    progress_end(&b->meter.progress);
+    return err;
+}
+
+static int take_cut(struct backup *b)
+{
+    int patience_ms = b->options->timeout_ms != 0 ? b->options->timeout_ms : ANSWER_MS;
+    uint64_t until = 0;
+
+    for (;;) {
+        int err;
+
+        buf_clear(&b->why);
+        manifest_fini(&b->cut);
+        err = backup_nodes_cut(b->nodes, &b->why, &b->cut);
+        if (err == 0 || err == ERR_ACCESS || (until != 0 && clock_mono_us() > until))
+            return err;
+        if (until == 0) {
+            until = clock_mono_us() + (uint64_t)patience_ms * 1000;
+            fprintf(stderr, "gomsgctl: %.*s; trying again\n", (int)b->why.len, (const char *)b->why.data);
+        }
+        nap((uint64_t)AGAIN_MS * 1000);
+    }
+}
+
+static int run_rounds(struct backup *b)
+{
+    for (unsigned broken = 1, damaged = 0;; broken++) {
+        int err = take_cut(b);
+
+        if (err != 0)
+            return err;
+        err = get_pieces(b);
+        damaged += err == ERR_CORRUPT;
+        if (err == 0 || err == ERR_ACCESS || b->folder_failed || broken == BROKEN_MAX ||
+            damaged == DAMAGED_MAX)
+            return err;
+        fprintf(stderr, "gomsgctl: %.*s; going on with a new cut\n", (int)b->why.len,
+                (const char *)b->why.data);
+    }
+}
+
+static bool read_arguments(struct backup *b, int argc, char *const *argv)
+{
+    double mib = RATE_DEFAULT;
+
+    for (int i = 0; i < argc; i++) {
+        if (strcmp(argv[i], "--rate") != 0) {
+            if (b->dir != NULL)
+                return false;
+            b->dir = argv[i];
+        } else if (++i == argc || !slice_to_double(slice_str(argv[i]), &mib) || !isfinite(mib) ||
+                   (mib != 0 && mib < RATE_LEAST)) {
+            return false;
+        }
+    }
+    b->rate = mib * MIB;
+    return b->dir != NULL;
+}
+
+int backup_main(const struct ctl_options *o, int argc, char *const *argv)
+{
+    struct backup b = {.options = o};
+    int code, err;
+
+    if (!read_arguments(&b, argc, argv)) {
+        fprintf(stderr,
+                "usage: gomsgctl backup DIR [--rate MIB]    (MiB a second, from 0.01 on; 0: no bound)\n");
+        return EXIT_USAGE;
+    }
+    signal(SIGPIPE, SIG_IGN);
+    b.nodes = backup_nodes_open(o, &code);
+    if (b.nodes == NULL)
+        return code;
+    err = folder_open(b.dir, true, &b.why, &b.folder);
+    if (err == 0)
+        err = run_rounds(&b);
+    backup_nodes_free(b.nodes);
+    if (err == 0)
+        err = folder_commit(b.folder, &b.cut, &b.why);
+    if (err == 0) {
+        json_t *facts = facts_of(&b.cut, NULL);
+
+        put_number(facts, "fetched_bytes", b.fetched);
+        code = show(o, facts);
+    } else {
+        code = refuse(&b.why);
+    }
+    folder_close(b.folder);
+    manifest_fini(&b.cut);
+    buf_fini(&b.why);
+    return code;
+}
+
+/* ---- without a server ---- */
+
+/* data_dir NULL: verifies. */
+static int read_backup(const struct ctl_options *o, const char *dir, const char *data_dir)
+{
+    struct manifest m = {0};
+    struct meter meter = {0};
+    struct restore_source from = {.manifest = &m, .progress = count, .arg = &meter};
+    struct backup_contents contents;
+    struct identity id;
+    struct buf why = {0};
+    json_t *facts = NULL;
+    int err = folder_open(dir, false, &why, &from.folder);
+
+    if (err == 0)
+        err = folder_load(from.folder, &why, &m);
+    if (err == 0) {
+        progress_begin(&meter.progress, data_dir == NULL ? "verify" : "restore", manifest_bytes(&m));
+        err = data_dir == NULL ? backup_verify(&from, &why, &contents)
+                               : backup_restore(&from, data_dir, &why, &contents, &id);
+        progress_end(&meter.progress);
+    }
+    if (err == 0)
+        facts = facts_of(&m, &contents);
+    if (err == 0 && data_dir != NULL) {
+        put_id(facts, "new_cluster_id", id.cluster_id);
+        put_number(facts, "node", id.node_id);
+        fprintf(stderr,
+                "gomsgctl: start a node on %s with cluster.total_partitions %u; others join it with "
+                "empty data directories\n",
+                data_dir, m.partitions);
+    }
+    folder_close(from.folder);
+    manifest_fini(&m);
+    return err == 0 ? show(o, facts) : refuse(&why);
+}
+
+int backup_verify_main(const struct ctl_options *o, const char *dir)
+{
+    return read_backup(o, dir, NULL);
+}
+
+int restore_main(const struct ctl_options *o, const char *dir, const char *data_dir)
+{
+    if (data_dir[0] == '\0') {
+        fprintf(stderr, "usage: gomsgctl restore DIR DATA_DIR\n");
+        return EXIT_USAGE;
+    }
+    umask(077);
+    return read_backup(o, dir, data_dir);
+}

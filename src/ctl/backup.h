@@ -1,0 +1,12 @@
+/* gomsgctl backup, backup verify and restore. Each returns the exit code. */
+#ifndef GM_CTL_BACKUP_H
+#define GM_CTL_BACKUP_H
+
+#include "ctl/line.h"
+
+/* argv: the words behind the verb, as they were typed. */
+int backup_main(const struct ctl_options *o, int argc, char *const *argv);
+int backup_verify_main(const struct ctl_options *o, const char *dir);
+int restore_main(const struct ctl_options *o, const char *dir, const char *data_dir);
+
+#endif

@@ -1,0 +1,411 @@
+/* See backup_nodes.h. */
+#include "ctl/backup_nodes.h"
+
+#include <hiredis/hiredis.h>
+
+#include "base/address.h"
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/backup/steps.h"
+#include "ctl/client.h"
+
+enum { NODES_MAX = 1024, TOUCH_US = BACKUP_IDLE_MS * 1000 / 6 };
+
+struct node {
+    uint32_t id;
+    char *address;     /* owned; NULL: as the options say */
+    redisContext *c;   /* owned; NULL: not connected */
+    redisReply *reply; /* owned: the last one */
+    unsigned long long handle;
+    bool begun;
+};
+
+struct backup_nodes {
+    const struct ctl_options *options;
+    struct node nodes[NODES_MAX]; /* the first is the one that was asked for the others */
+    unsigned count;
+    struct buf leaders; /* as `begin` told them last: where to go when the first node is gone */
+    uint8_t cluster_id[16];
+    uint32_t partitions; /* 0: the cluster is not known yet */
+    unsigned *leader_of; /* owned: by partition, among `nodes` */
+    uint64_t touched_us;
+};
+
+/* ---- one node ---- */
+
+static int fail(const struct node *node, int err, const char *text, struct buf *why)
+{
+    if (why->len != 0) /* the first reason is the one that counts */
+        return err;
+    if (node->address != NULL)
+        buf_printf(why, "node %u at %s: ", node->id, node->address);
+    for (const char *c = text; *c != '\0'; c++)
+        buf_put_u8(why, (unsigned char)*c < ' ' ? '?' : (uint8_t)*c);
+    return err;
+}
+
+static void send_now(struct node *node)
+{
+    for (int done = 0; !done && redisBufferWrite(node->c, &done) == REDIS_OK;)
+        ;
+}
+
+static void send_step(struct node *node, const char *step)
+{
+    redisAppendCommand(node->c, "GOMSG backup %s %llu", step, node->handle);
+    send_now(node);
+}
+
+static int receive(struct node *node, struct buf *why, struct slice *ret)
+{
+    const char *text;
+
+    freeReplyObject(node->reply);
+    node->reply = NULL;
+    if (redisGetReply(node->c, (void **)&node->reply) != REDIS_OK)
+        return fail(node, ERR_CLOSED, node->c->errstr, why);
+    if (node->reply->type == REDIS_REPLY_STRING) {
+        *ret = slice_of(node->reply->str, node->reply->len);
+        return 0;
+    }
+    text = node->reply->type == REDIS_REPLY_ERROR ? node->reply->str : "unknown command";
+    if (strstr(text, "nknown command") != NULL)
+        return fail(node, ERR_ACCESS, "the server is not GoMsg", why);
+    if (strncmp(text, "NOPERM ", 7) == 0 || strncmp(text, "NOAUTH ", 7) == 0) {
+        fail(node, ERR_ACCESS, text + 7, why);
+        if (node->address != NULL)
+            buf_put_str(why, "\nA backup asks every node that leads, at its Redis port: it needs -u NAME");
+        return ERR_ACCESS;
+    }
+    return fail(node, strstr(text, "does not know the verb") != NULL ? ERR_ACCESS : ERR_AGAIN,
+                strncmp(text, "ERR ", 4) == 0 ? text + 4 : text, why);
+}
+
+static int receive_bytes(struct node *node, size_t len, struct buf *why, struct slice *ret)
+{
+    int err = receive(node, why, ret);
+
+    return err == 0 && ret->len != len ? fail(node, ERR_MALFORMED, "its answer has another length", why)
+                                       : err;
+}
+
+static int connect_to(const struct backup_nodes *n, struct node *node, struct buf *why)
+{
+    struct ctl_options o = *n->options;
+    struct address parsed;
+    int code;
+
+    if (node->address != NULL) {
+        if (address_parse(node->address, &parsed) != 0 || parsed.is_unix)
+            return fail(node, ERR_INVALID, "it has no Redis port of the kind by which the first was reached",
+                        why);
+        o.server = node->address;
+    }
+    node->c = client_connect(&o, true, &code);
+    if (node->c == NULL)
+        return fail(node, ERR_CLOSED,
+                    code == EXIT_UNREACHABLE ? "the node cannot be reached" : "the login failed", why);
+    return 0;
+}
+
+/* Ends the cut everywhere at once, since it may still hold partitions. */
+static void part(struct backup_nodes *n)
+{
+    struct buf ignored = {0};
+    struct slice answer;
+
+    for (struct node *node = n->nodes; node < n->nodes + n->count; node++) {
+        if (node->begun)
+            send_step(node, "end");
+    }
+    for (struct node *node = n->nodes; node < n->nodes + n->count; node++) {
+        if (node->begun)
+            (void)receive(node, &ignored, &answer);
+        freeReplyObject(node->reply);
+        redisFree(node->c);
+        mem_free(node->address);
+        *node = (struct node){0};
+    }
+    n->count = 0;
+    buf_fini(&ignored);
+}
+
+/* ---- finding the leaders ---- */
+
+static void send_begin(const struct backup_nodes *n, struct node *node)
+{
+    redisAppendCommand(node->c, "GOMSG backup begin %s", n->options->tls ? "tls" : "plain");
+    send_now(node);
+}
+
+static int receive_begin(struct backup_nodes *n, struct node *node, struct buf *why)
+{
+    struct slice answer, cluster_id;
+    struct reader r;
+    uint32_t partitions;
+    int err = receive(node, why, &answer);
+
+    if (err != 0)
+        return err;
+    r = reader_of(answer);
+    node->handle = reader_be64(&r);
+    cluster_id = reader_slice(&r, sizeof(n->cluster_id));
+    partitions = reader_be32(&r);
+    node->id = reader_be32(&r);
+    if (r.bad || partitions == 0 || partitions > UINT16_MAX)
+        return fail(node, ERR_MALFORMED, "its answer cannot be read", why);
+    node->begun = true;
+    if (n->partitions == 0) {
+        memcpy(n->cluster_id, cluster_id.data, cluster_id.len);
+        n->partitions = partitions;
+        n->leader_of = mem_calloc(partitions, sizeof(*n->leader_of));
+    }
+    if (memcmp(n->cluster_id, cluster_id.data, cluster_id.len) != 0 || partitions != n->partitions)
+        return fail(node, ERR_FOREIGN, "a node of another cluster answers", why);
+    if (node == n->nodes && reader_left(&r) != 0) {
+        buf_clear(&n->leaders);
+        buf_put(&n->leaders, r.p, reader_left(&r));
+    }
+    return 0;
+}
+
+static bool next_leader(struct reader *r, struct node *ret)
+{
+    uint32_t id = reader_be32(r);
+    struct slice address = reader_lslice(r);
+
+    if (!r->bad)
+        *ret = (struct node){.id = id, .address = mem_strdup_slice(address)};
+    return !r->bad;
+}
+
+static int begin_first(struct backup_nodes *n, struct buf *why)
+{
+    int err = n->nodes[0].c != NULL ? 0 : connect_to(n, n->nodes, why);
+
+    n->count = 1;
+    if (err != 0)
+        return err;
+    send_begin(n, n->nodes);
+    return receive_begin(n, n->nodes, why);
+}
+
+/* At the node that the options name, or else at any that has led. */
+static int begin_anywhere(struct backup_nodes *n, struct buf *why)
+{
+    struct buf known = {0};
+    struct reader r;
+    int err = begin_first(n, why);
+
+    buf_put_slice(&known, buf_slice(&n->leaders));
+    r = reader_of(buf_slice(&known));
+    while (err != 0 && err != ERR_ACCESS) {
+        part(n);
+        if (!next_leader(&r, n->nodes))
+            break;
+        err = begin_first(n, why);
+    }
+    if (err == 0)
+        buf_clear(why);
+    buf_fini(&known);
+    return err;
+}
+
+static int begin_others(struct backup_nodes *n, struct buf *why)
+{
+    struct reader r = reader_of(buf_slice(&n->leaders));
+    int err = 0;
+
+    for (struct node other; err == 0 && n->count < NODES_MAX && next_leader(&r, &other);) {
+        if (other.id == n->nodes[0].id) {
+            mem_free(other.address);
+            continue;
+        }
+        n->nodes[n->count] = other;
+        err = connect_to(n, &n->nodes[n->count++], why);
+    }
+    if (err != 0)
+        return err;
+    for (unsigned i = 1; i < n->count; i++)
+        send_begin(n, &n->nodes[i]);
+    for (unsigned i = 1; i < n->count; i++) {
+        int one = receive_begin(n, &n->nodes[i], why);
+
+        err = err != 0 ? err : one;
+    }
+    return err;
+}
+
+/* ---- the cut ---- */
+
+/* All nodes are asked before any is waited for. */
+static int step_all(struct backup_nodes *n, const char *step, size_t answer_len, struct buf *why)
+{
+    struct slice answer;
+    int err = 0;
+
+    for (unsigned i = 0; i < n->count; i++)
+        send_step(&n->nodes[i], step);
+    for (unsigned i = 0; i < n->count; i++) {
+        int one = receive_bytes(&n->nodes[i], answer_len, why, &answer);
+
+        err = err != 0 ? err : one;
+    }
+    return err;
+}
+
+static int fetch_share(struct node *node, uint64_t size, struct buf *why, struct manifest *ret)
+{
+    struct buf bytes = {0};
+    struct slice range;
+    int err = 0;
+
+    while (bytes.len < size && err == 0) {
+        unsigned long long len = MIN_OF(size - bytes.len, (uint64_t)BACKUP_RANGE_MAX);
+
+        redisAppendCommand(node->c, "GOMSG backup list %llu %llu %llu", node->handle,
+                           (unsigned long long)bytes.len, len);
+        err = receive_bytes(node, len, why, &range);
+        if (err == 0)
+            buf_put_slice(&bytes, range);
+    }
+    if (err == 0 && (err = manifest_decode(buf_slice(&bytes), true, ret)) != 0)
+        err = err == ERR_LEVEL ? fail(node, ERR_ACCESS, "the cluster is newer than this gomsgctl", why)
+                               : fail(node, err, "the logs that it lists do not hang together", why);
+    buf_fini(&bytes);
+    return err;
+}
+
+static void add_share(struct backup_nodes *n, unsigned from, const struct manifest *share,
+                      struct manifest *all)
+{
+    for (size_t i = 0; i < share->log_count; i++) {
+        const struct backup_log *l = &share->logs[i];
+
+        n->leader_of[l->partition] = from;
+        manifest_add_log(all, l);
+        for (size_t k = 0; k < l->count; k++)
+            manifest_add_piece(all, &share->pieces[l->first + k]);
+    }
+}
+
+/* The newest of the topologies knows all that any of the logs leans on. */
+static int gather(struct backup_nodes *n, struct buf *why, struct manifest *all)
+{
+    uint64_t newest = 0;
+    int err = 0;
+
+    all->partitions = n->partitions;
+    memcpy(all->cluster_id, n->cluster_id, sizeof(all->cluster_id));
+    for (unsigned i = 0; i < n->count && err == 0; i++) {
+        const uint8_t *finished = (const uint8_t *)n->nodes[i].reply->str;
+        uint64_t index = be64_get(finished);
+        struct manifest share = {0};
+
+        err = fetch_share(&n->nodes[i], be64_get(finished + 8), why, &share);
+        if (err == 0 && share.partitions != n->partitions)
+            err = fail(&n->nodes[i], ERR_MALFORMED, "its answer cannot be read", why);
+        if (err == 0)
+            add_share(n, i, &share, all);
+        if (err == 0 && index >= newest) {
+            newest = index;
+            all->level = share.level;
+            buf_clear(&all->topology);
+            buf_put_slice(&all->topology, buf_slice(&share.topology));
+        }
+        all->time_ms = MAX_OF(all->time_ms, share.time_ms);
+        manifest_fini(&share);
+    }
+    manifest_sort(all);
+    if (err != 0 || manifest_is_whole(all))
+        return err;
+    buf_put_str(why, "not every partition has a leader; gomsgctl cluster health tells more");
+    return ERR_NO_LEADER;
+}
+
+int backup_nodes_cut(struct backup_nodes *n, struct buf *why, struct manifest *ret)
+{
+    static const char *const still[] = {"hold", "cut", "resume"};
+    int err;
+
+    *ret = (struct manifest){0};
+    if (n->nodes[0].begun)
+        part(n);
+    err = begin_anywhere(n, why);
+    if (err == 0)
+        err = begin_others(n, why);
+    for (size_t i = 0; i < ARRAY_LEN(still) && err == 0; i++)
+        err = step_all(n, still[i], 0, why);
+    if (err == 0)
+        err = step_all(n, "finish", 16, why);
+    n->touched_us = clock_mono_us();
+    if (err == 0)
+        err = gather(n, why, ret);
+    if (err != 0)
+        part(n);
+    return err;
+}
+
+/* ---- its files ---- */
+
+int backup_nodes_read(struct backup_nodes *n, const struct backup_log *l, const struct backup_piece *p,
+                      uint64_t pos, size_t len, struct buf *why, struct slice *ret)
+{
+    struct node *node = &n->nodes[n->leader_of[l->partition]];
+
+    redisAppendCommand(node->c, "GOMSG backup read %llu %llu %llu %llu", node->handle,
+                       (unsigned long long)p->file, (unsigned long long)pos, (unsigned long long)len);
+    return receive_bytes(node, len, why, ret);
+}
+
+int backup_nodes_sum(struct backup_nodes *n, const struct backup_log *l, const struct backup_piece *p,
+                     uint64_t pos, size_t len, struct buf *why, uint32_t *crc)
+{
+    struct node *node = &n->nodes[n->leader_of[l->partition]];
+    struct slice answer;
+    int err;
+
+    redisAppendCommand(node->c, "GOMSG backup sum %llu %llu %llu %llu %u", node->handle,
+                       (unsigned long long)p->file, (unsigned long long)pos, (unsigned long long)len, *crc);
+    err = receive_bytes(node, 4, why, &answer);
+    if (err == 0)
+        *crc = be32_get(answer.data);
+    return err;
+}
+
+/* A node that has gone matters only if something is still to be read from it. */
+void backup_nodes_keep(struct backup_nodes *n)
+{
+    struct buf ignored = {0};
+
+    if (clock_mono_us() - n->touched_us < TOUCH_US)
+        return;
+    (void)step_all(n, "touch", 0, &ignored);
+    n->touched_us = clock_mono_us();
+    buf_fini(&ignored);
+}
+
+struct backup_nodes *backup_nodes_open(const struct ctl_options *o, int *ret_code)
+{
+    redisContext *c = client_connect(o, false, ret_code);
+    struct backup_nodes *n;
+
+    if (c == NULL)
+        return NULL;
+    n = mem_zalloc(sizeof(*n));
+    n->options = o;
+    n->nodes[n->count++].c = c;
+    return n;
+}
+
+void backup_nodes_free(struct backup_nodes *n)
+{
+    if (n == NULL)
+        return;
+    part(n);
+    buf_fini(&n->leaders);
+    mem_free(n->leader_of);
+    mem_free(n);
+}
