@@ -1,0 +1,538 @@
+#!/usr/bin/env python3
+"""gomsgctl backup, backup verify and restore. With --long: more rounds under load.
+
+`--make-kept FILE` writes a backup of today's format, as backup_v1.tar.gz was written.
+"""
+
+import contextlib
+import json
+import os
+import random
+import select
+import shutil
+import struct
+import subprocess
+import sys
+import tarfile
+import tempfile
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+HERE = Path(__file__).resolve().parent
+sys.path[:0] = [str(HERE.parent / "fault"), str(HERE.parent / "released")]
+import contents  # noqa: E402
+from backup_load import USER, Load, Redis, amqp, brokers, drain, forwarding  # noqa: E402
+from compaction_test import EAGER, QUICK, create, put, read  # noqa: E402
+from node import BUILD, PATIENCE, Node, StartError, eventually, run_tests  # noqa: E402
+from rig import Cluster  # noqa: E402
+from txn_wire import Consumer, Producer  # noqa: E402
+from wire import Kafka, Resp, RespError, batch, crc32c, longstr, shortstr  # noqa: E402
+
+LONG = "--long" in sys.argv
+SMALL = ["--cluster.total_partitions=4", "--node.threads=2", "--log.segment_bytes=1MiB"]
+LIBRARY = "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"
+
+
+def spawn(*words):
+    return subprocess.Popen(
+        [os.path.join(BUILD, "gomsgctl"), "--json", *map(str, words)],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+        env=dict(os.environ, GOMSG_PASSWORD=USER),
+    )
+
+
+def finish(process, code=0):
+    """The answer, or what was said."""
+    try:
+        out, said = process.communicate(timeout=120 * PATIENCE)
+    finally:
+        process.kill()
+    assert process.returncode == code, (process.args, process.returncode, said)
+    return json.loads(out) if code == 0 and out else said
+
+
+def ctl(*words, code=0):
+    return finish(spawn(*words), code)
+
+
+def back_up(node, folder, *more, code=0):
+    return ctl("-d", node.data, "backup", folder, *more, code=code)
+
+
+@contextlib.contextmanager
+def alone(*args):
+    """A node with an administrator, and the name of a folder."""
+    with Node(*SMALL, *args) as node:
+        node.start()
+        ctl("-d", node.data, "user", "add", USER, USER, "administrator")
+        yield node, Path(node.root, "backup")
+
+
+@contextlib.contextmanager
+def restored(folder):
+    with Node(*SMALL) as node:
+        ctl("restore", folder, node.data)
+        yield node.start()
+
+
+def links(node):
+    return list(Path(node.data, "trash").glob("backup-*"))
+
+
+def pieces(folder):
+    return sorted(p for p in Path(folder, "pieces").iterdir() if p.name != "unfinished")
+
+
+def fill_more(node):
+    """What contents.py lacks, or lacked when backup_v1.tar.gz was made."""
+    r = Resp(node.control)
+    r.call("SET", "before", "the snapshot", "PXAT", contents.FAR)
+    r.call("GOMSG", "snapshot")
+    r.call("ZADD", "after", 1.5, "the snapshot")
+    r.call("FUNCTION", "LOAD", LIBRARY)
+    r.call("GOMSG", "policy", "set", "/", "short", "^none", '{"max-length":5}')
+    r.call("GOMSG", "acl", "add", "--deny", USER, "write", "topic:secret")
+    k = Kafka(node.ports["kafka"])
+    assert k.create_topic("paid", 1) == 0
+    assert k.produce("paid", 0, batch([b"once"], producer=(77, 0, 0))) == (0, 0)
+    p = Producer(brokers([node]), "payer")
+    assert p.init(timeout_ms=900000) == 0
+    for value, commit in (("kept", True), ("aborted", False), ("open", None)):
+        assert p.send("paid", 0, value) == 0 and (commit is None or p.end(commit) == 0)
+    c = amqp(node)
+    c.declare("fleeting", durable=False)
+    c.declare("graves")
+    c.declare("mortal", arguments=forwarding("graves", 1))
+    kind = shortstr("x-delayed-message") + b"\2"
+    arguments = longstr(shortstr("x-delayed-type") + b"S" + longstr("fanout"))
+    c.method(1, 40, 10, b"\0\0" + shortstr("later") + kind + arguments)
+    c.expect(40, 11)
+    c.confirm_select()
+    c.publish("mortal", b"dead")
+    assert c.confirmed()[0]
+    eventually(lambda: c.declare("graves", passive=True)[1] == 1)
+    return p
+
+
+def check_more(node):
+    r = Resp(node.control)
+    assert r.call("PEXPIRETIME", "before") == contents.FAR
+    assert r.call("ZSCORE", "after", "the snapshot") == b"1.5" and r.call("FCALL", "seven", 0) == 7
+    assert b"short" in r.call("GOMSG", "policy", "list") and b"secret" in r.call("GOMSG", "acl", "list")
+    assert b"fleeting" not in r.call("GOMSG", "queues")
+    assert drain(amqp(node), "graves") == [b"dead"]
+    at = brokers([node])
+    eventually(lambda: at.describe("payer")[2] == "CompleteAbort")
+    assert Consumer("paid", 0).read(at) == ["once", "kept"]
+    repeat = batch([b"once"], producer=(77, 0, 0))
+    assert Kafka(node.ports["kafka"]).produce("paid", 0, repeat) == (0, 0)
+
+
+def publish_delayed(c, body, delay_ms):
+    headers = longstr(shortstr("x-delay") + b"I" + struct.pack(">i", delay_ms))
+    c.method(1, 60, 40, b"\0\0" + shortstr("later") + shortstr("") + b"\0")
+    c.send(c.frame(2, 1, struct.pack(">HHQH", 60, 0, len(body), 0x3000) + headers + b"\2"))
+    c.send(c.frame(3, 1, body))
+    assert c.confirmed()[0]
+
+
+def all_of_a_node_comes_back():
+    with alone() as (node, folder):
+        contents.fill([SimpleNamespace(data=node.data, ports=node.ports | {"resp": node.control})])
+        producer = fill_more(node)
+        node.stop()
+        node.start()  # no queue or topic is open
+        c = amqp(node)
+        c.declare("fleeting", durable=False)
+        c.declare("due")
+        c.method(1, 50, 20, b"\0\0" + shortstr("due") + shortstr("later") + b"\0\0" + longstr(b""))
+        c.expect(50, 21)
+        c.confirm_select()
+        publish_delayed(c, b"soon", 700)
+        publish_delayed(c, b"next week", 7 * 86400000)
+        made = back_up(node, folder)
+        assert ctl("backup", "verify", folder)["total_bytes"] == made["fetched_bytes"]
+        for path in [folder, *folder.rglob("*")]:
+            assert path.stat().st_mode & 0o777 == (0o700 if path.is_dir() else 0o600), path
+        eventually(lambda: not links(node))
+        with restored(folder) as new:
+            contents.check([new])
+            check_more(new)
+            assert eventually(lambda: drain(amqp(new), "due")) == [b"soon"]
+            producer.brokers = brokers([new])
+            assert producer.end(True) != 0, "a producer of the old cluster goes on"
+            assert "another cluster" in back_up(new, folder, code=1)
+            assert "not empty" in ctl("restore", folder, new.data, code=1)
+            new.restart()
+            assert Resp(new.control).call("EXISTS", "before", "after") == 2
+
+
+def a_kept_backup_restores():
+    with tempfile.TemporaryDirectory() as root, tarfile.open(HERE / "backup_v1.tar.gz") as tar:
+        tar.extractall(root)
+        with restored(Path(root, "backup")) as node:
+            check_more(node)
+
+
+def make_kept(path):
+    def impersonal(info):
+        info.uid = info.gid = info.mtime = 0
+        info.uname = info.gname = ""
+        return info
+
+    with alone("--node.name=kept") as (node, folder), tarfile.open(path, "w:gz") as tar:
+        fill_more(node)
+        back_up(node, folder)
+        tar.add(folder, "backup", filter=impersonal)
+
+
+def grow(node, megabytes):
+    r = Resp(node.control)
+    for _ in range(megabytes * 10):
+        r.call("RPUSH", "list", random.randbytes(100000))
+
+
+def only_what_is_new_is_fetched():
+    with alone() as (node, folder):
+        grow(node, 3)
+        first = back_up(node, folder)
+        assert first["fetched_bytes"] > 3000000 and back_up(node, folder)["fetched_bytes"] == 0
+        grow(node, 1)
+        second = back_up(node, folder)
+        assert second["fetched_bytes"] == second["total_bytes"] - first["total_bytes"]
+        assert len(pieces(folder)) == second["pieces"]
+
+        Resp(node.control).call("GOMSG", "snapshot")
+        slow = spawn("-d", node.data, "backup", folder, "--rate", "0.01")
+        eventually(lambda: (folder / "pieces/unfinished").stat().st_size > 0)
+        assert "in use" in back_up(node, folder, code=1)
+        slow.kill()
+        finish(slow, -9)
+        with restored(folder) as new:
+            assert Resp(new.control).call("LLEN", "list") == 40
+        assert links(node)
+        node.restart()
+        eventually(lambda: not links(node))
+        back_up(node, folder, "--rate", "0")
+        with restored(folder) as new:
+            lists = [Resp(n.control).call("LRANGE", "list", 0, -1) for n in (node, new)]
+            assert lists[0] == lists[1]
+
+
+def a_queue_with_holes_comes_back():
+    """One message is held while megabytes behind it are settled, and their segments go."""
+    with alone() as (node, folder):
+        c = amqp(node)
+        c.declare("holes")
+        c.confirm_select()
+        c.publish("holes", b"held")
+        assert c.confirmed()[0] and c.get("holes")
+        files = Path(node.data).glob
+        seen = set()
+
+        def has_hole():
+            c.publish("holes", bytes(120000))
+            assert c.confirmed()[0]
+            c.ack(c.get("holes")[0])
+            there = set(files("p-*/queue/*/*.log"))
+            seen.update(there)
+            return seen - there
+
+        eventually(has_hole, 60, every=0)
+        c.publish("holes", b"ready")
+        assert c.confirmed()[0]
+        c.sync()
+        back_up(node, folder, "--rate", "0")
+        with restored(folder) as new:
+            assert drain(amqp(new), "holes") == [b"held", b"ready"]
+
+
+def topics_that_lost_records_come_back():
+    with alone(QUICK) as (node, folder):
+        k = Kafka(node.ports["kafka"])
+        create(k, "compact", {**EAGER, "delete.retention.ms": "0"})
+        create(k, "emptied", {})
+        put(k, "emptied", (b"a", b"1"), (b"b", b"1"))
+        assert contents.last_code(contents.delete_records(k, "emptied", 0, 2)) == 0
+        for pair in ((b"a", b"1"), (b"b", b"1"), (b"a", b"2"), (b"b", None), (b"c", b"1")):
+            put(k, "compact", pair)
+            back_up(node, folder)
+        left = [(2, b"a", b"2"), (4, b"c", b"1")]
+        eventually(lambda: read(k, "compact") == left)
+        back_up(node, folder)
+        with restored(folder) as new:
+            k = Kafka(new.ports["kafka"])
+            assert read(k, "compact") == left and put(k, "compact", (b"d", b"1")) == 5
+            assert put(k, "emptied", (b"c", b"1")) == 2 and k.fetch("emptied", 0, 1)[0] == 1
+            k = Kafka(new.restart().ports["kafka"])
+            assert read(k, "emptied", 2) == [(2, b"c", b"1")]
+
+
+def many_queues():
+    """Prints what it took; BACKUP_QUEUES says how many."""
+    count = int(os.environ.get("BACKUP_QUEUES", "10000"))
+    with alone("--amqp.max_queues=1000000") as (node, folder):
+        c = amqp(node)
+        for i in range(count):
+            c.method(1, 50, 10, b"\0\0" + shortstr(f"q{i}") + b"\x12" + longstr(b""))
+        c.confirm_select()
+        for i in range(count):
+            c.publish(f"q{i}", b"%d" % i)
+        while c.confirmed()[1] < count:
+            pass
+
+        def timed(what, step):
+            began = time.monotonic()
+            result = step()
+            print(f"# {count} queues, {what}: {time.monotonic() - began:.3f} s", flush=True)
+            return result
+
+        r = Resp(node.control)
+        handle = timed("begin", lambda: begin(r))
+        r.call("GOMSG", "backup", "hold", handle)
+        timed("pause", lambda: [refusal(r, step, handle) for step in ("cut", "resume")])
+        r.call("GOMSG", "backup", "end", handle)
+        timed("first backup", lambda: back_up(node, folder))
+        assert timed("second", lambda: back_up(node, folder))["fetched_bytes"] == 0
+        with Node(*SMALL) as new:
+            assert timed("restore", lambda: ctl("restore", folder, new.data))["queues"] == count
+            c = amqp(new.start())
+            for i in range(0, count, count // 100):
+                assert c.get(f"q{i}")[3] == b"%d" % i
+
+
+def with_sum(manifest):
+    return manifest[:-4] + struct.pack(">I", crc32c(manifest[:-4]))
+
+
+def damage_is_found():
+    with alone() as (node, folder):
+        fill_more(node)
+        back_up(node, folder)
+        target = Path(node.root, "target")
+
+        def refused(path, damaged, words):
+            sound = path.read_bytes()
+            path.unlink()
+            if damaged is not None:
+                path.write_bytes(damaged(sound))
+            assert words in ctl("backup", "verify", folder, code=1), path
+            assert words in ctl("restore", folder, target, code=1), path
+            assert not list(target.glob("*"))
+            path.write_bytes(sound)
+
+        def flip(data):
+            at = random.randrange(len(data))
+            return data[:at] + bytes([data[at] ^ 1 << random.randrange(8)]) + data[at + 1 :]
+
+        manifest = folder / "manifest"
+        for path in [manifest, *{p.name[0] + p.name[19]: p for p in pieces(folder)}.values()]:
+            for damaged in (flip, lambda data: data[:-1], None):
+                refused(path, damaged, path.name)
+        first = pieces(folder)[0]  # its first batch's epoch is under no checksum of the log's own
+        refused(first, lambda data: data[:15] + bytes([data[15] ^ 2]) + data[16:], "checksum")
+        refused(manifest, lambda m: with_sum(m[:11] + b"\2" + m[12:]), "newer version")
+        refused(manifest, lambda m: with_sum(m.replace(b"\4paid", b"\4../x")), "no cluster can have")
+
+        first.write_bytes(flip(first.read_bytes()))
+        manifest.write_bytes(b"")
+        assert back_up(node, folder)["fetched_bytes"] >= first.stat().st_size
+        owner = 4242 if os.geteuid() == 0 else os.geteuid()
+        os.chown(target, owner, -1)
+        ctl("restore", folder, target)
+        assert {path.stat().st_uid for path in target.rglob("*")} == {owner}
+        assert "neither empty nor a backup" in back_up(node, target, code=1)
+
+        # As a restore leaves it that is killed before its last step.
+        with Node(*SMALL) as new:
+            (target / "raft").rename(target / "raft.unfinished")
+            shutil.copytree(target, new.data)
+            with contextlib.suppress(StartError):
+                new.start()
+            assert not new.alive() and "raft/) is missing" in new.log()
+
+
+def damage_on_the_node_is_not_taken_for_a_backup():
+    with alone() as (node, folder):
+        back_up(node, folder)
+        grow(node, 1)
+        segment = min(Path(node.data).glob("p-*/main/*.log"))
+        with segment.open("r+b") as f:
+            f.seek(50000)
+            f.write(b"not what was written")
+        assert "a batch is damaged" in back_up(node, folder, code=1)
+        assert ctl("backup", "verify", folder)["total_bytes"] == 0
+
+
+def refusal(r, *words):
+    try:
+        r.call("GOMSG", "backup", *words)
+    except RespError as e:
+        return str(e)
+    return ""
+
+
+def it_is_for_administrators():
+    with tempfile.NamedTemporaryFile("r") as audit, alone("--audit.file=" + audit.name) as both:
+        node, folder = both
+        ctl("-d", node.data, "user", "add", "watcher", USER, "monitoring")
+        ctl("-d", node.data, "acl", "add", "watcher", "run", "verb:*")
+        there = ["-s", f"127.0.0.1:{node.ports['resp']}", "backup", folder]
+        for who in ([], ["-u", "watcher"]):
+            assert "administrator" in ctl(*who, *there, code=1)
+        assert not pieces(folder) and not links(node)
+        ctl("-u", USER, *there)
+
+        def told():
+            lines = Path(audit.name).read_text().splitlines()
+            return [line for line in lines if '"backup"' in line and "begin" in line]
+
+        eventually(lambda: len(told()) == 3)
+        assert f'"{USER}"' in told()[2] and '"watcher"' in told()[1]
+        for words in (["--rate"], ["--rate", "fast"], ["--rate", "-1"], ["other"]):
+            back_up(node, folder, *words, code=2)
+
+
+def begin(r):
+    return struct.unpack(">Q", r.call("GOMSG", "backup", "begin", "plain")[:8])[0]
+
+
+def writes_wait_for_a_cut_and_not_for_one_that_is_left():
+    with alone() as (node, _):
+        r, client = Resp(node.control), Resp(node.ports["resp"])
+
+        def waits():
+            handle = begin(r)
+            if refusal(r, "hold", handle):
+                return False
+            client.send(client.encode("INCR", "n"))
+            early = select.select([client.sock], [], [], 0.1)[0]
+            held = not refusal(r, "cut", handle) and not refusal(r, "resume", handle)
+            client.reply()
+            if held and early:
+                raise SystemError("a write has passed the cut")
+            return held
+
+        eventually(waits)
+        handle = eventually(lambda: (h := begin(r)) and not refusal(r, "hold", h) and h)
+        assert client.call("INCR", "n") > 1
+        assert not refusal(r, "cut", handle) and "too long" in refusal(r, "resume", handle)
+        assert "given this backup up" in refusal(r, "finish", handle)
+        assert "out of order" in refusal(r, "read", begin(r), 0, 0, 1)
+        for words in (["read"], ["read", 1, "../node.id", 0, 1], ["hold", -1], ["other", 1]):
+            assert "no such step" in refusal(r, *words)
+
+
+def a_node_under_load():
+    with alone() as (node, folder):
+        marks = []
+        with Load([node]) as load:
+            for i in range(30 if LONG else 3):
+                marks.append(load.mark())
+                if i % 2:
+                    Resp(node.control).call("GOMSG", "snapshot")
+                back_up(node, folder, "--rate", "0")
+                shutil.copytree(folder, f"{folder}-{i}", copy_function=os.link)
+        for i, mark in enumerate(marks):
+            with restored(f"{folder}-{i}") as new:
+                load.check([new], mark)
+
+
+def cluster_of(count):
+    config = {"cluster.total_partitions": 8, "node.threads": 1, "log.segment_bytes": "1MiB"}
+    return Cluster(count, loopback=True, config=config)
+
+
+def check_in_cluster(folder, load, mark, count):
+    with cluster_of(count) as new:
+        ctl("restore", folder, new.nodes[1].data)
+        new.start().wait_formed()
+        nodes = list(new.nodes.values())
+        rows = nodes[0].ctl("cluster", "nodes")
+        assert len(rows) == count and min(row["node"] for row in rows) == 5, rows
+
+        def spread():
+            rows = nodes[0].ctl("cluster", "nodes")
+            whole = all(row["replicas"] == 8 for row in rows) and new.healthy()
+            return whole and (not LONG or all(row["leads"] for row in rows))
+
+        eventually(spread, 60)
+        load.check(nodes, mark)
+
+
+def back_up_and_kill(nodes, folder, anywhere):
+    """The node that gomsgctl asks dies while pieces are fetched, or `anywhere` after its first answer.
+    Returns that node, and whether the backup has noticed."""
+    victim = random.choice(nodes[1:])
+    eventually(lambda: not any(links(n) for n in nodes))
+    Redis(nodes).call("SET", "{06S}ballast", random.randbytes(2000000))  # fetched first: slot 0
+    at = ["-u", USER, "-s", f"{victim.host}:{victim.ports['resp']}"]
+    slow = spawn(*at, "backup", folder, "--rate", 50 if LONG else 10)
+    unfinished = folder / "pieces/unfinished"
+    try:
+        eventually(
+            lambda: slow.poll() is not None or (links(nodes[0]) if anywhere else unfinished.exists()),
+            every=0.001,
+        )
+        time.sleep(random.random() * 0.01 if anywhere else 0)
+        victim.kill()
+        said = slow.communicate(timeout=120 * PATIENCE)[1]
+    finally:
+        slow.kill()
+    assert slow.returncode == 0, said
+    return victim, "new cut" in said
+
+
+def a_cluster_under_load_loses_a_node():
+    with cluster_of(4) as old:
+        old.start().wait_formed()
+        nodes, folder = list(old.nodes.values()), Path(old.root, "backup")
+        said = back_up(nodes[0], folder, code=1)
+        assert "-u NAME" in said, said
+        marks, noticed = [], 0
+        with Load(nodes) as load:
+            while True:
+                marks.append(load.mark())
+                victim, now = back_up_and_kill(nodes, folder, LONG and len(marks) % 2 == 0)
+                shutil.copytree(folder, f"{folder}-{len(marks)}", copy_function=os.link)
+                noticed += now
+                if noticed == (4 if LONG else 1):
+                    break
+                assert len(marks) < 20, "no backup notices that its node has died"
+                victim.start().wait_ready()
+                old.wait_healthy()
+                eventually(lambda victim=victim: leads(victim), 60)
+        for node in nodes:
+            node.kill()
+        for i, mark in enumerate(marks, 1):
+            check_in_cluster(f"{folder}-{i}", load, mark, 3)
+
+
+def leads(node):
+    return any(row["leads"] for row in node.ctl("cluster", "nodes") if row["name"] == node.name)
+
+
+if __name__ == "__main__":
+    if "--make-kept" in sys.argv:
+        make_kept(sys.argv[-1])
+        sys.exit(0)
+    run_tests(
+        [
+            all_of_a_node_comes_back,
+            a_kept_backup_restores,
+            only_what_is_new_is_fetched,
+            a_queue_with_holes_comes_back,
+            topics_that_lost_records_come_back,
+            damage_is_found,
+            damage_on_the_node_is_not_taken_for_a_backup,
+            it_is_for_administrators,
+            writes_wait_for_a_cut_and_not_for_one_that_is_left,
+            a_node_under_load,
+            a_cluster_under_load_loses_a_node,
+            *([many_queues] if LONG else []),
+        ]
+    )
