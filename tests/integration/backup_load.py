@@ -201,7 +201,8 @@ class Churn:
 class Load:
     """All of them, each on a thread. The first node must stay."""
 
-    def __init__(self, nodes: list[Any]) -> None:
+    def __init__(self, nodes: list[Any], pause: float = 0.004) -> None:
+        self.pause = pause
         self.clients: list[Any] = [kind(nodes) for kind in (Keys, Transactions, Letters, Churn)]
         self.stop = threading.Event()
         self.errors: list[Exception] = []
@@ -209,7 +210,7 @@ class Load:
 
     def work(self, client: Any) -> None:
         try:
-            while not self.stop.wait(0.004):
+            while not self.stop.wait(self.pause):
                 client.step()
         except Exception as e:
             self.errors.append(e)

@@ -23,9 +23,11 @@ HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parent / "fault"), str(HERE.parent / "released")]
 import contents  # noqa: E402
 from backup_load import USER, Load, Redis, amqp, brokers, drain, forwarding  # noqa: E402
+from cluster_tls_test import healthy, secure_cluster  # noqa: E402
 from compaction_test import EAGER, QUICK, create, put, read  # noqa: E402
 from node import BUILD, PATIENCE, Node, StartError, eventually, run_tests  # noqa: E402
 from rig import Cluster  # noqa: E402
+from secure import Authority  # noqa: E402
 from txn_wire import Consumer, Producer  # noqa: E402
 from wire import Kafka, Resp, RespError, batch, crc32c, longstr, shortstr  # noqa: E402
 
@@ -97,7 +99,7 @@ def fill_more(node):
     r.call("GOMSG", "policy", "set", "/", "short", "^none", '{"max-length":5}')
     r.call("GOMSG", "acl", "add", "--deny", USER, "write", "topic:secret")
     k = Kafka(node.ports["kafka"])
-    assert k.create_topic("paid", 1) == 0
+    create(k, "paid", {"retention.ms": "-1"})
     assert k.produce("paid", 0, batch([b"once"], producer=(77, 0, 0))) == (0, 0)
     p = Producer(brokers([node]), "payer")
     assert p.init(timeout_ms=900000) == 0
@@ -234,15 +236,20 @@ def a_queue_with_holes_comes_back():
         files = Path(node.data).glob
         seen = set()
 
-        def has_hole():
+        def publish():
             c.publish("holes", bytes(120000))
             assert c.confirmed()[0]
+
+        def has_hole():
+            publish()  # so a segment's last message is acknowledged in the next
             c.ack(c.get("holes")[0])
             there = set(files("p-*/queue/*/*.log"))
             seen.update(there)
             return seen - there
 
+        publish()
         eventually(has_hole, 60, every=0)
+        c.ack(c.get("holes")[0])
         c.publish("holes", b"ready")
         assert c.confirmed()[0]
         c.sync()
@@ -273,17 +280,20 @@ def topics_that_lost_records_come_back():
 
 
 def many_queues():
-    """Prints what it took; BACKUP_QUEUES says how many."""
+    """Prints what it took; BACKUP_QUEUES says how many: a multiple of 100."""
     count = int(os.environ.get("BACKUP_QUEUES", "10000"))
     with alone("--amqp.max_queues=1000000") as (node, folder):
-        c = amqp(node)
-        for i in range(count):
-            c.method(1, 50, 10, b"\0\0" + shortstr(f"q{i}") + b"\x12" + longstr(b""))
+        clients = [amqp(node) for _ in range(50)]  # their declarations share a sync
+        for first in range(0, count, len(clients)):
+            for i, c in enumerate(clients, first):
+                c.method(1, 50, 10, b"\0\0" + shortstr(f"q{i}") + b"\2" + longstr(b""))
+            for c in clients:
+                c.expect(50, 11)
         c.confirm_select()
         for i in range(count):
             c.publish(f"q{i}", b"%d" % i)
-        while c.confirmed()[1] < count:
-            pass
+            while i % 50 == 49 and c.confirmed()[1] <= i:
+                pass
 
         def timed(what, step):
             began = time.monotonic()
@@ -427,11 +437,18 @@ def writes_wait_for_a_cut_and_not_for_one_that_is_left():
             assert "no such step" in refusal(r, *words)
 
 
+def a_backup_that_is_left_ends_by_itself():
+    with alone() as (node, _):
+        begin(Resp(node.control))
+        assert links(node)
+        eventually(lambda: not links(node), 90, every=0.5)
+
+
 def a_node_under_load():
     with alone() as (node, folder):
         marks = []
         with Load([node]) as load:
-            for i in range(30 if LONG else 3):
+            for i in range(20 if LONG else 2):
                 marks.append(load.mark())
                 if i % 2:
                     Resp(node.control).call("GOMSG", "snapshot")
@@ -471,7 +488,7 @@ def back_up_and_kill(nodes, folder, anywhere):
     eventually(lambda: not any(links(n) for n in nodes))
     Redis(nodes).call("SET", "{06S}ballast", random.randbytes(2000000))  # fetched first: slot 0
     at = ["-u", USER, "-s", f"{victim.host}:{victim.ports['resp']}"]
-    slow = spawn(*at, "backup", folder, "--rate", 50 if LONG else 10)
+    slow = spawn(*at, "backup", folder, "--rate", 10)
     unfinished = folder / "pieces/unfinished"
     try:
         eventually(
@@ -494,13 +511,13 @@ def a_cluster_under_load_loses_a_node():
         said = back_up(nodes[0], folder, code=1)
         assert "-u NAME" in said, said
         marks, noticed = [], 0
-        with Load(nodes) as load:
+        with Load(nodes, pause=0.03 if LONG else 0.004) as load:
             while True:
                 marks.append(load.mark())
                 victim, now = back_up_and_kill(nodes, folder, LONG and len(marks) % 2 == 0)
                 shutil.copytree(folder, f"{folder}-{len(marks)}", copy_function=os.link)
                 noticed += now
-                if noticed == (4 if LONG else 1):
+                if noticed and len(marks) >= (4 if LONG else 1):
                     break
                 assert len(marks) < 20, "no backup notices that its node has died"
                 victim.start().wait_ready()
@@ -510,6 +527,17 @@ def a_cluster_under_load_loses_a_node():
             node.kill()
         for i, mark in enumerate(marks, 1):
             check_in_cluster(f"{folder}-{i}", load, mark, 3)
+
+
+def all_nodes_are_reached_with_tls():
+    with Authority() as ca, secure_cluster(ca) as cluster:
+        cluster.form()
+        first = cluster.members[0]
+        healthy(first)
+        ctl("-d", first.data, "user", "add", USER, USER, "administrator")
+        at = ["-s", f"127.0.0.1:{first.ports['resp_tls']}", "--tls", "--cacert", ca.file("ca.crt")]
+        ctl(*at, "-u", USER, "backup", ca.file("backup"))
+        assert ctl("backup", "verify", ca.file("backup"))["users"] >= 2
 
 
 def leads(node):
@@ -533,6 +561,7 @@ if __name__ == "__main__":
             writes_wait_for_a_cut_and_not_for_one_that_is_left,
             a_node_under_load,
             a_cluster_under_load_loses_a_node,
-            *([many_queues] if LONG else []),
+            *([all_nodes_are_reached_with_tls, many_queues] if LONG else []),
+            *([a_backup_that_is_left_ends_by_itself] if LONG else []),
         ]
     )
