@@ -15,7 +15,7 @@ noinst_PROGRAMS =
 check_PROGRAMS =
 TESTS =
 EXTRA_DIST = bootstrap CONTRIBUTING.md ARCHITECTURE.md README.md LICENSE \
-	docs/access.md docs/cluster.md docs/compatibility.md docs/dead-letters.md docs/decisions.md docs/durability.md \
+	docs/access.md docs/backup.md docs/cluster.md docs/compatibility.md docs/dead-letters.md docs/decisions.md docs/durability.md \
 	docs/exchanges.md docs/kafka.md docs/limits.md docs/management.md docs/moving.md docs/on-disk.md docs/performance.md \
 	docs/policies.md docs/recipes.md docs/replication.md docs/rules.md docs/security.md docs/streams.md docs/tls.md \
 	docs/transactions.md
@@ -41,6 +41,7 @@ include cluster/topology/module.mk
 include cluster/replicate/module.mk
 include cluster/member/module.mk
 include cluster/login/module.mk
+include cluster/backup/module.mk
 include protocols/http/module.mk
 include protocols/resp/module.mk
 include protocols/kafka/module.mk

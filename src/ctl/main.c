@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "ctl/authority.h"
+#include "ctl/backup.h"
 #include "ctl/client.h"
 #include "ctl/definitions.h"
 #include "ctl/dev.h"
@@ -285,6 +286,12 @@ static int run(const struct ctl_line *l)
         code = run_check(&c);
     } else if (strncmp(c.verb->words, "definitions ", 12) == 0) {
         code = definitions_main(c.options, c.argc, c.argv);
+    } else if (is(c.verb, "backup")) {
+        code = backup_main(c.options, l->argc - 1, l->argv + 1);
+    } else if (is(c.verb, "backup verify")) {
+        code = backup_verify_main(c.options, c.argv[2]);
+    } else if (is(c.verb, "restore")) {
+        code = restore_main(c.options, c.argv[1], c.argv[2]);
     } else if (is(c.verb, "import rdb")) {
         code = import_rdb_main(c.options, c.argc - 2, c.argv + 2);
     } else if (is(c.verb, "import redis")) {

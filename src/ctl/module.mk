@@ -1,8 +1,9 @@
 bin_PROGRAMS += gomsgctl
 gomsgctl_SOURCES = %D%/checksum.c %D%/checksum.h %D%/client.c %D%/client.h %D%/definitions.c %D%/definitions.h %D%/dev.c %D%/dev.h %D%/export.c %D%/export.h %D%/fetch.c %D%/fetch.h %D%/follow.c %D%/follow.h %D%/import.c %D%/import.h %D%/intake.c %D%/intake.h %D%/line.c %D%/line.h %D%/logdump.c %D%/logdump.h %D%/main.c %D%/names.c %D%/names.h %D%/nodes.c %D%/nodes.h \
 	%D%/parts.c %D%/parts.h %D%/progress.c %D%/progress.h %D%/render.c %D%/render.h %D%/replica.c %D%/replica.h %D%/tally.c %D%/tally.h \
+	%D%/backup.c %D%/backup.h %D%/backup_nodes.c %D%/backup_nodes.h \
 	%D%/authority.c %D%/authority.h %D%/tunnel.c %D%/tunnel.h \
 	%D%/verbs.c %D%/verbs.def %D%/verbs.h
 gomsgctl_CFLAGS = $(AM_CFLAGS) $(HIREDIS_CFLAGS) $(JANSSON_CFLAGS) $(SMARTCOLS_CFLAGS)
-gomsgctl_LDADD = libpartition.a liblog.a librdb.a libio.a libbase.a $(HIREDIS_LIBS) $(JANSSON_LIBS) $(SMARTCOLS_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) \
+gomsgctl_LDADD = libbackup.a libtopology.a libraft.a libpartition.a libstream.a libkv.a liblog.a librdb.a libio.a libbase.a $(CRYPTO_LIBS) $(HIREDIS_LIBS) $(JANSSON_LIBS) $(SMARTCOLS_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) \
 	$(SNAPPY_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread

@@ -103,7 +103,7 @@ int kv_snapshot_read(struct kv *kv, int fd, const uint8_t cluster_id[16], uint32
         crc = crc32c(crc, head + 4, 4);
         blocks++;
         pos += SNAPSHOT_BLOCK_HEAD + n;
-        err = apply_block(kv, buf_slice(&block));
+        err = kv == NULL ? 0 : apply_block(kv, buf_slice(&block));
     }
     buf_fini(&block);
     return err == ERR_MORE ? ERR_CORRUPT : err;

@@ -8,13 +8,14 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/mutex.h"
+#include "server/admin_backup.h"
 #include "server/api/api.h"
 #include "server/internal.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
 
-/* A change may wait for a majority or for a snapshot; the verbs that look are wanted just then, so they have a thread of their own. */
-enum lane_name { LOOKS, CHANGES, LANES };
+/* A change may wait for a majority or for a snapshot; the verbs that look are wanted just then, so they have a thread of their own. So have the steps of a backup, between which partitions stand still. */
+enum lane_name { LOOKS, CHANGES, BACKUP, LANES };
 
 struct lane {
     struct admin *admin;
@@ -26,6 +27,7 @@ struct lane {
 struct admin {
     uint32_t magic;
     struct server *server;
+    struct backups *backups; /* owned */
     struct mutex lock;
     bool stopping GUARDED_BY(lock);
     struct lane lanes[LANES];
@@ -36,7 +38,7 @@ static const struct verb {
     unsigned min, max; /* arguments behind the words */
     bool changes;      /* needs an administrator */
     bool early;        /* also while the node recovers */
-    admin_handler *handle;
+    admin_handler *handle; /* NULL: a step of a backup, whose answer is no JSON */
 } verbs[] = {
     {{"status"}, 0, 0, false, true, admin_status},
     {{"partitions", "hash"}, 0, 0, false, false, admin_partitions_hash},
@@ -98,6 +100,7 @@ static const struct verb {
     {{"acl", "add"}, 3, 10, true, false, admin_acl_add},
     {{"acl", "delete"}, 3, 10, true, false, admin_acl_delete},
     {{"acl", "explain"}, 3, 9, false, true, admin_acl_explain},
+    {{"backup"}, 1, 6, true, false, NULL},
     {{"snapshot"}, 0, 0, true, false, admin_snapshot},
     {{"shutdown"}, 0, 1, true, true, admin_shutdown},
 };
@@ -132,6 +135,8 @@ static const char *name_of(const struct verb *v, char text[VERB_NAME_MAX])
 
 static bool is_about_rules(struct slice first_word)
 {
+    if (slice_ieq(first_word, "backup")) /* it has the hashes of all passwords */
+        return true;
     return slice_ieq(first_word, "permission") || slice_ieq(first_word, "acl") || slice_ieq(first_word, "definitions");
 }
 
@@ -214,6 +219,10 @@ static void run(struct admin *a, struct resp_admin_call *call)
         fail(call, ERR_AGAIN, "the node is recovering");
         return;
     }
+    if (v->handle == NULL) {
+        call->err = backups_step(a->backups, call->argc - words, call->argv + words, &call->answer);
+        return;
+    }
     answer = v->handle(a->server, call->argc - words, call->argv + words, &call->answer);
     if (answer == NULL) {
         call->err = ERR_INVALID;
@@ -237,6 +246,8 @@ static void tell_audit(struct resp_admin_call *call)
     struct buf arguments = {0};
 
     if (!audit_is_on() || v == NULL || (!v->changes && call->err != ERR_ACCESS) || call->err == ERR_SYNTAX)
+        return;
+    if (v->handle == NULL && call->err != ERR_ACCESS && !slice_ieq(call->argv[1], "begin")) /* the other steps need its handle */
         return;
     if ((slice_ieq(call->argv[0], "user") && v->handle != admin_user_tags) ||
         (v->handle == admin_config_set && (call->err != 0 || audit_is_secret_option(call->argv[words]))))
@@ -296,7 +307,7 @@ void admin_submit(void *arg, struct resp_admin_call *call)
     unsigned words;
     const struct verb *v = find_verb(call, &words);
     /* The node can be ended whatever another change waits for. */
-    struct lane *l = &a->lanes[v != NULL && v->changes && v->handle != admin_shutdown ? CHANGES : LOOKS];
+    struct lane *l = &a->lanes[v != NULL && v->handle == NULL ? BACKUP : v != NULL && v->changes && v->handle != admin_shutdown ? CHANGES : LOOKS];
 
     MAGIC_CHECK(a, ADMIN_MAGIC);
     call->mail.next = NULL;
@@ -320,6 +331,7 @@ struct admin *admin_new(struct server *s)
 
     MAGIC_INIT(a, ADMIN_MAGIC);
     a->server = s;
+    a->backups = backups_new(s);
     mutex_init(&a->lock);
     for (unsigned i = 0; i < LANES; i++) {
         struct lane *l = &a->lanes[i];
@@ -328,7 +340,7 @@ struct admin *admin_new(struct server *s)
         l->tail = &l->head;
         CHECK(pthread_cond_init(&l->news, NULL) == 0);
         CHECK(pthread_create(&l->thread, NULL, admin_thread, l) == 0);
-        pthread_setname_np(l->thread, i == CHANGES ? "admin" : "admin-looks");
+        pthread_setname_np(l->thread, i == CHANGES ? "admin" : i == BACKUP ? "admin-backup" : "admin-looks");
     }
     return a;
 }
@@ -344,6 +356,8 @@ void admin_stop(struct admin *a)
     mutex_unlock(&a->lock);
     for (unsigned i = 0; i < LANES; i++)
         CHECK(pthread_join(a->lanes[i].thread, NULL) == 0);
+    backups_free(a->backups);
+    a->backups = NULL;
 }
 
 void admin_free(struct admin *a)

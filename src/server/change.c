@@ -39,6 +39,8 @@ void server_topology_changed(void *arg, const struct topology_change *c)
 
     switch (c->kind) {
     case TOPO_QUEUE_DELETED:
+        if (!partitions_ready(s->partitions)) /* its main log may not be open yet; the sweep after recovery takes the queue's */
+            break;
         partition_enter_background(partitions_get(s->partitions, c->partition), 0, &g);
         let_letters_leave(&g, c->id, c->queue);
         queue_delete(partition_queues(g.p), c->id);

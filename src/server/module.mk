@@ -1,7 +1,7 @@
 noinst_LIBRARIES += libserver.a
 libserver_a_SOURCES = \
 	%D%/admin.c %D%/admin_cluster.c %D%/admin_change.c %D%/admin_doctor.c %D%/admin_member.c %D%/admin_recover.c %D%/admin_show.c %D%/change.c %D%/cluster.c %D%/damage.c %D%/gauges.c %D%/internal.h %D%/limits.c %D%/limits.h %D%/notify.c %D%/notify.h %D%/shared.c \
-	%D%/admin_acl.c %D%/admin_policy.c %D%/audit.c \
+	%D%/admin_acl.c %D%/admin_backup.c %D%/admin_backup.h %D%/backup_cut.c %D%/backup_cut.h %D%/admin_policy.c %D%/audit.c \
 	%D%/policies.c %D%/queues.c %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 libserver_a_SOURCES += \
@@ -14,7 +14,7 @@ libserver_a_SOURCES += \
 
 sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c
-GOMSGD_LIBS = libserver.a libamqp.a libkafka.a libresp.a libhttp.a liblogin.a libsasl.a libmember.a libreplicate.a libtopology.a libbus.a libraft.a libpartition.a libqueue.a libstream.a \
+GOMSGD_LIBS = libserver.a libbackup.a libamqp.a libkafka.a libresp.a libhttp.a liblogin.a libsasl.a libmember.a libreplicate.a libtopology.a libbus.a libraft.a libpartition.a libqueue.a libstream.a \
 	libkv.a librdb.a liblog.a libio.a libmetrics.a libconfig.a libbase.a \
 	$(HIREDIS_LIBS) $(LUA_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS) $(YAML_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(MICROHTTPD_LIBS)
 gomsgd_LDADD = $(GOMSGD_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread -lm

@@ -60,6 +60,16 @@ EXTRA_DIST += \
 	%D%/corpus/snapshot/removals %D%/corpus/snapshot/scores %D%/corpus/snapshot/score-nan \
 	%D%/corpus/snapshot/streams %D%/corpus/snapshot/whole-file
 
+check_PROGRAMS += fuzz-manifest
+if !FUZZ
+TESTS += fuzz-manifest
+endif
+fuzz_manifest_SOURCES = %D%/fuzz_manifest.c $(FUZZ_MAIN)
+fuzz_manifest_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"manifest\"
+fuzz_manifest_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_manifest_LDADD = libbackup.a libbase.a $(JEMALLOC_LIBS)
+EXTRA_DIST += %D%/corpus/manifest/version-1
+
 check_PROGRAMS += fuzz-batch
 if !FUZZ
 TESTS += fuzz-batch

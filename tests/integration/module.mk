@@ -37,6 +37,7 @@ integration_tests = \
 	%D%/many_test.py \
 	%D%/long_test.py \
 	%D%/ctl_test.py \
+	%D%/backup_test.py \
 	%D%/access_test.py \
 	%D%/stream_queue_test.py \
 	%D%/audit_test.py \
@@ -59,4 +60,5 @@ integration_tests = \
 TESTS += $(integration_tests)
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
 EXTRA_DIST += %D%/access_wire.py %D%/kafka_flexible.py
+EXTRA_DIST += %D%/backup_load.py %D%/backup_v1.tar.gz
 EXTRA_DIST += %D%/share_wire.py %D%/txn_wire.py %D%/txn_lists.py
