@@ -5,6 +5,7 @@ libserver_a_SOURCES = \
 	%D%/admin_acl.c %D%/admin_policy.c %D%/audit.c \
 	%D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c \
 	%D%/admin_groups.c %D%/groups.c %D%/groups.h %D%/admin_check.c %D%/admin_why.c %D%/vitals.c %D%/vitals.h \
+	%D%/admin_backup.c %D%/admin_backup.h %D%/backup_cut.c %D%/backup_cut.h \
 	%D%/policies.c %D%/queues.c %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
 libserver_a_SOURCES += \
 	%D%/monitor/kafka.c %D%/monitor/lag.c %D%/monitor/monitor.h %D%/monitor/page.c \
@@ -22,7 +23,7 @@ libserver_a_SOURCES += \
 
 sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c
-GOMSGD_LIBS = libserver.a libamqp.a libkafka.a libresp.a libhttp.a liblogin.a libsasl.a libmember.a libreplicate.a libtopology.a libbus.a libraft.a libpartition.a libqueue.a libstream.a \
+GOMSGD_LIBS = libserver.a libbackup.a libamqp.a libkafka.a libresp.a libhttp.a liblogin.a libsasl.a libmember.a libreplicate.a libtopology.a libbus.a libraft.a libpartition.a libqueue.a libstream.a \
 	libkv.a librdb.a liblog.a libio.a libmetrics.a libconfig.a libbase.a \
 	$(HIREDIS_LIBS) $(LUA_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS) $(YAML_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(MICROHTTPD_LIBS)
 gomsgd_LDADD = $(GOMSGD_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread -lm
