@@ -3,6 +3,7 @@
 A fault gets a Round: the cluster, the load that runs, a random generator, and mark() and recovered() for the timeline. When it returns, the network is healed and every
 node runs again; run.py then waits until the cluster is whole, stops the load and lets the checkers look at everything. Numbers are those of the project's fault list.
 """
+import dataclasses
 import os
 import re
 import socket
@@ -12,11 +13,12 @@ import time
 
 from checkers import recovery
 from history import FAIL, INFINITE, OK, UNKNOWN, Op
+from load import OP_TIMEOUT_S
 from load_amqp import USER
 from load_kafka import BROKEN
 from load_resp import slot_of
 from logs import read_segment
-from rig import PATIENCE, Node, eventually
+from rig import PATIENCE, Node, NotFormed, eventually
 from wire import Amqp, Kafka, Resp, RespError, batch
 
 FAULTS = []  # rows in order
@@ -26,6 +28,7 @@ class Fault:
     def __init__(self, function, number, title, short, nodes, net):
         self.function, self.number, self.title, self.short, self.nodes, self.net = function, number, title, short, nodes, net
         self.name = function.__name__
+        self.own = None  # an Own
 
 
 def fault(number, title, short=True, nodes=3, net=False):
@@ -36,11 +39,30 @@ def fault(number, title, short=True, nodes=3, net=False):
     return register
 
 
+@dataclasses.dataclass
+class Own:
+    """What a fault asks of a cluster that is made for it alone."""
+    config: dict = dataclasses.field(default_factory=dict)
+    prepare: object = None  # prepare(cluster), before the nodes start
+    timeout: float = OP_TIMEOUT_S  # of the load's clients
+    release: bool = False  # the nodes begin as the build of --release
+
+
+def proven_fault(number, title, nodes=3, net=False, **own):
+    """A fault of the long round on a cluster of its own. It fails unless it shows by Round.struck that it happened."""
+    def register(function):
+        fault(number, title, False, nodes, net)(function)
+        FAULTS[-1].own = Own(**own)
+        return function
+    return register
+
+
 class Round:
     def __init__(self, cluster, load, rng, long):
         self.cluster, self.load, self.history, self.rng, self.long = cluster, load, load.history, rng, long
         self.expected = []  # (what, since, limit or None, until)
         self.problems = []
+        self.proofs = 0
 
     def mark(self, text):
         return self.history.mark(text)
@@ -51,6 +73,26 @@ class Round:
 
     def wrong(self, text):
         self.problems.append(text)
+
+    def expect(self, check, text, timeout=30):
+        """What check() returns once that is true; else the round ends here, and `text` says what did not come."""
+        try:
+            return eventually(check, timeout, every=0.1)
+        except (AssertionError, OSError, EOFError, RespError, NotFormed) as e:
+            raise AssertionError("expected: %s (%s)" % (text, e)) from None
+
+    def struck(self, check, text, timeout=30):
+        """The same, as the proof that the fault has happened."""
+        found = self.expect(check, "the fault strikes: " + text, timeout)
+        self.proofs += 1
+        self.mark("struck: " + text)
+        return found
+
+    def goes_on(self, what, limit=None):
+        """From now on every lane writes again; waits for that."""
+        t = self.mark(what)
+        self.recovered(what, t, limit)
+        self.wait_recovered(t, max(15, limit or 0))
 
     def wait_recovered(self, since, timeout=15):
         """Until each lane has written something begun after `since`; a lane that does not is reported by C7 later."""

@@ -6,6 +6,7 @@
 Each protocol has its module: load_resp.py, load_kafka.py, load_amqp.py. Clients are threads over tests/integration/wire.py, each with one lane (a thing that fails
 over as one), so that a dead lane holds up nobody else; rates are modest, since the machine that runs three nodes also runs the clients.
 """
+import select
 import threading
 import time
 
@@ -13,6 +14,13 @@ from history import OK
 
 PAUSE_S = 0.02    # between two operations of one client
 OP_TIMEOUT_S = 0.7  # after which a client gives an answer up and asks another node: below the time a failover takes
+
+
+def hung_up(connection):
+    """Whether the server has closed a connection that was idle: pools of real clients look before they send."""
+    poll = select.poll()
+    poll.register(connection.sock, select.POLLRDHUP)
+    return bool(poll.poll(0))
 
 
 class Client(threading.Thread):
@@ -57,6 +65,7 @@ class Load:
         self.name = name  # part of the names of its keys, topics and queues
         self.lanes, self.pause, self.timeout, self.partitions = lanes, pause, timeout, partitions
         self.wait = wait  # kv.ack is leader: sets are acknowledged by WAIT, and nothing else is judged
+        self.refusals = []  # beginnings of Redis' errors that the fault under way makes right: a full disk, no memory
         self.odd, self.lock = [], threading.Lock()
         kinds = {"resp": load_resp.RespLoad, "kafka": load_kafka.KafkaLoad, "amqp": load_amqp.AmqpLoad, "txn": load_txn.TxnLoad}
         self.parts = [kinds[p](self) for p in protocols]

@@ -4,7 +4,7 @@ import time
 
 from checkers import StreamPartition, check_linearizable, check_stream
 from history import FAIL, OK, UNKNOWN, Op
-from load import Client
+from load import Client, hung_up
 from wire import Kafka, batch, batch_values
 
 # Errors that a hurt cluster may answer; all mean "ask again", and all but REQUEST_TIMED_OUT and ..._AFTER_APPEND mean "not done".
@@ -47,6 +47,8 @@ class KafkaCluster:
         self.controller = None
 
     def connection(self, node):
+        if node in self.connections and hung_up(self.connections[node]):
+            self.drop(node)
         c = self.connections.get(node)
         if c is None:
             c = self.connections[node] = Kafka(node[1], host=node[0], timeout=self.timeout)

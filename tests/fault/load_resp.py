@@ -5,7 +5,7 @@ import time
 
 from checkers import check_acknowledged, check_linearizable, check_list
 from history import FAIL, INFINITE, OK, UNKNOWN, Op
-from load import Client
+from load import Client, hung_up
 from wire import Resp, RespError
 
 OPS_PER_KEY = 180  # a key is given up then: the search for an order is bounded
@@ -40,7 +40,8 @@ def tag_of_partition(partition, partitions):
 class RespCluster:
     """One thread's client: finds the leader of a slot, follows MOVED, and says of each call whether it happened."""
 
-    def __init__(self, nodes, timeout, rng=random):
+    def __init__(self, nodes, timeout, rng=random, refusals=()):
+        self.refusals = refusals  # borrowed: Load.refusals
         self.nodes, self.timeout, self.rng = list(nodes), timeout, rng
         self.slots = []   # (first, last, (host, port))
         self.moved = {}   # slot -> (host, port), newer than `slots`
@@ -74,6 +75,8 @@ class RespCluster:
         return None
 
     def connection(self, node):
+        if node in self.connections and hung_up(self.connections[node]):
+            self.drop(node)
         c = self.connections.get(node)
         if c is None:
             c = self.connections[node] = Resp(node[1], host=node[0], timeout=self.timeout)
@@ -121,7 +124,7 @@ class RespCluster:
                 host, _, port = why.split()[2].rpartition(":")
                 self.moved[slot] = (host, int(port))
                 continue
-            if why.startswith(EXPECTED):
+            if why.startswith(EXPECTED + tuple(self.refusals)):
                 self.slots, self.moved = [], {}
                 return FAIL, why
             return UNKNOWN, why
@@ -139,7 +142,7 @@ class Worker(Client):
     def __init__(self, part, load, name, lane, tag, shared):
         super().__init__(load, name, lane)
         self.part, self.tag, self.shared = part, tag, shared
-        self.client = RespCluster(load.endpoints["resp"], load.timeout, self.rng)
+        self.client = RespCluster(load.endpoints["resp"], load.timeout, self.rng, load.refusals)
         self.n = 0
 
     def key(self, kind):
@@ -227,7 +230,7 @@ class Popper(Client):
 
     def __init__(self, part, load, name, lane, tag):
         super().__init__(load, name, lane)
-        self.client = RespCluster(load.endpoints["resp"], load.timeout + 1, self.rng)
+        self.client = RespCluster(load.endpoints["resp"], load.timeout + 1, self.rng, load.refusals)
         self.list = "{%s}%s:list" % (tag, load.name)
 
     def step(self):

@@ -8,6 +8,7 @@ Needs root, iproute2, nsenter and iptables; probe() says what is missing. Everyt
 next run can remove what a killed one left behind and never touches what a living one uses.
 """
 import contextlib
+import ctypes
 import fcntl
 import glob
 import os
@@ -167,6 +168,20 @@ class Network:
         """The words in front of a command that run it in node i's namespace; it keeps its process id."""
         return ["nsenter", "--net=/run/netns/" + self.name(i)]
 
+    @contextlib.contextmanager
+    def entered(self, i):
+        """Sockets and devices that this thread opens meanwhile belong to node i's namespace."""
+        def enter(file):
+            if ctypes.CDLL(None, use_errno=True).setns(file.fileno(), 0) != 0:
+                raise NetError("setns: %s" % os.strerror(ctypes.get_errno()))
+
+        with open("/proc/thread-self/ns/net") as home, open("/run/netns/" + self.name(i)) as there:
+            enter(there)
+            try:
+                yield
+            finally:
+                enter(home)
+
     # ---- cuts -------------------------------------------------------------------------------------------------------------
     def _rules(self, i, *rules):
         """Adds rules to node i's tables, all at once."""
@@ -208,6 +223,11 @@ class Network:
     def loss(self, i, probability):
         """Node i loses incoming packets at random."""
         self._rules(i, "INPUT -i eth0 -m statistic --mode random --probability %.3f -j DROP" % probability)
+
+    def dropped(self, i):
+        """Packets that node i's rules have dropped since they were made."""
+        rows = [line.split() for line in sh(*self.inside(i), "iptables", "-w", "-nvxL").stdout.splitlines()]
+        return sum(int(row[0]) for row in rows if row[2:3] == ["DROP"])
 
     # ---- the end ------------------------------------------------------------------------------------------------------------
     def close(self):

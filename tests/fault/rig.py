@@ -10,6 +10,7 @@ promises; only node.name and node.data_dir, and on loopback the addresses, are i
 atexit, and, if we are killed, by PR_SET_PDEATHSIG.
 """
 import atexit
+import contextlib
 import ctypes
 import json
 import os
@@ -56,14 +57,14 @@ def need(what, why):
     raise Skip("%s: %s" % (what, why))
 
 
-def clock_shim(directory):
-    """The library that sets one process's clock, compiled into this directory."""
-    path = os.path.join(directory, "clock_shim.so")
+def shim(directory, name):
+    """The library that sets one process's clock, or hurts its disk, compiled into this directory."""
+    path = os.path.join(directory, name + "_shim.so")
     if not os.path.exists(path):
         try:
-            subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-o", path, os.path.join(HERE, "clock_shim.c")], check=True)
+            subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-o", path, os.path.join(HERE, name + "_shim.c")], check=True)
         except (OSError, subprocess.CalledProcessError) as e:
-            need("a clock of one's own", "clock_shim.c does not compile: %s" % e)
+            need("a %s of one's own" % name, "%s_shim.c does not compile: %s" % (name, e))
     return path
 
 
@@ -110,13 +111,14 @@ class Node:
         self.deaths = []   # (name, code, expected)
         self.extra = []    # arguments of this node alone
         self.env = {}
+        self.wrapper = []  # words in front of the program that keep its process id
         self.program = os.path.join(BUILD, "gomsgd")
 
     def command(self):
         own = ["--config=" + self.cluster.config_path, "--node.name=" + self.name, "--node.data_dir=" + self.data]
         if self.cluster.loopback:
             own += ["--%s.listen=%s:%d" % (p, self.host, self.ports[p]) for p in PORTS if p != "cluster" or self.cluster.seeds]
-        return self.cluster.net.inside(self.index) + [self.program] + own + self.extra
+        return self.cluster.net.inside(self.index) + self.wrapper + [self.program] + own + self.extra
 
     def start(self):
         """Starts the process and does not wait for anything."""
@@ -211,16 +213,20 @@ class Node:
         shutil.rmtree(self.data, ignore_errors=True)
         subprocess.run(["cp", "-a", "--reflink=auto", "--sparse=always", path, self.data], check=True)
 
+    def preload(self, name):
+        """From the next start on it runs with NAME_shim.c. The path of the page of zeros through which that is told what to do."""
+        path, variable = os.path.join(self.root, name), name.upper() + "_SHIM"
+        if variable not in self.env:
+            self.env.update({"LD_PRELOAD": shim(self.cluster.root, name), variable: path,
+                             "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"})
+            with open(path, "wb") as f:
+                f.truncate(4096)
+        return path
+
     # ---- its clock ------------------------------------------------------------------------------------------------------------
     def set_clock(self, offset_s):
         """The wall clock is off by so much: from the next start on the first time, at once afterwards. Monotonic clocks are left alone."""
-        path = os.path.join(self.root, "clock")
-        if "CLOCK_SHIM" not in self.env:
-            self.env.update(LD_PRELOAD=clock_shim(self.cluster.root), CLOCK_SHIM=path,
-                            ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0")
-            with open(path, "wb") as f:
-                f.truncate(4096)
-        with open(path, "r+b") as f:  # in one write, as the process reads it at any time
+        with open(self.preload("clock"), "r+b") as f:  # in one write, as the process reads it at any time
             f.write((b"%+d" % int(offset_s * 1e6)).ljust(64, b"\0"))
 
     # ---- looking at it ----------------------------------------------------------------------------------------------------------
@@ -286,6 +292,7 @@ class Cluster:
         self.write_config()
         self.nodes = {i: Node(self, i) for i in range(1, count + 1)}
         self.failed = False
+        self.owned = contextlib.ExitStack()  # what a fault made beside the nodes; it ends behind them
         atexit.register(self.close)
 
     def _free_ports(self):
@@ -315,6 +322,7 @@ class Cluster:
             del settings["cluster.seeds"], settings["cluster.secret"]
         settings.update(self.config)
         sections = {}
+        settings = {name: value for name, value in settings.items() if value is not None}  # None: not named at all
         for name, value in settings.items():
             section, key = name.split(".", 1)
             sections.setdefault(section, {})[key] = value
@@ -341,6 +349,7 @@ class Cluster:
             if n.process is not None:
                 n.process.kill()
                 n.reap(expected=True)
+        self.owned.close()
         self.net.close()
         atexit.unregister(self.close)
         if self.failed and self.keep:

@@ -7,9 +7,15 @@ import sys
 import time
 import traceback
 
+import faults_clients  # noqa: F401 (these register their faults)
+import faults_disk  # noqa: F401
+import faults_kills  # noqa: F401
+import faults_network  # noqa: F401
+import faults_resources  # noqa: F401
+import faults_upgrade  # noqa: F401
 import netns
 from checkers import INFINITE, check_logs, check_one_leader, check_replicas, check_resources, recovery
-from faults import Round, pick
+from faults import Own, Round, pick
 from history import History
 from load import Load
 from logs import read_logs
@@ -33,12 +39,16 @@ class Judge:
         self.notes = set()
 
     # ---- clusters -------------------------------------------------------------------------------------------------------------
-    def fresh(self, nodes):
+    def fresh(self, nodes, own):
         self.drop()
-        self.cluster = Cluster(nodes, config=dict(CONFIG, **self.options.config), loopback=True if self.options.loopback else None, keep=self.options.keep, spare=1,
+        self.cluster = Cluster(nodes, config={**CONFIG, **own.config, **self.options.config}, loopback=True if self.options.loopback else None, keep=self.options.keep, spare=1,
                                independent=self.options.alone)
         self.cluster.replaced = False
         self.nodes = nodes
+        for n in self.cluster.nodes.values() if own.release else ():
+            n.program = os.path.join(os.path.abspath(self.options.release), "gomsgd")
+        if own.prepare is not None:
+            own.prepare(self.cluster)
         self.cluster.start()
         took = self.cluster.wait_formed(60)
         self.base = self.cluster.resources()
@@ -75,10 +85,12 @@ class Judge:
         print("fault %s: %s (seed %d)" % (fault.number, fault.title, seed), flush=True)
         try:
             want = 1 if self.options.alone else max(self.options.nodes, fault.nodes)
-            if self.cluster is None or self.nodes < want:
-                self.fresh(want)
+            own = fault.own or Own()
+            if fault.own is not None or self.cluster is None or self.nodes < want:
+                self.fresh(want if fault.own is None else fault.nodes, own)
+            protocols = [p for p in self.options.protocols.split(",") if p != "txn" or not own.release]  # the first release has none
             endpoints = {p: [(n.host, n.ports[p]) for n in self.cluster.nodes.values()] for p in ("resp", "kafka", "amqp")}
-            load = Load(endpoints, history, seed=seed, lanes=self.options.lanes, name="f%d" % self.count, protocols=self.options.protocols.split(","),
+            load = Load(endpoints, history, seed=seed, lanes=self.options.lanes, name="f%d" % self.count, protocols=protocols, timeout=own.timeout,
                         wait=self.cluster.config["kv.ack"] != "quorum")
             load.setup()
             load.start()
@@ -86,8 +98,12 @@ class Judge:
                 load.wait_writing(30 * PATIENCE)
                 time.sleep(self.options.warm)
                 round_ = Round(self.cluster, load, rng, not self.options.short)
-                fault.function(round_)
-                problems += round_.problems
+                try:
+                    fault.function(round_)
+                finally:
+                    problems += round_.problems
+                if fault.own is not None and not round_.proofs:
+                    problems.append("the fault has not shown that it struck")
                 self.whole()
                 time.sleep(0.5)
             finally:
@@ -102,6 +118,8 @@ class Judge:
             if self.cluster is not None:
                 problems += self.cluster.problems()
         self.report(fault, history, problems, begin)
+        if fault.own is not None:
+            self.drop()
 
     def heal(self):
         self.cluster.net.heal()
@@ -211,6 +229,8 @@ def main(argv=None):
     p.add_argument("--loopback", action="store_true", help="without namespaces: kills and pauses only")
     p.add_argument("--config", action="append", default=[], metavar="NAME=VALUE", help="an option of all nodes")
     p.add_argument("--alone", action="store_true", help="one node without a cluster: tries the rounds themselves out with faults 3, 5a and 20")
+    p.add_argument("--release", metavar="BUILD", default=os.environ.get("GOMSG_RELEASE_BUILD"),
+                   help="build directory of an earlier release, for the upgrade; default: $GOMSG_RELEASE_BUILD")
     p.add_argument("--fresh", action="store_true", help="a new cluster for every fault")
     p.add_argument("--keep", action="store_true", help="keep the data directories of a cluster that failed")
     p.add_argument("--list", action="store_true")
@@ -222,7 +242,7 @@ def main(argv=None):
     if o.list:
         from faults import FAULTS
 
-        for f in FAULTS:
+        for f in sorted(FAULTS, key=lambda f: int(f.number.rstrip("abcdr+"))):
             print("%-4s %-22s %s%s%s" % (f.number, f.name, f.title, "" if f.short else " (long round)", " (needs namespaces)" if f.net else ""))
         return 0
     why = "asked for loopback" if o.loopback else netns.probe()
@@ -232,6 +252,9 @@ def main(argv=None):
     chosen, left_out = pick(o.faults, o.short, max(o.nodes, 5 if not o.short else o.nodes), why is None)
     for f in left_out:
         print("skip %s %s - %s" % (f.number, f.name, why or "needs %d nodes" % f.nodes))
+    for f in [f for f in chosen if f.own is not None and f.own.release and not o.release]:
+        print("skip %s %s - needs --release" % (f.number, f.name))
+        chosen.remove(f)
     judge = Judge(o)
     seed = o.seed
     print("seed %d" % seed, flush=True)
