@@ -23,7 +23,7 @@
 #include "base/mem.h"
 #include "io/internal.h"
 
-enum { ACCEPTS_A_TURN = 64, BACKLOG = 4096, EMFILE_PAUSE_MS = 100 };
+enum { ACCEPTS_A_TURN = 64, BACKLOG = 4096, EMFILE_PAUSE_MS = 100, PEER_SOCKETS_MIN = 16 };
 
 #define LISTENER_MAGIC 0x6c69736eu
 
@@ -145,12 +145,14 @@ static bool refuse_surplus(struct listener *l, int fd)
 {
     struct workers *ws = l->ws;
     enum conn_protocol protocol = l->options.ops->protocol;
+    /* Other nodes get in where clients do not. Anybody can connect to their port, so that has a bound, too. */
+    uint32_t beyond = protocol == CONN_BUS ? MAX_OF(ws->sockets_max / 16, (uint32_t)PEER_SOCKETS_MIN) : 0;
 
     if (l->options.max_connections != 0 &&
         atomic_load_explicit(&l->connections, memory_order_relaxed) >= l->options.max_connections)
         refuse(l, fd, "as many as the listener takes", l->options.max_connections);
-    else if (ws->sockets_max != 0 && protocol != CONN_CTL && protocol != CONN_BUS &&
-             atomic_load_explicit(&ws->sockets, memory_order_relaxed) >= ws->sockets_max)
+    else if (ws->sockets_max != 0 && protocol != CONN_CTL &&
+             atomic_load_explicit(&ws->sockets, memory_order_relaxed) >= ws->sockets_max + beyond)
         refuse(l, fd, "the other file descriptors are kept for files", ws->sockets_max);
     else
         return false;
