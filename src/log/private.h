@@ -272,6 +272,7 @@ struct log_store {
     uint64_t sync_requests; /* atomic: how often somebody asked for a round */
     uint64_t postponed;    /* rounds that found no space, under mutex */
     uint64_t round_began_us; /* atomic: 0 when none is running */
+    uint64_t round_ended_us; /* atomic: of the last one */
     int health; /* atomic */
     bool stopping;
     pthread_t sync_thread, prefault_thread, janitor_thread, scrub_thread;

@@ -665,11 +665,15 @@ void log_store_close(struct log_store *s)
     free_store(s);
 }
 
+/* A slow disk is not quick between two rounds, or at the beginning of one: the last round counts until the next is over, or a while without one. */
 uint32_t log_store_sync_age_ms(const struct log_store *s)
 {
+    enum { LAST_COUNTS_US = 5000000 };
     uint64_t began = ALOAD(&s->round_began_us), now = clock_mono_us();
+    uint64_t running = began == 0 || now < began ? 0 : now - began;
+    uint64_t last = now - running < ALOAD(&s->round_ended_us) + LAST_COUNTS_US ? ALOADX(&s->sync_last_us) : 0;
 
-    return began == 0 || now < began ? 0 : (uint32_t)((now - began) / 1000);
+    return (uint32_t)(MAX_OF(running, last) / 1000);
 }
 
 void log_store_stats(struct log_store *s, struct log_store_stats *ret)

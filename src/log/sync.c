@@ -307,6 +307,9 @@ static bool run_round(struct log_store *s, uint64_t *ret_gather_us) NO_THREAD_SA
     buf_fini(&r.entries);
     us = clock_mono_us() - r.began_us;
     *ret_gather_us = r.records >= CROWD ? MIN_OF(us, (uint64_t)GATHER_US_MAX) : 0;
+    if (err == 0)
+        ASTOREX(&s->sync_last_us, us);
+    ASTORE(&s->round_ended_us, r.began_us + us);
     ASTORE(&s->round_began_us, 0);
     if (postponed) {
         mutex_unlock(&s->round_mutex);
@@ -316,7 +319,6 @@ static bool run_round(struct log_store *s, uint64_t *ret_gather_us) NO_THREAD_SA
         store_fail(s, err, "a sync round failed");
     } else {
         ASTORE(&s->round_done, r.number);
-        ASTOREX(&s->sync_last_us, us);
         if (us > s->sync_max_us)
             ASTOREX(&s->sync_max_us, us);
         ASTOREX(&s->sync_rounds, s->sync_rounds + 1);
