@@ -697,14 +697,14 @@ int kv_snapshot_settle(const char *dir, int64_t start)
     return err;
 }
 
-void kv_snapshot_clean(const char *dir, bool ended)
+void kv_snapshot_clean(const char *dir)
 {
     DIR *d = opendir(dir);
     struct dirent *de;
     int64_t start;
 
     while (d != NULL && (de = readdir(d)) != NULL)
-        if (strcmp(de->d_name, "snapshot.tmp") == 0 || (ended && is_unfinished(de->d_name, &start)))
+        if (strcmp(de->d_name, "snapshot.tmp") == 0 || is_unfinished(de->d_name, &start))
             (void)unlinkat(dirfd(d), de->d_name, 0);
     if (d != NULL)
         closedir(d);

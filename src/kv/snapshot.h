@@ -40,8 +40,8 @@ int kv_snapshot_rename(const char *dir, int64_t start);
 int kv_snapshot_settle(const char *dir, int64_t start);
 /* Removes published ones that hold more than their log up to `end`; durably, before the log is cut there. *ret: whether there were any. */
 int kv_snapshot_remove_above(const char *dir, int64_t end, bool *ret);
-/* Before anything is written there: what a killed process left of a walk goes, which may be as large as all keys. `ended`: also of one that had ended and did not count yet; those that come from a leader look the same. */
-void kv_snapshot_clean(const char *dir, bool ended);
+/* Before anything is written there: what a killed process left of a walk goes, which may be as large as all keys. So does one that did not count yet, or was on its way from a leader: no transfer goes on behind a start. */
+void kv_snapshot_clean(const char *dir);
 /* Removes it instead. */
 void kv_snapshot_discard(const char *dir, int64_t start);
 /* Loads the newest valid snapshot of dir into an empty kv: *ret_start is the offset to replay from (0 and ERR_NOT_FOUND when there is none). ERR_CORRUPT when the newest is damaged and no older one

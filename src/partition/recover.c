@@ -239,7 +239,7 @@ static void recover_state(struct recovery *r, struct partition *p)
     char *dir = partition_kv_dir(p);
     int err;
 
-    kv_snapshot_clean(dir, !p->ps->o.clustered);
+    kv_snapshot_clean(dir);
     mem_free(dir);
     /* In a cluster nobody knows yet how much of the log is committed: memory stays at the snapshot until the leader says (rule 2). */
     err = p->ps->o.clustered ? partition_reload(p) : partition_replay(p, note_bytes, r);
