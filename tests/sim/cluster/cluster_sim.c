@@ -91,7 +91,7 @@ static pid_t run_pid;
 /* Ended from outside: disks on a tmpfs are memory that nobody else would give back. */
 static void clean_up(int sig)
 {
-    pid_t pid;
+    pid_t pid = 0;
 
     kill(run_pid, SIGKILL);
     waitpid(run_pid, NULL, 0);

@@ -356,6 +356,153 @@ static void slow_network(struct machine *m)
     calm_at = in_ms(100, 4000);
 }
 
+/* ---- faults that are watched to their end: each asks how the cluster takes it, and it alone ---- */
+
+static bool is_hurt(void);
+
+/* Three nodes, so that each has a copy of whatever is written, and nothing else is the matter. */
+static bool is_calm(void)
+{
+    for (unsigned i = 1; i <= world.machines; i++) {
+        if (room_at[i] != 0)
+            return false;
+        disk_die_at(world.machine[i].disk, 0);
+        power_goes[i] = false;
+    }
+    look_for_dead();
+    return world.machines == 3 && calm_at == 0 && !is_hurt() && all_whole();
+}
+
+static json_t *ask(const struct machine *m, const char *verb)
+{
+    char *text = resp_verb(m->name, verb);
+    json_t *answer = text == NULL ? NULL : json_loads(text, 0, NULL);
+
+    mem_free(text);
+    return answer;
+}
+
+/* As the next machine sees it. A name outlasts its disk, so several nodes may bear it. */
+static bool leads_nothing(const struct machine *m)
+{
+    json_t *nodes = ask(&world.machine[m->host % world.machines + 1], "GOMSG cluster nodes"), *node;
+    bool nothing = nodes != NULL;
+    size_t i;
+
+    json_array_foreach(nodes, i, node)
+    {
+        if (strcmp(json_string_value(json_object_get(node, "name")), m->name) == 0)
+            nothing = nothing && number(node, "leads") == 0;
+    }
+    json_decref(nodes);
+    return nothing;
+}
+
+static void await_other_leaders(const struct machine *m, const char *why)
+{
+    for (unsigned ms = 0; !leads_nothing(m); ms += 100) {
+        if (ms > 15000)
+            world_fail("%s still leads, though %s", m->name, why);
+        world_sleep_ms(100);
+    }
+}
+
+/* Rule 25, slow but alive. */
+static void stall_disk(struct machine *m)
+{
+    if (!is_calm())
+        return;
+    machine_stall_syncs(m, true);
+    await_other_leaders(m, "its syncs stand still");
+    machine_stall_syncs(m, false);
+}
+
+static bool has_failed(const struct machine *m)
+{
+    json_t *status = ask(m, "GOMSG status");
+    const char *health = json_string_value(json_object_get(json_object_get(status, "log"), "health"));
+    bool failed =
+        health == NULL || strcmp(health, "good") != 0; /* no answer: its Raft log did, and it ended */
+
+    json_decref(status);
+    return failed;
+}
+
+/* Syncs fail until the node has met that, and then succeed again. What they were to cover is lost. */
+static void fail_sync(struct machine *m)
+{
+    bool failed = false;
+
+    if (!is_calm())
+        return;
+    sched_note("syncs of %s fail", m->name);
+    world.sync_failed = true;
+    disk_set_faults(m->disk, &(struct disk_faults){.sync_eio = 1000000});
+    for (unsigned ms = 0; ms < 3000 && !(failed = has_failed(m)); ms += 20)
+        world_sleep_ms(20);
+    disk_set_faults(m->disk, &(struct disk_faults){0});
+    if (failed)
+        await_other_leaders(m, "a sync has failed");
+    power_cuts++;
+    machine_cut_power(m);
+    back_at[m->host] = in_ms(0, 1000);
+}
+
+static unsigned fencings(void)
+{
+    char path[32], line[2000];
+    unsigned n = 0;
+
+    for (unsigned i = 1; i <= world.machines; i++) {
+        FILE *f;
+
+        snprintf(path, sizeof(path), "%s.diag", world.machine[i].name);
+        f = fopen(path, "r");
+        CHECK(f != NULL);
+        while (fgets(line, sizeof(line), f) != NULL)
+            n += strstr(line, "is to be fenced") != NULL;
+        fclose(f);
+    }
+    return n;
+}
+
+/* Rule 26, clocks: leases and elections do not go by the wall clock. */
+static void jump_clock(struct machine *m)
+{
+    int64_t by_s = sched_below(2) == 0 ? 3600 : -3600;
+    unsigned before;
+
+    if (!is_calm())
+        return;
+    world_sleep_ms(2000); /* whoever was silent before has been judged by then */
+    before = fencings();
+    sched_note("the clock of %s jumps by %lld s", m->name, (long long)by_s);
+    sched_skew(m->process, m->skew_ns + by_s * 1000000000);
+    await_other_leaders(m, "its clock is off by an hour");
+    sched_note("the clock of %s jumps back", m->name);
+    sched_skew(m->process, m->skew_ns);
+    world_sleep_ms(500);
+    if (fencings() != before)
+        world_fail("a node was fenced when the clock of %s jumped", m->name);
+}
+
+/* In the first batch of a main log: the node finds it when it builds its memory. */
+static void flip_bit(struct machine *m)
+{
+    char path[256];
+    uint64_t at;
+
+    if (!is_calm())
+        return;
+    disks_lost++;
+    stop_in_order(m);
+    disk_shut_down(m->disk);
+    if (disk_flip(m->disk, "/main/0", 21, 70, path, sizeof(path), &at))
+        sched_note("a bit flips on %s: %s at %llu", m->name, path, (unsigned long long)at);
+    machine_start(m);
+    world_sleep_ms(2000); /* until then it may count as in sync */
+}
+
 static const struct fault {
     const char *name;
     void (*run)(struct machine *m);
@@ -377,6 +524,10 @@ static const struct fault {
     {"lost disk", lose_disk},
     {"a copy of a disk", keep_disk},
     {"full disk", fill_disk},
+    {"slow disk", stall_disk},
+    {"failed sync", fail_sync},
+    {"clock", jump_clock},
+    {"flipped bit", flip_bit},
     {"grow", grow},
 };
 

@@ -6,7 +6,10 @@
 
 static void pause_for_disk(void *arg, enum disk_call call, size_t bytes)
 {
-    (void)arg;
+    const struct world_place *place = arg;
+
+    while (call == DISK_SYNC && place->syncs_stand_still)
+        sched_wait(NULL, sched_now_ns() + 20000000, "a sync that stands still");
     if (call == DISK_SYNC)
         sched_wait(NULL, sched_now_ns() + 50000 + bytes + sched_below(2000000), "sync");
     else
@@ -15,8 +18,8 @@ static void pause_for_disk(void *arg, enum disk_call call, size_t bytes)
 
 static void __attribute__((constructor(103))) settle(void)
 {
-    const struct world_shared *shared;
-    const struct world_place *place;
+    struct world_shared *shared;
+    struct world_place *place;
     struct disk *d;
     int fd;
 
@@ -29,5 +32,5 @@ static void __attribute__((constructor(103))) settle(void)
     close(fd);
     d = disk_open(place->disk);
     disk_use(d);
-    disk_set_pause(pause_for_disk, NULL);
+    disk_set_pause(pause_for_disk, place);
 }

@@ -69,6 +69,8 @@ static void check_reason(const struct queue *q, const struct amqp *c)
 {
     int code = amqp_reason_code(c);
 
+    if (code != 0 && world.sync_failed && strstr(amqp_reason(c), "input/output error") != NULL)
+        return;
     if (code != 0 && code != 320 && code != 541)
         world_fail("%s: the server closes with %s", q->name, amqp_reason(c));
 }

@@ -53,6 +53,7 @@ void machine_start(struct machine *m)
     m->process = sched_spawn(m->name, argv);
     snprintf(shared->place[m->process].disk, sizeof(shared->place[0].disk), "%s", m->name);
     snprintf(shared->place[m->process].diag, sizeof(shared->place[0].diag), "%s.diag", m->name);
+    shared->place[m->process].syncs_stand_still = false;
     net_place(m->process, m->host);
     sched_skew(m->process, m->skew_ns);
     sched_note("%s starts", m->name);
@@ -96,6 +97,14 @@ void machine_pause(struct machine *m, bool paused)
     sched_note("%s %s", m->name, paused ? "is paused" : "goes on");
     m->paused = paused;
     sched_pause(m->process, paused);
+}
+
+void machine_stall_syncs(struct machine *m, bool stalled)
+{
+    struct world_shared *shared = sched_shared_of(SCHED_WORLD, sizeof(*shared));
+
+    sched_note("the syncs of %s %s", m->name, stalled ? "stand still" : "go on");
+    shared->place[m->process].syncs_stand_still = stalled;
 }
 
 void machine_new_disk(struct machine *m)

@@ -24,6 +24,7 @@ enum { MACHINES_MAX = 5, CLIENT_HOST = 15 };
 /* What a node's process must know before its main(). */
 struct world_place {
     char disk[32], diag[32];
+    bool syncs_stand_still; /* changes while it runs */
 };
 
 struct world_shared {
@@ -47,7 +48,8 @@ struct world {
     const char *program;
     const char *faults, *clients; /* names, joined by commas; NULL: drawn by the seed */
     bool fsync_always;
-    bool harsh; /* faults that not every replica was whole for */
+    bool sync_failed; /* on some machine, in this run: clients may hear of it */
+    bool harsh;       /* faults that not every replica was whole for */
     unsigned partitions;
     unsigned pace_ms; /* the longest pause between two operations of a client */
 };
@@ -70,6 +72,8 @@ void machine_cut_power(struct machine *m);
 /* SIGTERM; false: it did not end in order within the time. */
 bool machine_stop(struct machine *m, uint64_t within_ns);
 void machine_pause(struct machine *m, bool paused);
+/* While it runs. */
+void machine_stall_syncs(struct machine *m, bool stalled);
 /* While it does not run: an empty disk in place of its own, a copy for later, and that copy again. */
 void machine_new_disk(struct machine *m);
 void machine_keep_disk(struct machine *m);
