@@ -228,7 +228,7 @@ def a_batch_counts_once(r) -> None:
         request = struct.pack(">hhihhhii", 0, 3, 1, -1, -1, -1, 10000, 1) + k.string("again")
         request += struct.pack(">iii", 1, 0, len(data)) + data
         unanswered(r, k, struct.pack(">i", len(request)) + request, "a batch")
-        r.expect(lambda: records(r, "again") == values, "the batch is there")
+        r.expect(lambda v=values: records(r, "again") == v, "the batch is there")
         between()
         if not r.cluster.living():
             r.cluster.start()

@@ -82,27 +82,34 @@ def kills_in_snapshots(r) -> None:
     ballast.check()
 
 
-def left_behind(r, ballast, node) -> None:
-    """It is away until the others have dropped the log that it lacks."""
+def left_behind(r, ballast):
+    """A follower that was killed, when the others have dropped the log that it lacks."""
+    node = r.others(keys_leader(r))[0]
     node.kill()
     for _ in range(2):
         ballast.set_keys()
         for n in r.others(node):
             n.ctl("snapshot", timeout=60)
+    return node
 
 
-@proven_fault("23b", "kill -9 of the receiver, then of the sender of a snapshot", **FILES)
-def kills_in_transfers(r) -> None:
+@proven_fault("23b", "kill -9 of the sender of a snapshot", **FILES)
+def kill_sender(r) -> None:
     ballast = Ballast(r)
-    node = r.others(keys_leader(r))[0]
-    left_behind(r, ballast, node)
-    dies(r, node, disks.DIE_BEHIND, "write */snapshot-*[0-9].tmp", "while it receives a snapshot", node.start)
-    left_behind(r, ballast, node)
+    node = left_behind(r, ballast)
     dies(r, keys_leader(r), disks.DIE_BEHIND, "read */snapshot-*[0-9]", "while it sends a snapshot", node.start)
     ballast.check()
 
 
-@proven_fault("23c", "kill -9 at a new segment, in a compaction and in a change of a setting", **FILES)
+@proven_fault("23c", "kill -9 of the receiver of a snapshot", **FILES)
+def kill_receiver(r) -> None:
+    ballast = Ballast(r)
+    node = left_behind(r, ballast)
+    dies(r, node, disks.DIE_BEHIND, "write */snapshot-*[0-9].tmp", "while it receives a snapshot", node.start)
+    ballast.check()
+
+
+@proven_fault("23d", "kill -9 at a new segment, in a compaction and in a change of a setting", **FILES)
 def kills_in_logs(r) -> None:
     ballast, latest = Ballast(r), {}
     node = topic_leader(r, ballast.NAME)
@@ -129,6 +136,8 @@ def kills_in_logs(r) -> None:
 
 # ---- 32: no majority of the voters ----
 
+NO_REPLACING = {"cluster.replace_after": "1h"}
+
 
 def voters(r) -> list:
     first = r.cluster.nodes[1]
@@ -136,7 +145,7 @@ def voters(r) -> list:
     return [n for n in r.others() if row_of(first, n)["node"] in numbers]
 
 
-@proven_fault("32", "two of three voters die, two nodes with data live", nodes=4, config={"cluster.replace_after": "1h"})
+@proven_fault("32", "two of three voters die, two nodes with data live", nodes=4, config=NO_REPLACING)
 def no_majority(r) -> None:
     """Leaders serve until their leases end; then only stale reads are answered."""
     call(r, "SET", "kept", "before")
@@ -183,7 +192,7 @@ class Elections:
         return None
 
 
-@proven_fault("33", "twenty new leaders of a partition, each killed within 200 ms", config={"cluster.replace_after": "1h"})
+@proven_fault("33", "twenty new leaders of a partition, each killed within 200 ms", config=NO_REPLACING)
 def hot_failover(r) -> None:
     elections, dead, alone = Elections(r, int(r.load.part("resp").lane_names()[0][1:])), None, []
     for _ in range(20):

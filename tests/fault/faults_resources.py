@@ -5,7 +5,7 @@ import os
 import time
 
 from faults import proven_fault
-from history import OK
+from history import INFINITE, OK
 from load import hung_up
 from probes import (
     PATIENT_S,
@@ -18,6 +18,7 @@ from probes import (
     tag_led_by,
     verb,
     whole,
+    written,
 )
 from wire import Stream
 
@@ -156,7 +157,7 @@ def no_memory(r) -> None:
     r.struck(lambda: taken * len(value) > LIMIT / 4, f"writes hear OOM after {taken * len(value) >> 20} MiB", 0)
     t = time.monotonic()
     for protocol in {"kafka", "amqp"} & {part.protocol for part in r.load.parts}:
-        r.expect(lambda p=protocol: any(o.start > t and o.outcome == OK for o in r.history.ops(p)), f"{protocol} writes")
+        r.expect(lambda p=protocol: any(o.protocol == p for o in written(r, t, INFINITE)), f"{protocol} writes on")
     node = r.leader()
     restart(r, node)
     r.expect(lambda: row_of(node, node)["leads"] and anonymous_bytes(node) > taken * len(value), "it has its keys", 90)

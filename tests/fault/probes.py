@@ -205,6 +205,7 @@ class Ballast:
 
     def check(self) -> None:
         r = self.r
+        call(r, "SET", self.TAG, "v")  # a log that began again at a snapshot shows its end to C5 only by a batch
         found = records(r, self.NAME)
         if set(found) != {self.value} or len(found) <= max(self.offsets):
             r.wrong(f"C1 the ballast's topic has {len(found)} records, {found.count(self.value)} of them right")

@@ -2,6 +2,7 @@
 
 They know just what the tests need; the compatibility tests use real clients. Every method raises OSError or EOFError when the connection dies.
 """
+import contextlib
 import socket
 import struct
 import time
@@ -338,7 +339,8 @@ class Amqp(Stream):
         elif (klass, method) in ((10, 50), (20, 40)):  # close
             code, n = struct.unpack(">HB", args[:3])
             text = args[3:3 + n].decode()
-            self.method(channel, klass, method + 1)
+            with contextlib.suppress(ConnectionError):  # a node that stops does not wait for it
+                self.method(channel, klass, method + 1)
             raise AmqpClosed(code, text)
         return klass, method, args
 

@@ -1,0 +1,95 @@
+"""Single faults without load, quick enough for make check: what the long round has found."""
+
+import contextlib
+import os
+import sys
+import time
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path[:0] = [HERE, os.path.join(HERE, "..", "integration")]
+import disks
+from load import hung_up
+from load_resp import RespCluster
+from node import run_tests
+from probes import amqp, counts_nowhere, metric, row_of
+from rig import Cluster, eventually
+from wire import AmqpClosed, Stream
+
+
+@contextlib.contextmanager
+def formed(count, prepare=lambda cluster: None):
+    config = {"cluster.total_partitions": 4, "log.fsync_interval": "100ms", "node.threads": 1}
+    with Cluster(count, config=config, loopback=True) as cluster:
+        prepare(cluster)
+        cluster.start().wait_formed(60)
+        yield cluster
+
+
+def writer(cluster):
+    """Each call writes, so that every node has something to sync."""
+    client = RespCluster([(n.host, n.ports["resp"]) for n in cluster.nodes.values()], 1)
+    return lambda: client.call("k", "SET", "k", "v")
+
+
+def a_controller_whose_sync_fails_is_fenced_like_any_node():
+    with formed(3, disks.shimmed) as cluster:
+        node, write = eventually(cluster.controller, 30), writer(cluster)
+        other = next(n for n in cluster.living() if n is not node)
+        node.disk.arm(disks.FAIL, "sync */ledger")
+        eventually(lambda: write() and node.disk.hit, 30)
+        eventually(lambda: counts_nowhere(other, node), 30)
+
+
+def a_slow_disk_is_not_quick_between_its_syncs():
+    with formed(1, disks.shimmed) as cluster:
+        node, write = cluster.nodes[1], writer(cluster)
+        node.disk.sync_ms = 200
+        rounds = eventually(lambda: write() and node.disk.waited and [metric(node, "gomsg_log_sync_rounds_total")], 30)
+        eventually(lambda: write() and metric(node, "gomsg_log_sync_rounds_total") > rounds[0] + 1, 30)
+        for _ in range(30):  # over some rounds
+            write()
+            assert row_of(node, node)["sync_age_ms"] >= 200
+            time.sleep(0.03)
+        node.disk.sync_ms = 0
+        eventually(lambda: write() and row_of(node, node)["sync_age_ms"] < 200, 60)
+
+
+def strangers_on_the_port_of_the_nodes_leave_descriptors_for_files():
+    def few(cluster):
+        cluster.nodes[1].wrapper = ["prlimit", "--nofile=256:256"]
+
+    with formed(1, few) as cluster, contextlib.ExitStack() as stack:
+        node = cluster.nodes[1]
+        node.pause()  # so that all of them come at once
+        held = [stack.enter_context(contextlib.closing(Stream(node.ports["cluster"], node.host))) for _ in range(300)]
+        node.resume()
+        eventually(lambda: hung_up(held[-1]), 30)
+        assert "kept for files" in node.log() and "out of file descriptors" not in node.log(), node.tail(5)
+
+
+def a_node_that_stops_tells_its_amqp_clients_and_a_start_drops_half_a_snapshot():
+    with formed(1) as cluster:
+        node = cluster.nodes[1]
+        with amqp(node) as a:
+            node.stop()
+            try:
+                a.step()
+                raise AssertionError("the connection goes on")
+            except AmqpClosed as e:
+                assert (e.code, "reason 'shutdown'" in e.text) == (320, True), e
+        half = os.path.join(node.data, "p-0000", "kv", "snapshot-00000000000000000005.tmp")
+        os.makedirs(os.path.dirname(half), exist_ok=True)
+        open(half, "w").close()
+        node.start().wait_ready()
+        assert not os.path.exists(half) and not cluster.problems()
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            a_controller_whose_sync_fails_is_fenced_like_any_node,
+            a_slow_disk_is_not_quick_between_its_syncs,
+            strangers_on_the_port_of_the_nodes_leave_descriptors_for_files,
+            a_node_that_stops_tells_its_amqp_clients_and_a_start_drops_half_a_snapshot,
+        ]
+    )
