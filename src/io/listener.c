@@ -23,7 +23,7 @@
 #include "base/mem.h"
 #include "io/internal.h"
 
-enum { ACCEPTS_A_TURN = 64, BACKLOG = 4096, EMFILE_PAUSE_MS = 100, PEER_SOCKETS_MIN = 16 };
+enum { ACCEPTS_A_TURN = 64, BACKLOG = 4096, EMFILE_PAUSE_MS = 100, PEER_SOCKETS_MIN = 8 };
 
 #define LISTENER_MAGIC 0x6c69736eu
 
@@ -145,14 +145,14 @@ static bool refuse_surplus(struct listener *l, int fd)
 {
     struct workers *ws = l->ws;
     enum conn_protocol protocol = l->options.ops->protocol;
-    /* Other nodes get in where clients do not. Anybody can connect to their port, so that has a bound, too. */
-    uint32_t beyond = protocol == CONN_BUS ? MAX_OF(ws->sockets_max / 16, (uint32_t)PEER_SOCKETS_MIN) : 0;
+    /* The last sockets are for other nodes. Anybody can connect to their port, so that has its bound, too. */
+    uint32_t kept = protocol == CONN_BUS ? 0 : MAX_OF(ws->sockets_max / 32, (uint32_t)PEER_SOCKETS_MIN);
 
     if (l->options.max_connections != 0 &&
         atomic_load_explicit(&l->connections, memory_order_relaxed) >= l->options.max_connections)
         refuse(l, fd, "as many as the listener takes", l->options.max_connections);
     else if (ws->sockets_max != 0 && protocol != CONN_CTL &&
-             atomic_load_explicit(&ws->sockets, memory_order_relaxed) >= ws->sockets_max + beyond)
+             atomic_load_explicit(&ws->sockets, memory_order_relaxed) + kept >= ws->sockets_max)
         refuse(l, fd, "the other file descriptors are kept for files", ws->sockets_max);
     else
         return false;

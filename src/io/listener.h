@@ -1,7 +1,7 @@
 /* Listeners. Worker 0 accepts (until EAGAIN or 64) and hands each socket to the worker with the fewest
  * connections of that protocol, ties by bytes in the last second (P7). A connection too many, or one that
  * there is no file descriptor for, is told so and closed. Set up before workers_start or on
- * the accepting worker. Sockets of the bus and of ctl.sock do not count against sockets_max: they work when clients have used up the rest. */
+ * the accepting worker. The last of sockets_max are for the bus, and ctl.sock has no bound: they work when clients have used up the rest. */
 #ifndef GM_IO_LISTENER_H
 #define GM_IO_LISTENER_H
 

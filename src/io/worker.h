@@ -40,7 +40,7 @@ struct workers_options {
     unsigned extra;          /* further workers, behind those, that listeners hand nothing to: the control and the data worker of a cluster */
     unsigned coalesce_us;    /* P5: sleep before polling when traffic is one-way and dense; 0 = off */
     size_t read_buffer_size; /* default 64 KiB, one a worker */
-    uint32_t sockets_max;    /* more connections are refused, so that files can still be opened; 0 = no bound. CONN_CTL and CONN_BUS are exempt */
+    uint32_t sockets_max;    /* more connections are refused, so that files can still be opened; 0 = no bound. CONN_CTL is exempt, the last are for CONN_BUS */
 };
 
 /* Creates the workers without starting their threads: listeners and timers may be added before
