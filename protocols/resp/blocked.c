@@ -54,6 +54,7 @@ struct blocked {
     struct log *logs[2]; /* what the reply depends on; NULL: nothing */
     int64_t log_ends[2];
     uint64_t mark; /* of when it was popped */
+    int64_t popped_at; /* the main log's end then: the batch with the pop begins there */
     uint32_t count;
     struct blocked_key keys[];
 };
@@ -79,6 +80,23 @@ static void count_no_more(struct blocked *b)
 
 /* ---- ending ---- */
 
+/* The leadership has gone since it was served. A handover commits all that was appended, so the client gets its element; the hold
+ * ends the connection if the pop was not committed. */
+static void write_reply_after_leading(struct blocked *b)
+{
+    struct partition *p = partitions_get(b->w->front->o.partitions, b->served);
+
+    if (partition_cuts(p) != b->cuts) {
+        conn_abort(b->s->c, ERR_NOT_LEADER);
+        return;
+    }
+    hold_begin(b->s);
+    buf_put_slice(session_reply(b->s).out, buf_slice(&b->reply));
+    log_commit_since(&b->w->hold->commit, b->mark);
+    log_commit_add(&b->w->hold->commit, partition_main_log(p), b->popped_at + 1);
+    hold_arm(b->w);
+}
+
 static void write_reply(struct blocked *b)
 {
     struct resp_front *f = b->w->front;
@@ -86,8 +104,12 @@ static void write_reply(struct blocked *b)
     struct reply r;
 
     /* The element is taken from the list by an effect that nobody can answer for any more. */
-    if (cluster_on(f) && (!cluster_leads(f, b->served) || !partitions_lease_ok(f->o.partitions))) {
+    if (cluster_on(f) && (!partitions_lease_ok(f->o.partitions) || (b->apart && !cluster_leads(f, b->served)))) {
         conn_abort(s->c, ERR_NOT_LEADER);
+        return;
+    }
+    if (cluster_on(f) && !cluster_leads(f, b->served)) {
+        write_reply_after_leading(b);
         return;
     }
     if (hold_wanted(b->w->front))
@@ -374,6 +396,7 @@ static enum kv_serve serve(struct kv_ctx *c, struct kv_blocked *kb, struct slice
         CHECK(b->pop.take(&b->pop, c, key, c, &r)); /* a key that is there has an element */
         if (retell_wanted(c))
             retell_end(c);
+        b->popped_at = log_end(partition_main_log(partitions_get(b->w->front->o.partitions, k->index)));
         worker_post(b->w->worker, &b->mail);
     }
     return KV_SERVE_DONE;

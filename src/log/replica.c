@@ -126,10 +126,15 @@ void hw_bound(struct log *l)
 
 void log_fail_commits(struct log *l, int err)
 {
+    int64_t hw;
+
     mutex_lock(log_wait_mutex(l));
-    l->lost_before = l->lost;
+    hw = l->replicated ? l->hw : 0;
+    /* One handover tells a main log twice. Losses at the same high watermark judge a commit alike, so they are one. */
+    if (hw != l->lost_hw)
+        l->lost_before = l->lost;
     l->lost = commits_lose();
-    l->lost_hw = l->replicated ? l->hw : 0;
+    l->lost_hw = hw;
     commits_end(l, err);
     mutex_unlock(log_wait_mutex(l));
 }

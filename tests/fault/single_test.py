@@ -9,16 +9,16 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE, os.path.join(HERE, "..", "integration")]
 import disks
 from load import hung_up
-from load_resp import RespCluster
-from node import run_tests
-from probes import amqp, counts_nowhere, metric, row_of
+from load_resp import RespCluster, slot_of
+from node import run_tests, thread_held
+from probes import amqp, counts_nowhere, metric, row_of, verb
 from rig import Cluster, eventually
 from wire import AmqpClosed, Stream
 
 
 @contextlib.contextmanager
-def formed(count, prepare=lambda cluster: None):
-    config = {"cluster.total_partitions": 4, "log.fsync_interval": "100ms", "node.threads": 1}
+def formed(count, prepare=lambda cluster: None, threads=1):
+    config = {"cluster.total_partitions": 4, "log.fsync_interval": "100ms", "node.threads": threads}
     with Cluster(count, config=config, loopback=True) as cluster:
         prepare(cluster)
         cluster.start().wait_formed(60)
@@ -84,6 +84,31 @@ def a_node_that_stops_tells_its_amqp_clients_and_a_start_drops_half_a_snapshot()
         assert not os.path.exists(half) and not cluster.problems()
 
 
+def client_of_worker(node, worker):
+    others = []  # they stay open, so that the next goes elsewhere
+    while True:
+        c = node.resp(30)
+        c.call("PING")
+        peer = "%s:%d" % c.sock.getsockname()
+        if next(row["worker"] for row in verb(node, "connections") if row["peer"] == peer) == worker:
+            return c
+        others.append(c)
+
+
+def an_element_that_was_popped_before_a_handover_reaches_its_client():
+    with formed(3, threads=2) as cluster:
+        partition, node = slot_of("k") * 4 // 16384, cluster.leader_of_slot(slot_of("k"))
+        other = next(n for n in cluster.living() if n is not node)
+        pusher, popper, number = client_of_worker(node, 0), client_of_worker(node, 1), row_of(other, other)["node"]
+        popper.send(popper.encode("BLPOP", "k", 0))
+        eventually(lambda: b"blocked_clients:1" in pusher.call("INFO", "clients"), 30)
+        with thread_held(node.pid, "worker-1"):
+            assert pusher.call("RPUSH", "k", "element") == 1
+            verb(other, "cluster", "transfer-leader", partition, number)
+            eventually(lambda: str(pusher.pipeline([("LLEN", "k")])[0]).startswith("MOVED"), 30)
+        assert popper.reply() == [b"k", b"element"]
+
+
 if __name__ == "__main__":
     run_tests(
         [
@@ -91,5 +116,6 @@ if __name__ == "__main__":
             a_slow_disk_is_not_quick_between_its_syncs,
             strangers_on_the_port_of_the_nodes_leave_descriptors_for_files,
             a_node_that_stops_tells_its_amqp_clients_and_a_start_drops_half_a_snapshot,
+            an_element_that_was_popped_before_a_handover_reaches_its_client,
         ]
     )
