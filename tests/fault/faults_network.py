@@ -1,7 +1,6 @@
 """Networks that lose, delay and reorder, and clients that vanish in them: faults 10 and 21."""
 
 import contextlib
-import random
 import struct
 import time
 
@@ -41,11 +40,12 @@ def packet_loss(r) -> None:
 @proven_fault("10b", "round trips of 50 to 200 ms between the nodes, out of order", net=True, timeout=5)
 def delay_and_reordering(r) -> None:
     rate(r, "no delay", 3)
-    with contextlib.closing(Lag(r.cluster.net, list(r.cluster.nodes), random.Random(r.rng.random()))) as lag:
+    with Lag(r.cluster.net, list(r.cluster.nodes)) as lag:
         for trip_ms in (50, 100, 200):
-            lag.least, lag.most, before = trip_ms * 0.0004, trip_ms * 0.0006, lag.overtaken
+            one_way = trip_ms * 0.0004, trip_ms * 0.0006
+            before = lag.delay(*one_way)
             rate(r, f"round trips of {trip_ms} ms")
-            r.struck(lambda b=before: lag.overtaken > b, "packets overtake each other")
+            r.struck(lambda b=before, w=one_way: lag.delay(*w) > b, "packets overtake each other")
             r.goes_on(f"round trips of {trip_ms} ms", limit=10)
     r.goes_on("no more delay")
 

@@ -157,7 +157,11 @@ def publish(node, queue: str, bodies: list[bytes]) -> None:
         a.confirm_select()
         for body in bodies:
             a.publish(queue, body)
-            assert a.confirmed()[0], f"a publish to {queue} is refused"
+        confirmed = 0
+        while confirmed < len(bodies):
+            ok, tag, multiple = a.confirmed()
+            assert ok, f"a publish to {queue} is refused"
+            confirmed = max(confirmed + 1, tag if multiple else 0)
 
 
 def ready_in(node, queue: str) -> int:
