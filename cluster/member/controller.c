@@ -275,7 +275,8 @@ static uint32_t ms_since(uint64_t now, uint64_t then)
 struct plan_input controller_input(struct member *m, struct plan_node *facts, unsigned max)
 {
     uint64_t now = member_now_us();
-    uint32_t self = topology_node_id(m->o.topology);
+    /* A node whose logs have failed sends no heartbeats so as to be fenced. The controller is no exception. */
+    uint32_t self = m->o.healthy == NULL || m->o.healthy(m->o.arg) ? topology_node_id(m->o.topology) : 0;
     unsigned n = 0;
 
     for (unsigned i = 0; i < m->peer_count && n < max; i++) {

@@ -29,6 +29,7 @@
 #include "cluster/topology/identity.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/amqp.h"
+#include "protocols/amqp/census.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
@@ -56,14 +57,14 @@ static void raise_file_limit(void)
     }
 }
 
-/* Connections at most: a quarter of the descriptors is for segment files (P11), some for everything else. */
+/* Connections at most: a quarter of the descriptors is for segment files (P11), 80 for HTTP's connections, some for everything else. */
 static uint32_t sockets_limit(void)
 {
     struct rlimit r;
 
     if (getrlimit(RLIMIT_NOFILE, &r) < 0 || r.rlim_cur == RLIM_INFINITY)
         return 0;
-    return (uint32_t)MAX_OF((int64_t)(r.rlim_cur - r.rlim_cur / 4) - 48, 16);
+    return (uint32_t)MAX_OF((int64_t)(r.rlim_cur - r.rlim_cur / 4) - 80 - 48, 24);
 }
 
 static int open_signals(void)
@@ -883,6 +884,8 @@ static void stop(struct server *s)
     amqp_front_stop_letters(s->amqp);
     server_leave_cluster(s);
     partitions_stop(s->partitions);
+    if (s->amqp != NULL) /* AMQP has no redirect: these words of RabbitMQ's send clients to another node */
+        amqp_census_close(s->amqp, &(struct amqp_choice){0}, SLICE_LIT("broker forced connection closure with reason 'shutdown'"));
     if (s->workers != NULL)
         workers_stop(s->workers);
     partitions_join(s->partitions);
