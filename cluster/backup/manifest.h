@@ -24,7 +24,7 @@
 enum piece_role {
     PIECE_SEGMENT,
     /* What the engine keeps beside the log: the snapshot of keys at `base`, a queue's checkpoint, a topic
-     * partition's producers. One at most, in front of the segments. */
+     * partition's producers, whose `base` only tells such files apart. One at most, before the segments. */
     PIECE_STATE,
 };
 

@@ -117,7 +117,7 @@ static int append_own(struct restoring *r, struct batch_builder *b, int64_t offs
 }
 
 /* A main log says that writes were lost, which aborts open transactions and fences their producers: those
- * have gone on since the backup. A queue whose last segments were settled and dropped ends where it did. */
+ * have gone on since the backup. So have consumers: a queue says that all of it may have been delivered. */
 static int write_end(struct restoring *r, const struct backup_log *l)
 {
     struct batch_builder b = {0};
@@ -130,9 +130,12 @@ static int write_end(struct restoring *r, const struct backup_log *l)
         batch_begin(&b, fx.now_ms);
         txn_begin_era(&c, log_epoch(r->log));
         kv_free(c.kv);
-    } else if (log_end(r->log) < l->end) {
+    } else if (l->kind == LOG_QUEUE) {
+        uint8_t end[VARINT_MAX];
+
         batch_begin(&b, fx.now_ms);
-        effect_add(&fx, EFFECT_NOOP, 0, SLICE_NONE, SLICE_NONE);
+        effect_add(&fx, EFFECT_QUEUE_RESERVE, 0, SLICE_NONE,
+                   slice_of(end, uvarint_put(end, (uint64_t)l->end)));
     } else {
         return 0;
     }

@@ -28,6 +28,7 @@ enum {
     BROKEN_MAX = 20,  /* rounds that fail while pieces are fetched */
     DAMAGED_MAX = 3,  /* of those, for a damaged piece: it may be one that was just compacted */
     AGAIN_MS = 250,
+    REST_FACTOR = 9, /* after a cut that failed, the nodes run so much longer than it held them */
     RANGE_LEAST = 4096,
 };
 
@@ -300,7 +301,7 @@ static int take_cut(struct backup *b)
             until = clock_mono_us() + (uint64_t)patience_ms * 1000;
             fprintf(stderr, "gomsgctl: %.*s; trying again\n", (int)b->why.len, (const char *)b->why.data);
         }
-        nap((uint64_t)AGAIN_MS * 1000);
+        nap((uint64_t)AGAIN_MS * 1000 + REST_FACTOR * backup_nodes_held_us(b->nodes));
     }
 }
 

@@ -30,7 +30,7 @@ struct backup_nodes {
     uint8_t cluster_id[16];
     uint32_t partitions; /* 0: the cluster is not known yet */
     unsigned *leader_of; /* owned: by partition, among `nodes` */
-    uint64_t touched_us;
+    uint64_t touched_us, held_us;
 };
 
 /* ---- one node ---- */
@@ -325,19 +325,37 @@ static int gather(struct backup_nodes *n, struct buf *why, struct manifest *all)
     return ERR_NO_LEADER;
 }
 
+static int stand_still(struct backup_nodes *n, struct buf *why)
+{
+    static const char *const steps[] = {"hold", "cut", "resume"};
+    uint64_t began_us = clock_mono_us(), took_us;
+    int err = 0;
+
+    for (size_t i = 0; i < ARRAY_LEN(steps) && err == 0; i++)
+        err = step_all(n, steps[i], 0, why);
+    took_us = clock_mono_us() - began_us;
+    n->held_us = MIN_OF(took_us, (uint64_t)BACKUP_HOLD_MS * 1000);
+    return err;
+}
+
+uint64_t backup_nodes_held_us(const struct backup_nodes *n)
+{
+    return n->held_us;
+}
+
 int backup_nodes_cut(struct backup_nodes *n, struct buf *why, struct manifest *ret)
 {
-    static const char *const still[] = {"hold", "cut", "resume"};
     int err;
 
     *ret = (struct manifest){0};
+    n->held_us = 0;
     if (n->nodes[0].begun)
         part(n);
     err = begin_anywhere(n, why);
     if (err == 0)
         err = begin_others(n, why);
-    for (size_t i = 0; i < ARRAY_LEN(still) && err == 0; i++)
-        err = step_all(n, still[i], 0, why);
+    if (err == 0)
+        err = stand_still(n, why);
     if (err == 0)
         err = step_all(n, "finish", 16, why);
     n->touched_us = clock_mono_us();

@@ -14,6 +14,8 @@ struct backup_nodes *backup_nodes_open(const struct ctl_options *o, int *ret_cod
 void backup_nodes_free(struct backup_nodes *n); /* NULL is fine */
 /* Gives up the cut before, and takes one of the whole cluster. *ret is to be finished either way. */
 int backup_nodes_cut(struct backup_nodes *n, struct buf *why, struct manifest *ret);
+/* How long the last try may have held partitions still. */
+uint64_t backup_nodes_held_us(const struct backup_nodes *n);
 /* A range of a piece of the cut, of BACKUP_RANGE_MAX at most; *ret is borrowed until the next call. */
 int backup_nodes_read(struct backup_nodes *n, const struct backup_log *l, const struct backup_piece *p,
                       uint64_t pos, size_t len, struct buf *why, struct slice *ret);

@@ -357,6 +357,17 @@ static void list_piece(struct manifest *m, enum piece_role role, const struct ke
                                                  .file = f->number});
 }
 
+/* A file of producers ends in its own CRC32C, so that of the whole has only 65,536 values: too few for
+ * gomsgctl to know it by. The former goes into the piece's name. */
+static void name_producers(const struct backup_cut *c, struct kept_file *f)
+{
+    struct buf sum = {0};
+
+    if (f->bytes >= 4 && log_keep_read(c->files, f->number, f->bytes - 4, 4, &sum) == 0)
+        f->base = f->next = be32_get(sum.data);
+    buf_fini(&sum);
+}
+
 /* Of a main log only what continues its snapshot. */
 static void list_log(struct manifest *m, const struct entry *e)
 {
@@ -381,8 +392,13 @@ int backup_cut_finish(struct backup_cut *c, struct buf *why, struct buf *out, ui
 
     if (err != 0)
         return err;
-    for (size_t i = 0; i < c->count; i++)
-        list_log(&c->manifest, &c->entries[i]);
+    for (size_t i = 0; i < c->count; i++) {
+        struct entry *e = &c->entries[i];
+
+        if (e->is.kind == LOG_TOPIC && e->has_state)
+            name_producers(c, &e->state);
+        list_log(&c->manifest, e);
+    }
     manifest_encode(&c->manifest, true, out);
     *ret_index = c->index;
     drop_entries(c);

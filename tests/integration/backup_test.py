@@ -10,6 +10,7 @@ import os
 import random
 import select
 import shutil
+import socket
 import struct
 import subprocess
 import sys
@@ -258,6 +259,47 @@ def a_queue_with_holes_comes_back():
             assert drain(amqp(new), "holes") == [b"held", b"ready"]
 
 
+def what_was_delivered_after_the_cut_is_not_new():
+    with alone() as (node, folder):
+        c = amqp(node)
+        c.declare("work")
+        c.confirm_select()
+        c.publish("work", b"old")
+        assert c.confirmed()[0]
+        back_up(node, folder)
+        assert c.get("work", no_ack=True)[1::2] == (False, b"old")
+        with restored(folder) as new:
+            c = amqp(new)
+            c.confirm_select()
+            c.publish("work", b"new")
+            assert c.confirmed()[0]
+            assert [c.get("work")[1::2] for _ in range(2)] == [(True, b"old"), (False, b"new")]
+
+
+def producers_of_one_checksum():
+    """Two files of a topic partition's producers. They end in their own CRC32C, which leaves 16 bits of
+    that of the whole."""
+    seen = {}
+    for offset in range(1, 1 << 17):
+        data = with_sum(b"GMPS\1" + struct.pack(">qiII", offset, 1, 0, 0))
+        if (other := seen.setdefault(crc32c(data), data)) != data:
+            return other, data
+    raise AssertionError("none are alike")
+
+
+def producers_that_have_changed_are_fetched():
+    with alone() as (node, folder):
+        k = Kafka(node.ports["kafka"])
+        create(k, "paid", {})
+        put(k, "paid", (b"a", b"1"))
+        (topic,) = Path(node.data).glob("p-*/topic/paid-0")
+        for data in producers_of_one_checksum():
+            (topic / "next").write_bytes(data)
+            (topic / "next").rename(topic / "producers")
+            back_up(node, folder)
+            assert data in [piece.read_bytes() for piece in pieces(folder)]
+
+
 def topics_that_lost_records_come_back():
     with alone(QUICK) as (node, folder):
         k = Kafka(node.ports["kafka"])
@@ -437,6 +479,30 @@ def writes_wait_for_a_cut_and_not_for_one_that_is_left():
             assert "no such step" in refusal(r, *words)
 
 
+def relay_until_the_cut(client, port, cuts):
+    """The line breaks a while after the node was told to hold."""
+    with client, socket.create_connection(("127.0.0.1", port)) as server:
+        while data := (ready := select.select([client, server], [], [])[0][0]).recv(65536):
+            if ready is client and b"\r\ncut\r\n" in data:
+                cuts.append(data)
+                time.sleep(0.25)
+                return
+            (server if ready is client else client).sendall(data)
+
+
+def cuts_that_fail_do_not_hold_the_node_again_and_again():
+    with alone() as (node, folder), socket.create_server(("127.0.0.1", 0)) as relay:
+        at = ["-u", USER, "-s", f"127.0.0.1:{relay.getsockname()[1]}", "--timeout", 2]
+        process, cuts = spawn(*at, "backup", folder), []
+        while process.poll() is None:
+            if select.select([relay], [], [], 0.05)[0]:
+                relay_until_the_cut(relay.accept()[0], node.ports["resp"], cuts)
+                for link in links(node):  # else the next hold is refused until this one has ended
+                    refusal(Resp(node.control), "end", int(link.name.removeprefix("backup-"), 16))
+        finish(process, 1)
+        assert 1 <= len(cuts) <= 2, len(cuts)
+
+
 def a_backup_that_is_left_ends_by_itself():
     with alone() as (node, _):
         begin(Resp(node.control))
@@ -554,6 +620,8 @@ if __name__ == "__main__":
             a_kept_backup_restores,
             only_what_is_new_is_fetched,
             a_queue_with_holes_comes_back,
+            what_was_delivered_after_the_cut_is_not_new,
+            producers_that_have_changed_are_fetched,
             topics_that_lost_records_come_back,
             damage_is_found,
             damage_on_the_node_is_not_taken_for_a_backup,
@@ -562,6 +630,7 @@ if __name__ == "__main__":
             a_node_under_load,
             a_cluster_under_load_loses_a_node,
             *([all_nodes_are_reached_with_tls, many_queues] if LONG else []),
+            *([cuts_that_fail_do_not_hold_the_node_again_and_again] if LONG else []),
             *([a_backup_that_is_left_ends_by_itself] if LONG else []),
         ]
     )
