@@ -1,6 +1,7 @@
 /* How a session waits: for a partition's lock, a queue that is being opened, the worker's next turn, an
  * answer. Its input is paused meanwhile; amqp_session_continue follows. */
 #include "base/mem.h"
+#include "cluster/topology/audit.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/session.h"
 
@@ -125,6 +126,28 @@ void amqp_session_wait_drop(struct amqp_session *s)
 const struct topology *amqp_session_view(const struct amqp_session *s)
 {
     return topology_view(s->front->o.topology);
+}
+
+static void answered(struct topology_proposal *p)
+{
+    struct amqp_wait *w = CONTAINER_OF(p, struct amqp_wait, proposal);
+
+    w->answered = true;
+    amqp_session_continue(w->session);
+}
+
+int amqp_propose(struct amqp_session *s)
+{
+    struct amqp_wait *w = amqp_session_wait(s);
+
+    w->proposed = true;
+    w->answered = false;
+    w->proposal.worker = s->aw->worker;
+    w->proposal.done = answered;
+    amqp_session_park(s);
+    audit_proposal(&w->proposal, amqp_session_view(s), s->conn, s->user);
+    topology_propose(s->front->o.topology, &w->proposal);
+    return AMQP_AGAIN;
 }
 
 void amqp_session_unpark(struct worker *w, struct partition_park *park)

@@ -1,6 +1,5 @@
 /* What the methods on queues and exchanges share. */
 #include "base/mem.h"
-#include "cluster/topology/audit.h"
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/event_exchange.h"
 #include "protocols/amqp/history.h"
@@ -60,28 +59,6 @@ int amqp_queue_unavailable(struct amqp_channel *ch, struct slice name, int err)
     if (err == ERR_TIMEOUT)
         return amqp_fail(ch, AMQP_INTERNAL_ERROR, "timed out waiting for the leader of %s", text);
     return amqp_fail(ch, AMQP_NOT_FOUND, "%s is unavailable: %s", text, err_text(err));
-}
-
-static void answered(struct topology_proposal *p)
-{
-    struct amqp_wait *w = CONTAINER_OF(p, struct amqp_wait, proposal);
-
-    w->answered = true;
-    amqp_session_continue(w->session);
-}
-
-int amqp_propose(struct amqp_session *s)
-{
-    struct amqp_wait *w = amqp_session_wait(s);
-
-    w->proposed = true;
-    w->answered = false;
-    w->proposal.worker = s->aw->worker;
-    w->proposal.done = answered;
-    amqp_session_park(s);
-    audit_proposal(&w->proposal, amqp_session_view(s), s->conn, s->user);
-    topology_propose(s->front->o.topology, &w->proposal);
-    return AMQP_AGAIN;
 }
 
 /* A proposal failed in a way no handler explains: the topology could not store it. */

@@ -19,8 +19,6 @@ int amqp_refuse(struct amqp_channel *ch, struct buf *why); /* 406 with these wor
 int amqp_proposal_failed(struct amqp_channel *ch, int err);
 /* Fails the channel because a queue's partition or log has failed, or the queue vanished. Returns 0. */
 int amqp_queue_unavailable(struct amqp_channel *ch, struct slice name, int err);
-/* Sends the wait's command to the topology; the handler returns AMQP_AGAIN and finds wait->answered. */
-int amqp_propose(struct amqp_session *s);
 /* Checks a declaration's arguments. False: the channel was failed (406). */
 bool amqp_queue_args_check(struct amqp_channel *ch, struct slice name, const struct amqp_queue_declare *m);
 /* False: an argument differs from the existing one's; the channel was failed (406). */

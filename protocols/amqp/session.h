@@ -16,11 +16,11 @@
  * This header has the data and what every file may call. The files form layers; each calls only those that
  * stand before it here (tests/docs/layers_test.py):
  *
- *     bytes      table policy codec fit past death plugins spec stats forward ids choose route unacked
+ *     bytes      table policy codec fit past death plugins spec usage stats forward ids choose route unacked
  *     session    alarm flow enter name fail access limits overdue queue_type channels exclusive content tx hint trace
  *     delivery   round consumer source remote_queue attach remote claims aside
  *     streams    stream_record stream_scan stream_lead stream_call stream_write stream_letters stream_read stream_keep
- *     batches    batch deliver trace_send history
+ *     batches    batch deliver trace_send history event_exchange
  *     methods    reply ending queues queue_args stream_methods publish ack queue exchange consume get commit channel connection
  *     letters    letter_route letter_take courier
  *     node       session turn served serve front visit census */
@@ -416,6 +416,8 @@ void amqp_warm(const struct amqp_front *f, struct worker *reply_to, const struct
                void (*done)(void *arg, struct queue_copy *copy), void *arg);
 int amqp_session_await_disk(struct amqp_session *s, const struct log_span *span); /* so for a handler: AMQP_AGAIN, then wait->read_cold is set */
 void amqp_session_wait_drop(struct amqp_session *s);
+/* Sends the wait's command to the topology; the handler returns AMQP_AGAIN and finds wait->answered. */
+int amqp_propose(struct amqp_session *s);
 /* Enters a partition with the session's park. ERR_PARKED: the session was parked. */
 int amqp_session_enter(struct amqp_session *s, uint32_t partition, struct partition_guard *g);
 /* The same whoever leads it: for an exclusive queue of this node, and to take out what this session left there. */
