@@ -36,7 +36,9 @@ enum { WAIT_MS = 60000, ASK_AGAIN_MS = 200 };
 /* What a verb is called with: its words, arguments and options, as the server wants them. */
 struct call {
     const struct verb *verb;
+    const struct ctl_line *line;
     const struct ctl_options *options;
+    int words; /* how many of argv are the verb's own */
     int argc;
     char **argv;
     bool wait;
@@ -153,10 +155,11 @@ static int run_check(const struct call *c)
 }
 
 /* The verb's words and arguments in their order, its options where it shows them: in front of the arguments or behind. False: wrong usage, which was said. */
-static bool arrange(const struct ctl_line *l, int words, struct call *c)
+static bool arrange(struct call *c)
 {
+    const struct ctl_line *l = c->line;
     bool first = c->verb->arguments[0] == '-' || strncmp(c->verb->arguments, "[-", 2) == 0;
-    int options = 0, n = 0;
+    int words = c->words, options = 0, n = 0;
     char **found = mem_calloc((size_t)l->argc + 1, sizeof(char *));
 
     c->argv = mem_calloc((size_t)l->argc + 2, sizeof(char *));
@@ -184,71 +187,88 @@ static bool arrange(const struct ctl_line *l, int words, struct call *c)
     return true;
 }
 
+static int run_with_password(struct call *c)
+{
+    char *password = client_new_password(c->argv[c->words]);
+    int code;
+
+    c->argv[c->argc++] = password;
+    code = password == NULL ? EXIT_USAGE : run_plainly(c);
+    mem_free(password);
+    return code;
+}
+
+/* The verbs that are more than one question and its answer. */
+static int run_verb(struct call *c)
+{
+    const struct verb *v = c->verb;
+    const struct ctl_options *o = c->options;
+    int count = c->argc - c->words;
+    char **arguments = c->argv + c->words;
+
+    if (count < v->min || count > v->max)
+        return help_usage(v);
+    if (is(v, "cluster health"))
+        return run_health(c);
+    if (is(v, "cluster events") && count == 1 && strcmp(arguments[0], "--follow") == 0)
+        return listen_main(o);
+    if (moves_has_verb(v->words))
+        return moves_main(o, c->argc, c->argv, c->wait);
+    if (verb_is_of(v, "check"))
+        return run_check(c);
+    if (is(v, "backup"))
+        return backup_main(o, c->line->argc - 1, c->line->argv + 1);
+    if (is(v, "backup verify"))
+        return backup_verify_main(o, arguments[0]);
+    if (is(v, "restore"))
+        return restore_main(o, arguments[0], arguments[1]);
+    if (is(v, "import rdb"))
+        return import_rdb_main(o, count, arguments);
+    if (is(v, "import redis"))
+        return import_redis_main(o, count, arguments);
+    if (is(v, "export rdb"))
+        return export_rdb_main(o, arguments[0]);
+    if (verb_is_of(v, "definitions"))
+        return definitions_main(o, c->argc, c->argv);
+    if (is(v, "log dump"))
+        return logdump_main(count, arguments, o->json);
+    if (verb_is_of(v, "tls"))
+        return authority_main(c->argc - 1, c->argv + 1);
+    if (is(v, "completion"))
+        return complete_print_script(v, arguments[0]);
+    if (is(v, "schema"))
+        return schema_main(count, arguments);
+    if (strstr(v->arguments, "[PASSWORD") != NULL && count == 1)
+        return run_with_password(c);
+    return run_plainly(c);
+}
+
 static int run(const struct ctl_line *l)
 {
     /* Options may stand between the verb's words. */
     char **plain = mem_calloc((size_t)l->argc + 1, sizeof(char *));
-    struct call c = {.options = &l->options};
-    int n = 0, words = 0, code;
+    struct call c = {.line = l, .options = &l->options};
+    int n = 0, code;
 
     for (int i = 0; i < l->argc; i++) {
         if (i >= l->literal || strncmp(l->argv[i], "--", 2) != 0)
             plain[n++] = l->argv[i];
     }
-    c.verb = verb_find(n, plain, &words);
-    if (n > 0 && strcmp(plain[0], "help") == 0) {
+    c.verb = verb_find(n, plain, &c.words);
+    if (n > 0 && strcmp(plain[0], "help") == 0)
         code = help_about(n - 1, plain + 1);
-    } else if (l->options.help) {
+    else if (l->options.help)
         code = help_about(n, plain);
-    } else if (n > 0 && strcmp(plain[0], "dev") == 0) {
+    else if (n > 0 && strcmp(plain[0], "dev") == 0)
         code = dev_main(l->argc - 1, l->argv + 1, l->options.json, l->options.tls, l->options.style);
-    } else if (c.verb == NULL) {
+    else if (c.verb == NULL)
         code = help_unknown(n, plain);
-    } else if (is(c.verb, "top") || is(c.verb, "stat")) {
+    else if (is(c.verb, "top") || is(c.verb, "stat"))
         code = watch_main(l, c.verb);
-    } else if (strncmp(c.verb->words, "bench ", 6) == 0) {
+    else if (verb_is_of(c.verb, "bench"))
         code = bench_main(l, c.verb);
-    } else if (!arrange(l, words, &c)) {
-        code = EXIT_USAGE;
-    } else if (c.argc - words < c.verb->min || c.argc - words > c.verb->max) {
-        code = help_usage(c.verb);
-    } else if (is(c.verb, "cluster events") && strcmp(c.argv[c.argc - 1], "--follow") == 0) {
-        code = listen_main(c.options);
-    } else if (is(c.verb, "log dump")) {
-        code = logdump_main(c.argc - 2, c.argv + 2, l->options.json);
-    } else if (strncmp(c.verb->words, "tls ", 4) == 0) {
-        code = authority_main(c.argc - 1, c.argv + 1);
-    } else if (is(c.verb, "completion")) {
-        code = complete_print_script(c.verb, c.argv[1]);
-    } else if (is(c.verb, "schema")) {
-        code = schema_main(c.argc - 1, c.argv + 1);
-    } else if (strncmp(c.verb->words, "check ", 6) == 0) {
-        code = run_check(&c);
-    } else if (strncmp(c.verb->words, "definitions ", 12) == 0) {
-        code = definitions_main(c.options, c.argc, c.argv);
-    } else if (moves_has_verb(c.verb->words)) {
-        code = moves_main(c.options, c.argc, c.argv, c.wait);
-    } else if (is(c.verb, "backup")) {
-        code = backup_main(c.options, l->argc - 1, l->argv + 1);
-    } else if (is(c.verb, "backup verify")) {
-        code = backup_verify_main(c.options, c.argv[2]);
-    } else if (is(c.verb, "restore")) {
-        code = restore_main(c.options, c.argv[1], c.argv[2]);
-    } else if (is(c.verb, "import rdb")) {
-        code = import_rdb_main(c.options, c.argc - 2, c.argv + 2);
-    } else if (is(c.verb, "import redis")) {
-        code = import_redis_main(c.options, c.argc - 2, c.argv + 2);
-    } else if (is(c.verb, "export rdb")) {
-        code = export_rdb_main(c.options, c.argv[2]);
-    } else if (strstr(c.verb->arguments, "[PASSWORD") != NULL && c.argc - words == 1) {
-        char *password = client_new_password(c.argv[words]);
-
-        c.argv[c.argc++] = password;
-        code = password == NULL ? EXIT_USAGE : run_plainly(&c);
-        mem_free(password);
-    } else {
-        code = is(c.verb, "cluster health") ? run_health(&c) : run_plainly(&c);
-    }
+    else
+        code = arrange(&c) ? run_verb(&c) : EXIT_USAGE;
     mem_free(c.argv);
     mem_free(plain);
     return code;

@@ -123,7 +123,7 @@ static char *join(int argc, char *const *argv)
     return text;
 }
 
-static bool is_of_group(const struct verb *v, const char *group)
+bool verb_is_of(const struct verb *v, const char *group)
 {
     size_t len = strlen(group);
 
@@ -208,7 +208,7 @@ int help_unknown(int argc, char *const *argv)
     bool group = false;
 
     for (size_t i = 0; i < ARRAY_LEN(verbs); i++)
-        group |= is_of_group(&verbs[i], argv[0]);
+        group |= verb_is_of(&verbs[i], argv[0]);
     if (argc > 1)
         near = nearest(2, argv);
     if (near == NULL && !group)
@@ -224,7 +224,7 @@ int help_unknown(int argc, char *const *argv)
                 argc == 1 ? "gomsgctl: %s what? There are:\n" : "gomsgctl: unknown verb \"%s\"; there are:\n",
                 typed);
     for (size_t i = 0; i < ARRAY_LEN(verbs) && near == NULL; i++) {
-        if (is_of_group(&verbs[i], argv[0]))
+        if (verb_is_of(&verbs[i], argv[0]))
             print_line(stderr, "  ", &verbs[i]);
     }
     mem_free(typed);

@@ -17,6 +17,8 @@ struct verb {
 /* The verb that the first of argv's words name, and how many do; NULL: none. */
 const struct verb *verb_find(int argc, char *const *argv, int *ret_words);
 const struct verb *verb_at(size_t index); /* NULL behind the last */
+/* Whether the first of several words is `group`, as "check" of "check alive". */
+bool verb_is_of(const struct verb *v, const char *group);
 /* The text that names the verb's own options: its arguments, or with "[OPTION ...]" its help. */
 const char *verb_options(const struct verb *v);
 /* Whether `option` is one of the verb's own, such as "--wait". */
