@@ -276,10 +276,17 @@ static const char *words_of(const char *error)
     return code > 1 && error[code] == ' ' ? error + code + 1 : error;
 }
 
-/* It may hold a name that somebody else chose. */
+char *client_refusal(const char *error)
+{
+    /* The first release sends its user to a help that lists the verb. */
+    if (strstr(error, "ERR unknown GOMSG verb;") == error)
+        error = "this server does not know the verb: it is older than gomsgctl";
+    return render_name(slice_str(words_of(error))); /* it may hold a name that somebody else chose */
+}
+
 static void say_refusal(const char *error)
 {
-    char *text = render_name(slice_str(words_of(error)));
+    char *text = client_refusal(error);
 
     fprintf(stderr, "gomsgctl: %s\n", text);
     mem_free(text);

@@ -21,5 +21,7 @@ const char *client_password(const struct ctl_options *o);
 /* A new password (owned): typed twice on a terminal, else the first line of standard input. NULL: none, which
  * was said. */
 char *client_new_password(const char *user);
+/* A server's error as it is shown to people. Owned. */
+char *client_refusal(const char *error);
 
 #endif

@@ -8,6 +8,8 @@
 #include "ctl/client.h"
 #include "ctl/render.h"
 
+enum { BUILD_LEVEL = 5 }; /* of the first build that pushes events */
+
 static int print_events(redisContext *c)
 {
     void *next;
@@ -29,6 +31,18 @@ static int print_events(redisContext *c)
     return EXIT_UNREACHABLE;
 }
 
+/* An older node takes the subscription, and never tells anything. A user who may not ask is believed. */
+static bool is_too_old(redisContext *c)
+{
+    redisReply *r = redisCommand(c, "GOMSG version");
+    json_t *answer = r != NULL && r->type == REDIS_REPLY_STRING ? json_loads(r->str, 0, NULL) : NULL;
+    bool old = answer != NULL && json_integer_value(json_object_get(answer, "feature_level")) < BUILD_LEVEL;
+
+    json_decref(answer);
+    freeReplyObject(r);
+    return old;
+}
+
 int listen_main(const struct ctl_options *o)
 {
     int code = EXIT_UNREACHABLE;
@@ -37,6 +51,11 @@ int listen_main(const struct ctl_options *o)
 
     if (c == NULL)
         return code;
+    if (is_too_old(c)) {
+        fprintf(stderr, "gomsgctl: this server pushes no events: it is older than gomsgctl\n");
+        redisFree(c);
+        return EXIT_REFUSED;
+    }
     r = redisCommand(c, "SUBSCRIBE %s", EVENTS_CHANNEL);
     if (r == NULL || r->type == REDIS_REPLY_ERROR) {
         fprintf(stderr, "gomsgctl: %s\n", r == NULL ? c->errstr : r->str);

@@ -100,7 +100,8 @@ static json_t *protocol_row(const json_t *before, const json_t *now, const char 
 
 static json_t *alarms_of(const json_t *node)
 {
-    static const char *const alarms[][2] = {{"keys_refused", "out of memory"},
+    static const char *const alarms[][2] = {{"cut_off", "no majority"},
+                                            {"keys_refused", "out of memory"},
                                             {"disk_full", "disk full"},
                                             {"disk_failed", "disk failed"},
                                             {"paused", "paused"}};
@@ -185,16 +186,20 @@ static json_t *totals_of(const json_t *now, const json_t *nodes, const json_t *p
     static const char *const kept[] = {"topic_count", "queue_count", "group_count", "queued", "lag"};
     char when[CLOCK_TEXT];
     json_t *t = json_pack("{s:s}", "time", clock_text(number(now, "time_ms"), when)), *row;
+    json_int_t led = 0;
     size_t i;
 
     json_array_foreach(nodes, i, row)
     {
+        led += number(row, "leads");
         add(t, "nodes", 1);
         add(t, "answering", json_object_get(row, "keys") != NULL);
         add(t, "alarms", (json_int_t)json_array_size(json_object_get(row, "alarms")));
         add(t, "keys", number(row, "keys"));
         add(t, "memory_bytes", number(row, "memory_bytes"));
     }
+    if (led < number(now, "partitions")) /* a part of the keys would look like a loss */
+        json_object_del(t, "keys");
     json_array_foreach(protocol_rows, i, row)
     {
         add(t, "connections", number(row, "connections"));

@@ -264,7 +264,7 @@ static int look(struct watch *w)
         w->picture = picture_of(w->answer, answer, (size_t)w->rows);
     } else {
         w->trouble = reply != NULL && reply->type == REDIS_REPLY_ERROR
-                         ? render_name(slice_of(reply->str, reply->len))
+                         ? client_refusal(reply->str)
                          : mem_strdup("the node does not answer");
         redisFree(w->c);
         w->c = NULL;

@@ -5,7 +5,7 @@
 #include "server/groups.h"
 #include "server/vitals.h"
 
-enum { REASONS_MAX = 20 };
+enum { REASONS_MAX = 20, VITALS_LEVEL = 5 /* from which every node answers for its vitals */ };
 
 __attribute__((format(printf, 3, 4))) static json_t *judge(json_t *rows, bool ok, const char *format, ...)
 {
@@ -93,6 +93,45 @@ json_t *admin_check_listener(struct server *s, unsigned argc, const struct slice
                                 (int)MIN_OF(argv[0].len, (size_t)300), (const char *)argv[0].data);
 }
 
+/* A node that has just died, or whose disk is full, is in the in-sync sets for a while yet. */
+static bool is_doubtful(const struct topology *v, const json_t *node)
+{
+    if (vitals_number(node, "uptime_ms") == 0)
+        return v->level >= VITALS_LEVEL;
+    return vitals_flag(node, "disk_full") || vitals_flag(node, "disk_failed");
+}
+
+/* Whether it has a quorum of in-sync replicas without `self` only if the doubtful ones count. */
+static bool rests_on_doubtful(const struct topology *v, const struct topo_partition *p, uint32_t self,
+                              const json_t *nodes)
+{
+    unsigned sound = 0;
+
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *node = json_array_get(nodes, i);
+        uint32_t id = (uint32_t)vitals_number(node, "node");
+
+        sound += id != self && topo_is_insync(p, id) && !is_doubtful(v, node);
+    }
+    return topo_is_insync(p, self) && sound < topo_partition_min_insync(v, p);
+}
+
+static json_t *judge_doubtful(struct server *s)
+{
+    json_t *nodes = server_vitals(s);
+    const struct topology *v = topology_pin(s->topology);
+    unsigned count = 0;
+
+    for (uint32_t i = 0; topo_partition_at(v, i) != NULL; i++)
+        count += rests_on_doubtful(v, topo_partition_at(v, i), topology_node_id(s->topology), nodes);
+    topology_unpin(s->topology);
+    json_decref(nodes);
+    if (count == 0)
+        return judge(NULL, true, "every partition keeps its quorum without this node");
+    return judge(NULL, false,
+                 "partitions whose quorum would rest on a node that is silent or cannot write: %u", count);
+}
+
 json_t *admin_check_quorum_critical(struct server *s, unsigned argc, const struct slice *argv,
                                     struct buf *why)
 {
@@ -107,7 +146,9 @@ json_t *admin_check_quorum_critical(struct server *s, unsigned argc, const struc
     critical = api_critical_partitions(s);
     count = json_array_size(critical);
     json_decref(critical);
-    return judge(NULL, count == 0, "partitions that lose their quorum without this node: %zu", count);
+    if (count == 0)
+        return judge_doubtful(s);
+    return judge(NULL, false, "partitions that lose their quorum without this node: %zu", count);
 }
 
 /* ---- the cluster ---- */

@@ -56,6 +56,9 @@ static void look_at_nodes(struct inquiry *q)
             tell(q, "warn",
                  "ask that node itself; it may be starting, stuck, cut off, or of an older release",
                  "node %lld (%s) does not answer, so this list may lack something", id, name);
+        else if (strcmp(state, "leaving") == 0)
+            tell(q, "note", "gomsgctl cluster moves shows how far it is; cluster undrain keeps the node",
+                 "node %lld (%s) is being emptied, and then leaves the cluster for good", id, name);
         else if (strcmp(state, "drained") == 0)
             tell(q, "note", "gomsgctl cluster undrain gives it its share again", "node %lld (%s) is drained",
                  id, name);

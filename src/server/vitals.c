@@ -6,6 +6,7 @@
 
 #include "base/budget.h"
 #include "base/clock.h"
+#include "cluster/topology/moves.h"
 #include "metrics/totals.h"
 #include "protocols/resp/holdups.h"
 #include "server/groups.h"
@@ -76,6 +77,7 @@ json_t *server_own_vitals(struct server *s)
     set_number(row, "disk_free_bytes", logs.disk_free);
     set_number(row, "disk_reserve_bytes", (uint64_t)s->config->log_disk_reserve);
     set_number(row, "node", topology_node_id(s->topology));
+    json_object_set_new(row, "cut_off", json_boolean(!server_has_majority(s)));
     add_partitions(s, row);
     return row;
 }
@@ -92,6 +94,7 @@ void server_vitals_report(struct server *s, struct buf *out)
 /* ---- all nodes ---- */
 
 struct roll {
+    const struct topology *view;
     struct api_reports reports;
     json_t *rows;
 };
@@ -101,6 +104,7 @@ static bool add_node(const struct topo_node *n, void *arg)
     struct roll *roll = arg;
     const char *state = n->state == TOPO_NODE_FENCED ? "away" : "silent";
     json_t *row = NULL;
+    uint32_t successor;
 
     for (const struct api_report *r = roll->reports.of; r < roll->reports.of + roll->reports.count; r++)
         if (r->node == n->id && r->answered)
@@ -108,7 +112,9 @@ static bool add_node(const struct topo_node *n, void *arg)
     if (row == NULL)
         row = json_object();
     else if (n->state != TOPO_NODE_FENCED)
-        state = n->drain != TOPO_DRAIN_NONE ? "drained" : "active";
+        state = topo_retires(roll->view, n->id, &successor) ? "leaving"
+                : n->drain != TOPO_DRAIN_NONE               ? "drained"
+                                                            : "active";
     set_number(row, "node", n->id);
     json_object_set_new(row, "name", admin_json_slice(n->name));
     json_object_set_new(row, "state", json_string(state));
@@ -123,7 +129,8 @@ json_t *server_vitals(struct server *s)
 
     buf_put_u8(&question, API_ASK_VITALS);
     api_ask_nodes(s, &question, &roll.reports);
-    topo_each_node(topology_pin(s->topology), add_node, &roll);
+    roll.view = topology_pin(s->topology);
+    topo_each_node(roll.view, add_node, &roll);
     topology_unpin(s->topology);
     api_reports_fini(&roll.reports);
     return roll.rows;
@@ -350,6 +357,7 @@ json_t *admin_top(struct server *s, unsigned argc, const struct slice *argv, str
     if (rows != 0)
         json_object_set_new(answer, "topics", topics_json(s));
     set_number(answer, "time_ms", (uint64_t)clock_wall_ms());
+    set_number(answer, "partitions", partitions_count(s->partitions));
     set_number(answer, "topic_count", topology_pin(s->topology)->topics.count);
     topology_unpin(s->topology);
     add_queues(s, answer, (unsigned)rows);

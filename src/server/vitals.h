@@ -5,8 +5,9 @@
 
 #include "server/api/reports.h"
 
-/* A row for each node: "node", "name" and "state", which is "away" (fenced), "silent", "drained" or
- * "active". Those that answered have "uptime_ms" and all else that vitals.c gathers. Owned. */
+/* A row for each node: "node", "name" and "state", which is "away" (fenced), "silent", "leaving" (for
+ * good), "drained" or "active". Those that answered have "uptime_ms" and all else that vitals.c gathers.
+ * Owned. */
 json_t *server_vitals(struct server *s);
 json_t *server_own_vitals(struct server *s);                  /* this node's row, without name and state */
 void server_vitals_report(struct server *s, struct buf *out); /* the answer to API_ASK_VITALS */

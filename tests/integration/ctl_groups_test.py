@@ -139,8 +139,9 @@ def any_node_answers_for_the_cluster():
             return [told.get(key) for key in ("answering", "keys", "topic_count", "queue_count", "lag")]
 
         eventually(lambda: totals() == [3, 9, 1, 0, 66])
-        ctl(first, "check", "quorum-critical")
+        eventually(lambda: [r["state"] for r in first.ctl("check", "quorum-critical") or ()] == ["ok"])
         third.kill()
+        ctl(first, "check", "quorum-critical", code=1)  # before the cluster has noticed
         eventually(lambda: [g.get("lag") for g in first.ctl("groups") if "error" not in g] == [6] * 11, 30)
         eventually(lambda: "is away" in ctl(first, "why", "nodes"))
         ctl(first, "check", "quorum-critical", code=1)
@@ -148,6 +149,8 @@ def any_node_answers_for_the_cluster():
         second.kill()
         eventually(lambda: "no majority" in ctl(first, "why", "writes"), 30)
         assert "are missing" in ctl(first, "groups")
+        picture = rows(first, "top", "--interval=50ms")
+        assert "keys" not in picture["totals"] and ["no majority"] in [n["alarms"] for n in picture["nodes"]]
         ctl(first, "groups", "reset", "g00", "0", code=1)
         ctl(first, "check", "ready", code=1)
         ctl(first, "check", "alive")

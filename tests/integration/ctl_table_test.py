@@ -4,10 +4,13 @@ import json
 import os
 import re
 import shutil
+import socket
 import subprocess
 import tempfile
+import threading
 from pathlib import Path
 
+from amqp_cluster import formed
 from ctl_groups_test import rows
 from ctl_test import GOMSGCTL, TOP, ctl
 from ctl_watch_test import FAST, Terminal, fill
@@ -18,6 +21,7 @@ from wire import Amqp
 VERBS = re.findall(r'^X\("([^"]+)", "([^"]*)"', Path(TOP, "src/ctl/verbs.def").read_text(), re.MULTILINE)
 SCRIPTS = {"bash": "gomsgctl", "zsh": "_gomsgctl", "fish": "gomsgctl.fish"}
 ZSHRC = "autoload compinit; compinit -Du; source <(gomsgctl completion zsh); PS1=ready:"
+FIRST_RELEASE_SAYS = b"-ERR unknown GOMSG verb; gomsgctl --help lists them"
 NOT_ALWAYS = {  # members that an idle node alone does not tell
     "groups": "error member",
     "cluster": "heard_ms disk_free sync_age_ms skew_ms lag_records lag_ms",
@@ -108,8 +112,9 @@ def json_is_as_its_schema_says():
     promised = json.loads(Path(TOP, "tests/integration/ctl_schema_%s.json" % document["version"]).read_text())
     for words, line in promised.items():
         assert set(line.split()) <= {f"{path}:{kind}" for path, kind in schemas[words].items()}, words
+    assert schemas.keys() == promised.keys(), "a verb's schema is promised with the verb"
     assert members(json.loads(ctl(None, "schema", "groups", "lag"))) == schemas["groups lag"]
-    with Node(*SMALL).start() as node:
+    with Node(*SMALL).start() as node, tempfile.TemporaryDirectory() as spare:
         fill(node)
         consumer = Amqp(node.ports["amqp"])
         consumer.declare("q")
@@ -125,13 +130,51 @@ def json_is_as_its_schema_says():
         )
         more = {"top": FAST, "stat": ("--count=1", *FAST)}
         more |= {"bench resp": ["--time=10ms"], "groups reset": ["billing", "0"]}
+        more |= {"backup": [f"{spare}/b"], "backup verify": [f"{spare}/b"], "restore": [f"{spare}/b", f"{spare}/r"]}
         for words in [*calls.split(","), *more]:
-            seen = set(values(rows(node, *words.split(), *more.get(words, ()))))
-            assert len(seen) > 2, words
-            wrong = [(path, kind) for path, kind in seen if schemas[words].get(path, kind) != kind]
-            assert not wrong, (words, wrong)
-            missing = {path.rpartition(".")[2] for path in set(schemas[words]) - dict(seen).keys()}
-            assert missing <= set(("* " + NOT_ALWAYS.get(words.split()[0], "")).split()), (words, missing)
+            answer = rows(node, *words.split(), *more.get(words, ()))
+            assert len(set(values(answer))) > 2, words
+            assert lacking(words, answer) <= set(NOT_ALWAYS.get(words.split()[0], "").split()), words
+
+
+def lacking(words, *answers):
+    """The members of the verb's schema that no answer has. The others are of the right type."""
+    schema = members(json.loads(ctl(None, "schema", *words.split())))
+    seen = {found for answer in answers for found in values(answer)}
+    wrong = [(path, kind) for path, kind in seen if schema.get(path, kind) != kind]
+    assert not wrong, (words, wrong)
+    return {path.rpartition(".")[2] for path in set(schema) - dict(seen).keys()} - {"*"}
+
+
+def a_node_that_leaves_is_told_of():
+    with formed(cluster_total_partitions=3, cluster_replication_factor=2) as cluster:
+        first = cluster.living()[0]
+        last = str(rows(cluster.living()[2], "status")["node_id"])
+        value = os.urandom(4 << 20)  # a throttled copy of it takes a minute
+        for key in "abc":  # one in each partition
+            slot = first.resp().call("CLUSTER", "KEYSLOT", key)
+            cluster.leader_of_slot(slot).resp(20).call("SET", key, value)
+        for words in ("cluster drain", "cluster undrain"):
+            assert not lacking(words, rows(first, *words.split(), last))
+        eventually(lambda: first.ctl("cluster", "moves", "--throttle", "64KiB"))
+        begun = rows(first, "cluster", "decommission", last)
+        eventually(lambda: "leaves the cluster for good" in ctl(first, "why", "nodes"))
+        eventually(lambda: lacking("cluster moves", rows(first, "cluster", "moves")) <= {"to"})
+        assert lacking("cluster decommission", begun) <= {"to", "bytes", "left", "node", "removed"}
+
+
+def an_older_server_is_called_so():
+    def serve(listener):
+        with listener.accept()[0] as client:
+            asked = client.recv(999)
+            old = b'$19\r\n{"feature_level":2}' if b"version" in asked else FIRST_RELEASE_SAYS
+            client.sendall(old + b"\r\n")
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        for words in ("why", "top", "cluster events --follow"):
+            threading.Thread(target=serve, args=[listener], daemon=True).start()
+            said = ctl(None, "-s", "127.0.0.1:%d" % listener.getsockname()[1], *words.split(), code=1)
+            assert "older than gomsgctl" in said, said
 
 
 if __name__ == "__main__":
@@ -141,5 +184,7 @@ if __name__ == "__main__":
             the_manual_has_these_verbs_and_no_others,
             completions_follow_the_table,
             json_is_as_its_schema_says,
+            a_node_that_leaves_is_told_of,
+            an_older_server_is_called_so,
         ]
     )
