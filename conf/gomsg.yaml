@@ -118,7 +118,7 @@ amqp:
 
 # /metrics for Prometheus, /healthz and /readyz. Open while the node recovers, too.
 http:
-  # Address of /metrics, /healthz, /readyz and the management API; empty: off
+  # Address of the console, /metrics, /healthz, /readyz and the management API; empty: off
   listen: ["127.0.0.1:15672"]
   # Address told to others; empty: the listener's. In a cluster
   advertise: ''

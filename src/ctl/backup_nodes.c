@@ -58,10 +58,23 @@ static void send_step(struct node *node, const char *step)
     send_now(node);
 }
 
+/* ERR_ACCESS: it would say the same again. */
+static int take_refusal(const struct node *node, const char *error, struct buf *why)
+{
+    bool denied = strncmp(error, "NOPERM ", 7) == 0 || strncmp(error, "NOAUTH ", 7) == 0;
+    bool first = why->len == 0;
+    char *text = client_refusal(error);
+    int err = denied || strstr(text, "does not know the verb") != NULL ? ERR_ACCESS : ERR_AGAIN;
+
+    fail(node, err, text, why);
+    if (denied && first && node->address != NULL)
+        buf_put_str(why, "\nA backup asks every node that leads, at its Redis port: it needs -u NAME");
+    mem_free(text);
+    return err;
+}
+
 static int receive(struct node *node, struct buf *why, struct slice *ret)
 {
-    const char *text;
-
     freeReplyObject(node->reply);
     node->reply = NULL;
     if (redisGetReply(node->c, (void **)&node->reply) != REDIS_OK)
@@ -70,17 +83,9 @@ static int receive(struct node *node, struct buf *why, struct slice *ret)
         *ret = slice_of(node->reply->str, node->reply->len);
         return 0;
     }
-    text = node->reply->type == REDIS_REPLY_ERROR ? node->reply->str : "unknown command";
-    if (strstr(text, "nknown command") != NULL)
+    if (node->reply->type != REDIS_REPLY_ERROR || strstr(node->reply->str, "nknown command") != NULL)
         return fail(node, ERR_ACCESS, "the server is not GoMsg", why);
-    if (strncmp(text, "NOPERM ", 7) == 0 || strncmp(text, "NOAUTH ", 7) == 0) {
-        fail(node, ERR_ACCESS, text + 7, why);
-        if (node->address != NULL)
-            buf_put_str(why, "\nA backup asks every node that leads, at its Redis port: it needs -u NAME");
-        return ERR_ACCESS;
-    }
-    return fail(node, strstr(text, "does not know the verb") != NULL ? ERR_ACCESS : ERR_AGAIN,
-                strncmp(text, "ERR ", 4) == 0 ? text + 4 : text, why);
+    return take_refusal(node, node->reply->str, why);
 }
 
 static int receive_bytes(struct node *node, size_t len, struct buf *why, struct slice *ret)

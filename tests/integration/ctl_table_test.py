@@ -170,11 +170,11 @@ def an_older_server_is_called_so():
             old = b'$19\r\n{"feature_level":2}' if b"version" in asked else FIRST_RELEASE_SAYS
             client.sendall(old + b"\r\n")
 
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        for words in ("why", "top", "cluster events --follow"):
+    with socket.create_server(("127.0.0.1", 0)) as listener, tempfile.TemporaryDirectory() as folder:
+        for words in ("why", "top", "cluster events --follow", f"backup {folder} --timeout 1"):
             threading.Thread(target=serve, args=[listener], daemon=True).start()
             said = ctl(None, "-s", "127.0.0.1:%d" % listener.getsockname()[1], *words.split(), code=1)
-            assert "older than gomsgctl" in said, said
+            assert "older than gomsgctl" in said and "again" not in said, said
 
 
 if __name__ == "__main__":
