@@ -69,6 +69,40 @@ bool server_groups_measure(struct server *s, struct groups_place *places, size_t
     return true;
 }
 
+/* ---- a census ---- */
+
+bool groups_read_head(struct reader *census, struct groups_head *ret)
+{
+    enum { TEXTS_OF_A_MEMBER = 4 };
+
+    if (reader_u8(census) == 0)
+        return false;
+    ret->id = reader_lslice(census);
+    ret->type = reader_lslice(census);
+    ret->protocol = reader_lslice(census);
+    ret->state = reader_lslice(census);
+    ret->generation = reader_varint(census);
+    ret->member_count = reader_uvarint(census);
+    ret->members = *census;
+    for (uint64_t i = 0; i < ret->member_count * TEXTS_OF_A_MEMBER && !census->bad; i++)
+        (void)reader_lslice(census);
+    return !census->bad;
+}
+
+bool groups_read_place(struct reader *census, const struct groups_head *group, struct groups_place *ret,
+                       uint64_t *ret_member)
+{
+    *ret = (struct groups_place){.topic_id = reader_uvarint(census)};
+    if (ret->topic_id == 0)
+        return false;
+    ret->share_group = slice_eq(group->type, SLICE_LIT("share")) ? group->id : SLICE_NONE;
+    ret->topic = reader_lslice(census);
+    ret->index = (uint32_t)reader_uvarint(census);
+    ret->committed = reader_varint(census);
+    *ret_member = reader_uvarint(census);
+    return !census->bad;
+}
+
 /* ---- the groups ---- */
 
 struct entry {
@@ -88,11 +122,11 @@ static json_t *read_text(struct reader *r)
     return admin_json_slice(reader_lslice(r));
 }
 
-static json_t *read_members(struct reader *r)
+static json_t *read_members(struct reader *r, uint64_t count)
 {
     json_t *members = json_array();
 
-    for (uint64_t n = reader_uvarint(r); n > 0 && !r->bad; n--) {
+    for (uint64_t n = count; n > 0 && !r->bad; n--) {
         json_t *m = json_object();
         struct slice instance;
 
@@ -144,39 +178,33 @@ static void merge_entries(struct buf *entries, size_t from)
     entries->len = from + (last + 1) * sizeof(*e);
 }
 
-static void read_places(struct survey *x, struct reader *r, json_t *group, struct slice share_group)
+static void read_places(struct survey *x, struct reader *r, const struct groups_head *head, json_t *group)
 {
-    struct entry e = {.group = group, .place.share_group = share_group};
+    struct entry e = {.group = group};
     size_t from = x->entries.len;
+    uint64_t member;
 
-    while ((e.place.topic_id = reader_uvarint(r)) != 0) {
-        e.place.topic = reader_lslice(r);
-        e.place.index = (uint32_t)reader_uvarint(r);
-        e.place.committed = reader_varint(r);
-        e.member = json_array_get(json_object_get(group, "members"), (size_t)reader_uvarint(r) - 1);
+    while (groups_read_place(r, head, &e.place, &member)) {
+        e.member = json_array_get(json_object_get(group, "members"), (size_t)member - 1);
         if (e.member != NULL)
             add_to(e.member, "partitions", 1);
-        if (share_group.len != 0) /* several may have it */
+        if (e.place.share_group.len != 0) /* several may have it */
             e.member = NULL;
         buf_put(&x->entries, &e, sizeof(e));
     }
     merge_entries(&x->entries, from);
 }
 
-static void read_group(struct survey *x, struct reader *r, uint32_t node, bool keep)
+static void read_group(struct survey *x, struct reader *r, struct groups_head *head, uint32_t node, bool keep)
 {
-    struct slice id = reader_lslice(r), type = reader_lslice(r);
-    json_t *g = json_pack("{s:o, s:o}", "name", admin_json_slice(id), "type", admin_json_slice(type));
+    json_t *g = json_pack("{s:o, s:o, s:o, s:o, s:I, s:I, s:n, s:o, s:[]}", "name",
+                          admin_json_slice(head->id), "type", admin_json_slice(head->type), "protocol",
+                          admin_json_slice(head->protocol), "state", admin_json_slice(head->state),
+                          "generation", (json_int_t)head->generation, "coordinator", (json_int_t)node, "lag",
+                          "members", read_members(&head->members, head->member_count), "partitions");
     size_t before = x->entries.len;
 
-    json_object_set_new(g, "protocol", read_text(r));
-    json_object_set_new(g, "state", read_text(r));
-    json_object_set_new(g, "generation", json_integer(reader_varint(r)));
-    json_object_set_new(g, "coordinator", json_integer(node));
-    json_object_set_new(g, "lag", json_null());
-    json_object_set_new(g, "members", read_members(r));
-    json_object_set_new(g, "partitions", json_array());
-    read_places(x, r, g, slice_eq(type, SLICE_LIT("share")) ? id : SLICE_NONE);
+    read_places(x, r, head, g);
     if (keep) {
         buf_put(&x->groups, &g, sizeof(json_t *));
     } else {
@@ -193,8 +221,8 @@ static void read_census(struct survey *x, const struct api_report *report)
 
         if (partition >= x->partitions)
             return;
-        while (reader_u8(&r) != 0)
-            read_group(x, &r, report->node, !x->told[partition]);
+        for (struct groups_head head; groups_read_head(&r, &head);)
+            read_group(x, &r, &head, report->node, !x->told[partition]);
         x->told[partition] = true;
     }
 }

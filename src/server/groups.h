@@ -33,6 +33,19 @@ bool server_groups_measure(struct server *s, struct groups_place *places, size_t
 /* This node's answer to API_ASK_GROUPS. */
 int server_groups_report(struct server *s, struct reader *question, struct buf *out);
 
+/* Reading a census (protocols/kafka/group_census.h): a group's head, then its places until false.
+ * Slices are borrowed from it. */
+struct groups_head {
+    struct slice id, type, protocol, state;
+    int64_t generation;
+    uint64_t member_count;
+    struct reader members; /* stands at the first */
+};
+bool groups_read_head(struct reader *census, struct groups_head *ret); /* false: the partition's end */
+/* *ret_member counts from 1; 0: none has it. */
+bool groups_read_place(struct reader *census, const struct groups_head *group, struct groups_place *ret,
+                       uint64_t *ret_member);
+
 /* admin_groups.c */
 admin_handler admin_groups, admin_groups_members, admin_groups_lag, admin_groups_reset, admin_groups_delete;
 

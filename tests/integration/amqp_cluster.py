@@ -16,8 +16,8 @@ def healthy(cluster):
     return all(n.ctl("cluster", "health").get("healthy") for n in cluster.living())
 
 
-def formed(loopback=True, **config):
-    cluster = Cluster(3, loopback=loopback, config={k.replace("_", ".", 1): v for k, v in config.items()})
+def formed(loopback=True, spare=0, **config):
+    cluster = Cluster(3, loopback=loopback, spare=spare, config={k.replace("_", ".", 1): v for k, v in config.items()})
     cluster.start()
     eventually(lambda: healthy(cluster), 30)
     cluster.add_user()

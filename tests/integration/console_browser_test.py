@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The console in Chromium; skipped without it (Debian: chromium chromium-driver python3-selenium).
 
---long          all forms; a million keys and 100,000 queues, with the times until the pages are there
+--long          all forms; a move; a million keys and 100,000 queues, with the times until the pages are there
 --shots=DIR     a busy cluster: every page at three widths and in both themes, as pictures
 """
 
@@ -18,6 +18,8 @@ import time
 from amqp_cluster import amqp, formed
 from console_test import commit, fill, timed, user, visitor
 from logins import admin
+from moving import fill as fill_partitions
+from moving import join, seeding
 from node import Node, eventually, run_tests
 from wire import Kafka, Resp, batch
 
@@ -283,6 +285,22 @@ def keep_busy(cluster, done):
         a.get("emails", no_ack=True)
 
 
+@again_if_disturbed
+def a_move_is_no_trouble_and_a_dead_node_is_not_active():
+    with formed(spare=1, cluster_total_partitions=8) as cluster, browser(cluster.nodes[1]) as b:
+        fill_partitions(cluster, 4 << 20)
+        cluster.nodes[1].ctl("cluster", "moves", "--throttle", "64KiB/s")
+        join(cluster)
+        eventually(lambda: seeding(cluster.nodes[1]), 30)
+        b.open("", "Healthy", "Moving: ", "8 of 8 partitions in sync")
+        b.open("nodes", "seeding", "balance")
+        for index in (2, 3, 4):
+            cluster.nodes[index].kill()
+        text = b.open("", "Needs attention", "no majority", "warning")
+        assert text.rindex("problem") < text.index("warning"), text
+        b.open("nodes", "silent")
+
+
 def shoot(b, folder, name):
     for width in (360, 768, 1400):
         b.look(width)
@@ -329,5 +347,9 @@ if __name__ == "__main__":
     if any(a.startswith("--shots=") for a in sys.argv):
         run_tests([pictures])
     if "--long" in sys.argv:
-        run_tests([forms_change_what_they_say, pages_with_a_million_keys_and_100000_queues])
+        run_tests([
+            forms_change_what_they_say,
+            a_move_is_no_trouble_and_a_dead_node_is_not_active,
+            pages_with_a_million_keys_and_100000_queues,
+        ])  # fmt: skip
     run_tests([every_page_by_keyboard_on_a_narrow_screen])

@@ -176,6 +176,8 @@ def topics_messages_groups_and_counters():
         a.publish("q", b"m")
         eventually(lambda: a.get("q", no_ack=True))
         (now,) = ask(ada, "pulse")["nodes"]
+        for pulse in (before, now):
+            pulse["commands"] = pulse["protocols"]["resp"]["requests"]
         grown = {name: now[name] - before[name] for name in ("commands", "keys", "published", "delivered")}
         assert grown == {"commands": 7, "keys": 7, "published": 1, "delivered": 1} and now["records_in"] == 61
 
@@ -207,6 +209,14 @@ def without_a_login_it_shows_no_more_than_the_redis_port():
         guest("DELETE", "/queues/%2F/q", None, 401, Origin="http://shop.example")
         guest("DELETE", "/queues/%2F/q", None, 401, Origin="http://shop.example", Host="shop.example")
         guest("DELETE", "/queues/%2F/q/contents", None, 204, Origin="http://localhost:1", Host="localhost:1")
+
+        # A proxy on this machine, which has put its own word for Host.
+        for mark in ("X_Forwarded_For", "Forwarded", "X_Real_IP", "Via"):
+            assert open_routes(**{mark: "192.0.2.1"}) == open_routes(guest, **{mark: "192.0.2.1"}) == set()
+        assert open_routes(ada, Via="1.1 proxy") & {"keys", "queues"} == {"keys"}
+        guest("GET", "/overview", X_Forwarded_For="192.0.2.1")
+        for page, status in (("http://shop.example", 401), ("http://mq.example", 204)):
+            guest("DELETE", "/queues/%2F/q/contents", None, status, Origin=page, X_Forwarded_Host="mq.example")
 
         r.call("ACL", "SETUSER", "default", "-gomsg")
         assert open_routes() == {"session", "keys", "key?name=k"}

@@ -11,6 +11,7 @@ from pathlib import Path
 from access_test import write
 from access_wire import Admin, Client, Rabbit, redis
 from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
+from moving import fill, join
 from node import BUILD, PATIENCE, Node, eventually, run_tests
 from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
 
@@ -88,20 +89,22 @@ def three_protocols_carry_the_same_text():
         other.declare(b'q"\\\x1b\xc3\xa4')
         other.method(1, 50, 40, b"\0\0" + shortstr(b'q"\\\x1b\xc3\xa4') + b"\0")
         other.expect(50, 41)
-        assert kafka.create_topic("t", 3) == 0 == kafka.code(20, 1, "iis", ["t"], 5000)
+        assert kafka.create_topic("t", 2) == 0 == kafka.code(37, 0, "iis", [("t", 3, -1)], 5000, b"\0")
+        assert kafka.code(20, 1, "iis", ["t"], 5000) == 0
         admin("vhost delete v")
 
-        texts = until(from_channel, type="vhost.deleted")[-6:]
+        texts = until(from_channel, type="vhost.deleted")[-7:]
         queue = {"vhost": "/", "queue": 'q"\\\x1bä', "durable": True, "exclusive": False}
         assert without_id_and_time(texts) == [
             {"type": "vhost.created", "vhost": "v"},
             {"type": "queue.created", **queue},
             {"type": "queue.deleted", **queue},
-            {"type": "topic.created", "topic": "t", "partitions": 3},
+            {"type": "topic.created", "topic": "t", "partitions": 2},
+            {"type": "topic.changed", "topic": "t", "partitions": 3},
             {"type": "topic.deleted", "topic": "t", "partitions": 3},
             {"type": "vhost.deleted", "vhost": "v"},
         ]
-        assert until(from_queue, type="vhost.deleted")[-6:] == texts
+        assert until(from_queue, type="vhost.deleted")[-7:] == texts
         assert until(from_picky, type="vhost.deleted") == [texts[0], texts[-1]]
         first, *rest = in_topic(kafka, type="vhost.deleted")
         assert holds([first], type="topic.created", topic=TOPIC) and rest == texts
@@ -110,7 +113,7 @@ def three_protocols_carry_the_same_text():
         node.kill()
         node.start()
         again = in_topic(Client(node), type="queue.deleted", queue="all")
-        assert again[:7] == [first, *texts] and holds(again[7:], type="node.started", epoch=2)
+        assert again[:8] == [first, *texts] and holds(again[8:], type="node.started", epoch=2)
         assert ids(again) == sorted(set(ids(again)))
 
 
@@ -268,6 +271,23 @@ def moves_and_a_removal_are_told():
         node.kill()
 
 
+def a_join_a_cancelled_move_and_a_full_disk_are_told():
+    with formed(spare=1, cluster_total_partitions=4) as cluster:
+        watcher = cluster.nodes[1]
+        fill(cluster, 2 << 20, 4)
+        watcher.ctl("cluster", "moves", "--throttle", "64KiB/s")
+        from_channel = subscribe(watcher.resp(timeout=30 * PATIENCE))
+        node, number = join(cluster)
+        told = until(from_channel, type="move.started", to=number)
+        assert holds(told, type="node.joined", node=number, name=node.name)
+        watcher.ctl("cluster", "moves", "--cancel")
+        until(from_channel, type="move.cancelled", to=number, partition=json.loads(told[-1])["partition"])
+        node.kill()
+        cluster.write_config(**{"log.disk_reserve": 1 << 55})
+        node.start()
+        until(from_channel, type="node.condition", node=number, full=True)
+
+
 def leader_of_topic(cluster):
     def leads(node):
         return node.kafka().fetch(TOPIC, 0, 0)[0] == 0
@@ -329,6 +349,7 @@ if __name__ == "__main__":
         gomsgctl_follows,
         a_drain_is_told_to_listeners_and_to_redis_clients,
         moves_and_a_removal_are_told,
+        a_join_a_cancelled_move_and_a_full_disk_are_told,
         failovers_leave_no_gap,
         the_manual_has_every_type,
     ])  # fmt: skip

@@ -10,11 +10,14 @@ const MAP_MAX = 512;
 function nodeCard(node, pulse) {
   const addresses = [["Redis", node.resp || node.resp_tls], ["Kafka", node.kafka || node.kafka_tls],
     ["AMQP", node.amqp || node.amqp_tls]].filter(([, address]) => address);
+  // Without a majority nobody is declared failed.
+  const state = node.state === "active" && !pulse ? "silent" : node.state;
   return h("section.card.node",
-    h("div.verdict", h("h2", node.name), badge(node.state, STATES[node.state] ?? "warn")),
+    h("div.verdict", h("h2", node.name), badge(state, STATES[state] ?? "warn")),
     note([`node ${node.node}`, node.rack && `rack ${node.rack}`, node.notes].filter(Boolean).join(" · ")),
     facts([["Leads", number(node.leads)], ["Replicas", number(node.replicas)], ["Keys led", number(pulse?.keys)],
-      ["Memory", size(pulse?.memory)], ["Free disk", size(pulse?.disk_free)], ["Up", duration(pulse?.uptime_ms)]]),
+      ["Memory", size(pulse?.memory_bytes)], ["Free disk", size(pulse?.disk_free_bytes)],
+      ["Up", duration(pulse?.uptime_ms)]]),
     h("div.pairs", addresses.map(([name, address]) => h("span.pair", h("span", name), address))));
 }
 

@@ -29,7 +29,7 @@ const sum = (nodes, key) => nodes.reduce((total, node) => total + node[key], 0);
 // Rates are taken node by node, so that a node that comes, goes or restarts makes no spike.
 function addSample(nodes) {
   const time = performance.now();
-  const sample = {time, memory: sum(nodes, "memory")};
+  const sample = {time, memory: sum(nodes, "memory_bytes")};
   for (const node of before && time - before.time < 30000 ? nodes : []) {
     const old = before.nodes.find(n => n.node === node.node);
     if (!old || node.uptime_ms <= old.uptime_ms) continue;
@@ -47,12 +47,16 @@ const tile = (label, value, page) =>
 
 async function pulse() {
   const {nodes, whole, topics, queues} = await get("console/pulse");
+  for (const node of nodes) {
+    node.commands = node.protocols.resp.requests;
+    node.connections = sum(Object.values(node.protocols), "connections");
+  }
   addSample(nodes);
   return [
     h("div.tiles", tile("Keys", number(sum(nodes, "keys")), "keys"), tile("Topics", number(topics), "topics"),
       tile("Queues", number(queues), "queues"), tile("Records/s", brief(samples.at(-1).records_in)),
       tile("Connections", number(sum(nodes, "connections"))),
-      tile("Least free disk", size(Math.min(...nodes.map(n => n.disk_free))), "nodes")),
+      tile("Least free disk", size(Math.min(...nodes.map(n => n.disk_free_bytes))), "nodes")),
     !whole && note("A node does not answer: its share is missing from these numbers."),
     h("div.charts", CHARTS.map(options => chart(options, samples))),
   ];
@@ -61,19 +65,29 @@ async function pulse() {
 const finding = ({level, finding: text, advice}) => h("li",
   badge(...LEVELS[level] ?? ["note"]), h("div", h("p", text), advice && h("p.advice", advice)));
 
+// How many partitions get a new copy, if that is all that keeps the cluster from being called healthy.
+async function onlyCopying(state) {
+  if (state.healthy || state.reasons.length !== 1) return 0;
+  const rows = await verbIfAllowed("cluster.partitions") ?? [];
+  const count = rows.filter(p => p.health === "adding").length;
+  return state.whole + count === state.partitions ? count : 0;
+}
+
 async function health() {
-  const state = await verb("cluster.health");
+  const state = await verb("cluster.health"), copying = await onlyCopying(state);
+  const healthy = state.healthy || copying > 0;
   const why = await verbIfAllowed("why"), doctor = await verbIfAllowed("doctor") ?? [];
-  const explained = state.healthy || why?.some(f => f.level === "bad");
+  const explained = healthy || why?.some(f => f.level === "bad");
   const reasons = [...explained ? [] : state.reasons.map(text => ({level: "bad", finding: text})), ...why ?? []];
   const more = doctor.filter(f => !reasons.some(known => known.finding === f.finding));
-  const urgent = [...reasons.filter(f => f.level in LEVELS), ...more.filter(f => f.level === "bad")];
+  const urgent = [...[...reasons, ...more].filter(f => f.level === "bad"), ...reasons.filter(f => f.level === "warn")];
   const advice = [...more.filter(f => f.level === "warn"), ...reasons.filter(f => f.level === "note")];
-  const well = state.healthy && !urgent.some(f => f.level === "bad");
+  const well = healthy && !urgent.some(f => f.level === "bad");
   return h(`section.card.health.${well ? "good" : "bad"}`,
     h("div.verdict", h("h2", well ? "Healthy" : "Needs attention"),
       h("span", `${state.active} of ${counted(state.nodes, "node")} up · ` +
-        `${number(state.whole)} of ${counted(state.partitions, "partition")} in sync`)),
+        `${number(state.whole + copying)} of ${counted(state.partitions, "partition")} in sync`)),
+    copying > 0 && note(h("a", {href: href("nodes")}, `Moving: ${counted(copying, "partition")}`)),
     h("ul.findings", urgent.map(finding)),
     advice.length > 0 && h("details", h("summary.note", counted(advice.length, "hint")),
       h("ul.findings", advice.map(finding))));

@@ -38,6 +38,17 @@ bool api_is_to_own_name(const struct api_request *r)
     return host.len == 0 || is_address(host) || slice_ieq(host, "localhost") || slice_ieq(host, name);
 }
 
+bool api_is_by_proxy(const struct api_request *r)
+{
+    static const char *const marks[] = {"Forwarded",         "X-Forwarded-For", "X-Forwarded-Host",
+                                        "X-Forwarded-Proto", "X-Real-IP",       "Via"};
+
+    for (size_t i = 0; i < ARRAY_LEN(marks); i++)
+        if (http_call_header(r->call, marks[i]).len != 0)
+            return true;
+    return false;
+}
+
 /* Browsers send Sec-Fetch-Site only over TLS and to loopback, but Origin with every change. Behind a
  * proxy Host may be another one; a page of another site cannot add a header without being asked to. */
 bool api_is_from_other_site(const struct api_request *r)
@@ -50,6 +61,8 @@ bool api_is_from_other_site(const struct api_request *r)
         return slice_ieq(site, "cross-site") || slice_ieq(site, "same-site");
     if (origin.len == 0 || http_call_header(r->call, "X-Requested-With").len != 0)
         return false;
-    return slashes == NULL ||
-           !slice_eq(host, slice_of(slashes + 3, origin.len - (size_t)(slashes + 3 - origin.data)));
+    if (slashes == NULL)
+        return true;
+    origin = slice_of(slashes + 3, origin.len - (size_t)(slashes + 3 - origin.data));
+    return !slice_eq(origin, host) && !slice_eq(origin, http_call_header(r->call, "X-Forwarded-Host"));
 }

@@ -54,40 +54,21 @@ static void keep_places(struct lags *all, struct slice group, struct buf *found)
     }
 }
 
-static void read_places(struct lags *all, struct reader *r, struct slice group, bool share)
+static void read_group(struct lags *all, struct reader *r, const struct groups_head *group)
 {
-    struct groups_place p = {.share_group = share ? group : SLICE_NONE};
+    int64_t members = (int64_t)group->member_count;
     struct buf found = {0};
+    uint64_t member;
 
-    while ((p.topic_id = reader_uvarint(r)) != 0) {
-        p.topic = reader_lslice(r);
-        p.index = (uint32_t)reader_uvarint(r);
-        p.committed = reader_varint(r);
-        (void)reader_uvarint(r); /* its member */
-        if (share || p.committed >= 0)
-            buf_put(&found, &p, sizeof(p));
-    }
-    keep_places(all, group, &found);
-    buf_fini(&found);
-}
-
-static void read_group(struct lags *all, struct reader *r)
-{
-    enum { TEXTS_OF_A_MEMBER = 4 };
-    struct slice group = reader_lslice(r), type = reader_lslice(r);
-    int64_t members;
-
-    (void)reader_lslice(r); /* protocol type */
-    (void)reader_lslice(r); /* state */
-    (void)reader_varint(r); /* generation */
-    members = (int64_t)reader_uvarint(r);
-    for (int64_t i = 0; i < members * TEXTS_OF_A_MEMBER; i++)
-        (void)reader_lslice(r);
     if (metrics_table_has_room(&all->members)) {
-        metrics_put_label(&all->members.labels, "consumergroup", group);
+        metrics_put_label(&all->members.labels, "consumergroup", group->id);
         metrics_table_add(&all->members, &members);
     }
-    read_places(all, r, group, slice_eq(type, SLICE_LIT("share")));
+    for (struct groups_place p; groups_read_place(r, group, &p, &member);)
+        if (p.share_group.len != 0 || p.committed >= 0)
+            buf_put(&found, &p, sizeof(p));
+    keep_places(all, group->id, &found);
+    buf_fini(&found);
 }
 
 /* A sum with a part that is not known is not known. */
@@ -152,8 +133,8 @@ void monitor_survey_groups(struct server *s, struct monitor_findings *f)
     kafka_group_census(s->kafka, SLICE_NONE, &census);
     for (struct reader r = reader_of(buf_slice(&census)); reader_left(&r) != 0;) {
         (void)reader_uvarint(&r); /* the partition */
-        while (reader_u8(&r) != 0)
-            read_group(&all, &r);
+        for (struct groups_head group; groups_read_head(&r, &group);)
+            read_group(&all, &r, &group);
     }
     add_offsets(s, &all);
     f->omitted[MONITOR_GROUPS] = all.members.omitted;
