@@ -28,6 +28,7 @@
 #include "io/listener.h"
 #include "protocols/http/calls.h"
 #include "protocols/http/console.h"
+#include "protocols/http/scrapes.h"
 #include "protocols/http/secure.h"
 
 enum { CONNECTIONS_MAX = 64, CONNECTION_MEMORY = 16384, IDLE_SECONDS = 10, EMFILE_PAUSE_MS = 100 };
@@ -45,6 +46,7 @@ struct http {
     struct MHD_Daemon *daemon;
     struct http_secure *secure; /* owned; NULL: no TLS */
     struct http_calls *calls;   /* owned; NULL: no /api */
+    struct http_scrapes *scrapes; /* owned */
     pthread_t thread;
     bool serving;
     int listen_fd, stop_fd;
@@ -74,11 +76,11 @@ static void body_free(void *arg)
     mem_free(body);
 }
 
-static enum MHD_Result answer(struct MHD_Connection *c, unsigned status, const char *type, struct buf *body)
+/* Takes the body. NULL: out of memory. */
+static struct MHD_Response *response_of(const char *type, struct buf *body)
 {
     struct buf *kept = mem_alloc(sizeof(*kept));
     struct MHD_Response *r;
-    enum MHD_Result result;
 
     buf_reserve(body, 1); /* never NULL */
     *kept = *body;
@@ -86,10 +88,20 @@ static enum MHD_Result answer(struct MHD_Connection *c, unsigned status, const c
     r = MHD_create_response_from_buffer_with_free_callback_cls(kept->len, kept->data, body_free, kept);
     if (r == NULL) {
         body_free(kept);
-        return MHD_NO;
+        return NULL;
     }
     MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, type);
     MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+    return r;
+}
+
+static enum MHD_Result answer(struct MHD_Connection *c, unsigned status, const char *type, struct buf *body)
+{
+    struct MHD_Response *r = response_of(type, body);
+    enum MHD_Result result;
+
+    if (r == NULL)
+        return MHD_NO;
     if (status == MHD_HTTP_METHOD_NOT_ALLOWED)
         MHD_add_response_header(r, MHD_HTTP_HEADER_ALLOW, "GET, HEAD");
     if (status == MHD_HTTP_UNAUTHORIZED)
@@ -170,14 +182,21 @@ static enum MHD_Result answer_metrics(struct http *h, struct MHD_Connection *c)
         [HTTP_NOT_YET] = {MHD_HTTP_SERVICE_UNAVAILABLE, "the node is starting, and does not know its users yet\n"},
     };
     enum http_access access = access_of(h, c);
-    struct buf body = {0};
 
     if (access != HTTP_ALLOWED)
         return answer_text(c, refusals[access].status, refusals[access].text);
     if (__atomic_load_n(&unread, __ATOMIC_RELAXED) > UNREAD_MAX)
         return answer_text(c, MHD_HTTP_SERVICE_UNAVAILABLE, "other clients have not read their pages yet\n");
-    h->options.metrics(h->options.arg, &body);
-    return answer(c, MHD_HTTP_OK, prometheus, &body);
+    if (!http_scrapes_add(h->scrapes, c))
+        return answer_text(c, MHD_HTTP_SERVICE_UNAVAILABLE, "too many clients wait for this page\n");
+    return MHD_YES;
+}
+
+static void pass_metrics_on(struct http *h)
+{
+    struct buf page = http_scrapes_take(h->scrapes);
+
+    http_scrapes_answer(h->scrapes, response_of(prometheus, &page));
 }
 
 static enum MHD_Result answer_file(struct MHD_Connection *c, const char *url)
@@ -342,10 +361,11 @@ static void *serve_main(void *arg)
 {
     struct http *h = arg;
     const union MHD_DaemonInfo *info = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD);
-    struct pollfd fds[5] = {{.fd = h->stop_fd, .events = POLLIN},
+    struct pollfd fds[6] = {{.fd = h->stop_fd, .events = POLLIN},
                             {.fd = info->epoll_fd, .events = POLLIN},
                             {.fd = h->secure != NULL ? http_secure_fd(h->secure) : -1, .events = POLLIN},
                             {.fd = h->calls != NULL ? http_calls_fd(h->calls) : -1, .events = POLLIN},
+                            {.fd = http_scrapes_fd(h->scrapes), .events = POLLIN},
                             {.fd = h->listen_fd, .events = POLLIN}};
     bool paused = false;
 
@@ -356,7 +376,7 @@ static void *serve_main(void *arg)
 
         if (paused && (timeout < 0 || timeout > EMFILE_PAUSE_MS))
             timeout = EMFILE_PAUSE_MS;
-        if (poll(fds, paused ? 4 : 5, timeout) < 0 && errno != EINTR)
+        if (poll(fds, paused ? 5 : 6, timeout) < 0 && errno != EINTR)
             return NULL;
         if (fds[0].revents != 0)
             return NULL;
@@ -364,7 +384,9 @@ static void *serve_main(void *arg)
             take_secure(h);
         if (fds[3].revents != 0)
             http_calls_resume(h->calls);
-        if (paused || fds[4].revents != 0)
+        if (fds[4].revents != 0)
+            pass_metrics_on(h);
+        if (paused || fds[5].revents != 0)
             paused = !accept_some(h);
         MHD_run(h->daemon);
     }
@@ -380,13 +402,14 @@ static int start_threads(struct http *h)
     pthread_sigmask(SIG_SETMASK, &all, &old);
     if (h->options.serve != NULL)
         err = http_calls_start(&h->options, &h->calls);
+    h->scrapes = http_scrapes_start(&h->options);
     h->daemon = MHD_start_daemon(
         MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, handle, h,
         MHD_OPTION_UNESCAPE_CALLBACK, keep_escaped, NULL, MHD_OPTION_NOTIFY_COMPLETED, request_ended, h,
         MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX * 4, MHD_OPTION_NOTIFY_CONNECTION,
         connection_changed, h, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_SECONDS,
         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_MEMORY, MHD_OPTION_END);
-    if (h->daemon == NULL || err < 0)
+    if (h->daemon == NULL || h->scrapes == NULL || err < 0)
         err = ERR_LIMIT;
     else if (pthread_create(&h->thread, NULL, serve_main, h) != 0)
         err = ERR_LIMIT;
@@ -439,6 +462,7 @@ void http_stop(struct http *h)
         pthread_join(h->thread, NULL);
     }
     http_calls_stop(h->calls);
+    http_scrapes_stop(h->scrapes);
     http_secure_stop(h->secure);
     if (h->daemon != NULL)
         MHD_stop_daemon(h->daemon);

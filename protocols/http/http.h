@@ -23,7 +23,7 @@ struct http_options {
     const char *tls_address; /* the same over TLS */
     struct tls *tls;         /* borrowed; for tls_address */
     bool *ret_tls_failed;    /* set when an error of http_start is that of tls_address; may be NULL */
-    /* What /metrics shows; on the HTTP thread. */
+    /* What /metrics shows; on one thread that does nothing else. */
     void (*metrics)(void *arg, struct buf *out);
     /* Whether this client may see it; user.data NULL: it has sent no credentials (RFC 7617). On the HTTP
      * thread. NULL: all may. */

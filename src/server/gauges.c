@@ -1,4 +1,4 @@
-/* Gauges of the whole node, read at each scrape on the HTTP thread. */
+/* Gauges of the whole node, read at each scrape. */
 #include "base/budget.h"
 #include "base/mem.h"
 #include "base/clock.h"

@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import select
 import shutil
 import socket
 import struct
@@ -313,6 +314,29 @@ def clients_that_do_not_read_cannot_keep_many_long_pages():
         eventually(lambda: not is_refused(node))
 
 
+def probes_do_not_wait_for_scrapes():
+    with Node().start() as node, contextlib.ExitStack() as stack:
+
+        def scrape():
+            c = stack.enter_context(socket.create_connection(("127.0.0.1", node.ports["http"]), 30))
+            c.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
+            return c
+
+        with thread_held(node.pid, "metrics"):
+            clients = [scrape() for _ in range(25)]
+            (refused,), _, _ = select.select(clients, [], [], 30)
+            assert b" 503 " in refused.recv(100)
+            clients.remove(refused)
+            clients.pop().close()
+            assert node.http("/healthz") and node.http("/readyz")
+        for c in clients:
+            with c.makefile("rb") as page:
+                assert b"\nredis_up 1\n" in page.read()
+        for _ in range(10):  # it ends while they wait
+            scrape()
+        node.stop()
+
+
 def alerts_fire_when_they_should():
     assert promtool("check", "config", str(CONF / "prometheus.yml")) == ""
     assert promtool("test", "rules", str(HERE / "alerts_cases.yml")) == ""
@@ -328,6 +352,7 @@ if __name__ == "__main__":
             a_share_group_has_a_lag_too,
             names_are_shown_when_asked_for_and_whatever_their_bytes,
             clients_that_do_not_read_cannot_keep_many_long_pages,
+            probes_do_not_wait_for_scrapes,
             alerts_fire_when_they_should,
         ]
     )

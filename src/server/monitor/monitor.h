@@ -1,7 +1,8 @@
 /* The page /metrics (docs/monitoring.md): the registry's gomsg_*, and the names of other systems' exporters.
  *
- * The HTTP thread writes what can be read without waiting. It also answers the probes, so it takes no
- * partition's lock, reads no disk and asks no node: that is the work of a survey, on a thread of its own.
+ * The page's thread (protocols/http/scrapes.h) writes what can be read without waiting. A node in trouble
+ * must have a page, too, so it takes no partition's lock, reads no disk and asks no node: that is the work
+ * of a survey, on a thread of its own.
  *
  * Every object is told of by one node, so that sums over the nodes of a cluster are right. */
 #ifndef GM_SERVER_MONITOR_MONITOR_H
@@ -13,12 +14,12 @@
 void monitor_render(void *arg, struct buf *out); /* an http_options.metrics; arg is the server */
 
 /* ---- survey.c ---- */
-/* Appends a survey: a new one if it is through in time, else the last. On the HTTP thread. */
+/* Appends a survey: a new one if it is through in time, else the last. On the page's thread. */
 void monitor_survey(struct server *s, struct buf *out);
-/* Behind the HTTP thread's end, before the management API's. */
+/* Behind http_stop, before the management API's. */
 void monitor_stop(struct server *s);
 
-/* ---- a file a system: monitor_put_* on the HTTP thread, monitor_survey_* on the survey's ---- */
+/* ---- a file a system: monitor_put_* on the page's thread, monitor_survey_* on the survey's ---- */
 enum monitor_kind {
     MONITOR_QUEUES,
     MONITOR_TOPICS,

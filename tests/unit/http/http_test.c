@@ -94,7 +94,7 @@ Test(http, answers_what_monitoring_asks)
     is_ready = true;
     expect("GET /readyz?verbose" END, "HTTP/1.1 200", "ready");
     expect("HEAD /readyz" END, "HTTP/1.1 200", "Content-Type: application/json");
-    expect("GET /" END, "HTTP/1.1 200", "<a href=\"/metrics\">");
+    expect("GET /" END, "HTTP/1.1 200", "<a href=\"metrics\">");
     expect("GET /favicon.ico" END, "HTTP/1.1 404", "/metrics");
     expect("GET /metrics/../../etc/passwd" END, "HTTP/1.1 404", "not found");
     expect("DELETE /metrics" END, "HTTP/1.1 405", "Allow: GET, HEAD");
