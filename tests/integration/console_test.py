@@ -210,14 +210,6 @@ def without_a_login_it_shows_no_more_than_the_redis_port():
         guest("DELETE", "/queues/%2F/q", None, 401, Origin="http://shop.example", Host="shop.example")
         guest("DELETE", "/queues/%2F/q/contents", None, 204, Origin="http://localhost:1", Host="localhost:1")
 
-        # A proxy on this machine, which has put its own word for Host.
-        for mark in ("X_Forwarded_For", "Forwarded", "X_Real_IP", "Via"):
-            assert open_routes(**{mark: "192.0.2.1"}) == open_routes(guest, **{mark: "192.0.2.1"}) == set()
-        assert open_routes(ada, Via="1.1 proxy") & {"keys", "queues"} == {"keys"}
-        guest("GET", "/overview", X_Forwarded_For="192.0.2.1")
-        for page, status in (("http://shop.example", 401), ("http://mq.example", 204)):
-            guest("DELETE", "/queues/%2F/q/contents", None, status, Origin=page, X_Forwarded_Host="mq.example")
-
         r.call("ACL", "SETUSER", "default", "-gomsg")
         assert open_routes() == {"session", "keys", "key?name=k"}
         admin(node, "acl", "add", "default", "run", "command:gomsg")
@@ -231,6 +223,19 @@ def without_a_login_it_shows_no_more_than_the_redis_port():
         Resp(node.ports["resp"]).call("CONFIG", "SET", "requirepass", "s3cret")
         assert open_routes() == open_routes(visitor(node, "default", "wrong")) == set()
         assert open_routes(visitor(node, "default")) == set(ROUTES)
+
+
+def the_clients_of_a_proxy_are_not_local():
+    with Node().start() as node:
+        nobody, guest, ada = visitor(node), visitor(node, "guest", "guest"), user(node, "ada")
+        Amqp(node.ports["amqp"]).declare("q")
+        for mark in ("X_Forwarded_For", "Forwarded", "X_Real_IP", "Via"):
+            nobody("GET", "/console/keys", None, 401, **{mark: "192.0.2.1"})
+        guest("GET", "/overview", X_Forwarded_For="192.0.2.1")
+        for page, status in (("http://shop.example", 401), ("http://mq.example", 204)):
+            guest("DELETE", "/queues/%2F/q/contents", None, status, Origin=page, X_Forwarded_Host="mq.example")
+        for api, route, status in ((ada, "keys", 200), (ada, "queues", 401), (guest, "keys", 401)):
+            api("GET", "/console/" + route, None, status, Via="1.1 proxy")
 
 
 def a_users_rules_hold_for_keys_topics_and_verbs():
@@ -316,6 +321,7 @@ if __name__ == "__main__":
         keys_are_folded_and_values_come_in_windows,
         topics_messages_groups_and_counters,
         without_a_login_it_shows_no_more_than_the_redis_port,
+        the_clients_of_a_proxy_are_not_local,
         a_users_rules_hold_for_keys_topics_and_verbs,
         any_node_shows_the_whole_cluster,
     ]
