@@ -129,16 +129,14 @@ void parameter_write_term(struct buf *out, const json_t *value)
         buf_printf(out, "%g", json_real_value(value));
     } else if (json_is_array(value)) {
         buf_put_u8(out, '[');
-        json_array_foreach(value, i, item)
-        {
+        json_array_foreach (value, i, item) {
             buf_put_str(out, i == 0 ? "" : ",");
             parameter_write_term(out, item);
         }
         buf_put_u8(out, ']');
     } else if (json_is_object(value)) {
         buf_put_str(out, "#{");
-        json_object_foreach((json_t *)value, key, item)
-        {
+        json_object_foreach ((json_t *)value, key, item) {
             buf_printf(out, "%s<<\"%.200s\">> => ", comma, key);
             parameter_write_term(out, item);
             comma = ",";

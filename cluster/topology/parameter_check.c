@@ -99,8 +99,7 @@ static bool has_only(json_t *value, const struct member *members, struct slice n
         parameter_write_term(why, value);
         return false;
     }
-    json_object_foreach(value, key, item)
-    {
+    json_object_foreach (value, key, item) {
         const struct member *m = members;
 
         while (m->name != NULL && strcmp(m->name, key) != 0)

@@ -135,8 +135,7 @@ bool policy_check_definition(const json_t *definition, bool of_operator, struct 
                     json_is_object(definition) ? "no policy provided" : "definition must be a dictionary");
         return false;
     }
-    json_object_foreach((json_t *)definition, name, value)
-    {
+    json_object_foreach ((json_t *)definition, name, value) {
         const struct key *k = key_named(name);
 
         if (k == NULL || (of_operator && k->with_operator == NEVER)) {

@@ -47,8 +47,7 @@ static char *address_in(const json_t *listeners, const struct ctl_options *o)
     json_t *item;
     size_t i;
 
-    json_array_foreach(listeners, i, item)
-    {
+    json_array_foreach (listeners, i, item) {
         const char *text = json_is_string(item) ? json_string_value(item) : "", *named = strstr(text, "://"),
                    *host = at.host;
 

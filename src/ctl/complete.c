@@ -121,8 +121,9 @@ static void offer_names(struct offers *o, struct ctl_options options, struct sli
             rows = json_loads(text, JSON_ALLOW_NUL, NULL);
         mem_free(text);
     }
-    json_array_foreach(rows, i, row) if (is_harmless(json_object_get(row, "name")))
-        offer(o, slice_str(json_string_value(json_object_get(row, "name"))), "");
+    json_array_foreach (rows, i, row)
+        if (is_harmless(json_object_get(row, "name")))
+            offer(o, slice_str(json_string_value(json_object_get(row, "name"))), "");
     json_decref(rows);
 }
 
@@ -190,7 +191,8 @@ void complete_words(int argc, char **argv)
 
     if (line_read(MAX_OF(argc - 1, 1), argv, &l))
         offer_all(&o, &l);
-    json_object_foreach(o.help, word, help) printf("%s\t%s\n", word, json_string_value(help));
+    json_object_foreach (o.help, word, help)
+        printf("%s\t%s\n", word, json_string_value(help));
     json_decref(o.help);
     mem_free(l.argv);
 }

@@ -122,7 +122,7 @@ static char *ask_leaders(const struct ctl_options *o)
     if (answer == NULL)
         return NULL;
     rows = json_loads(answer, 0, NULL);
-    json_array_foreach(rows, i, row)
+    json_array_foreach (rows, i, row)
         buf_printf(&text, "%lld %lld,", json_integer_value(json_object_get(row, "leader")),
                    json_integer_value(json_object_get(row, "epoch")));
     buf_put_u8(&text, 0);

@@ -355,8 +355,7 @@ static json_t *rows_of(const struct families *s, bool *ret_missing)
     const char *name;
     size_t n = 0;
 
-    json_object_foreach(s->counts, name, counts)
-    {
+    json_object_foreach (s->counts, name, counts) {
         for (size_t i = 0; i < FIGURES; i++)
             add(total, i, figure(counts, i));
         all[n++] = row_of(s, name, counts);

@@ -183,7 +183,8 @@ void intake_tell_left_out(const struct intake *m)
         size_t k;
 
         fprintf(stderr, "gomsgctl: left out: %llu (%s):", (unsigned long long)r->keys, r->text);
-        json_array_foreach(r->names, k, name) fprintf(stderr, " %s", json_string_value(name));
+        json_array_foreach (r->names, k, name)
+            fprintf(stderr, " %s", json_string_value(name));
         fprintf(stderr, r->keys > json_array_size(r->names) ? " ...\n" : "\n");
     }
 }

@@ -43,8 +43,7 @@ static const json_t *former(const json_t *before, const json_t *now, const json_
     json_t *was;
     size_t i;
 
-    json_array_foreach(json_object_get(before, "nodes"), i, was)
-    {
+    json_array_foreach (json_object_get(before, "nodes"), i, was) {
         *ret_span_ms = number(node, "uptime_ms") - number(was, "uptime_ms");
         if (number(was, "node") == number(node, "node") && number(was, "uptime_ms") != 0 &&
             *ret_span_ms > 0 && number(node, "cpu_ms") >= number(was, "cpu_ms") &&
@@ -77,8 +76,7 @@ static json_t *protocol_row(const json_t *before, const json_t *now, const char 
     struct hist latency = {0};
     size_t i;
 
-    json_array_foreach(json_object_get(now, "nodes"), i, node)
-    {
+    json_array_foreach (json_object_get(now, "nodes"), i, node) {
         json_int_t span_ms;
         const json_t *is = protocol_of(node, name),
                      *was = protocol_of(former(before, now, node, &span_ms), name);
@@ -152,11 +150,10 @@ static json_t *topic_rows(const json_t *before, const json_t *now, size_t most)
     json_int_t span_ms = number(now, "time_ms") - number(before, "time_ms");
     size_t i, count = 0;
 
-    json_array_foreach(json_object_get(before, "topics"), i,
-                       topic) if (json_object_get(topic, "written") != NULL)
-        json_object_set(was, json_string_value(json_object_get(topic, "name")), topic);
-    json_array_foreach(json_object_get(now, "topics"), i, topic)
-    {
+    json_array_foreach (json_object_get(before, "topics"), i, topic)
+        if (json_object_get(topic, "written") != NULL)
+            json_object_set(was, json_string_value(json_object_get(topic, "name")), topic);
+    json_array_foreach (json_object_get(now, "topics"), i, topic) {
         const char *name = json_string_value(json_object_get(topic, "name"));
         const json_t *old = json_object_get(was, name);
 
@@ -189,8 +186,7 @@ static json_t *totals_of(const json_t *now, const json_t *nodes, const json_t *p
     json_int_t led = 0;
     size_t i;
 
-    json_array_foreach(nodes, i, row)
-    {
+    json_array_foreach (nodes, i, row) {
         led += number(row, "leads");
         add(t, "nodes", 1);
         add(t, "answering", json_object_get(row, "keys") != NULL);
@@ -200,8 +196,7 @@ static json_t *totals_of(const json_t *now, const json_t *nodes, const json_t *p
     }
     if (led < number(now, "partitions")) /* a part of the keys would look like a loss */
         json_object_del(t, "keys");
-    json_array_foreach(protocol_rows, i, row)
-    {
+    json_array_foreach (protocol_rows, i, row) {
         add(t, "connections", number(row, "connections"));
         if (json_object_get(row, "requests") == NULL)
             continue;
@@ -221,7 +216,7 @@ json_t *picture_of(const json_t *before, const json_t *now, size_t rows)
     json_t *nodes = json_array(), *protocol_rows = json_array(), *picture, *node;
     size_t i;
 
-    json_array_foreach(json_object_get(now, "nodes"), i, node)
+    json_array_foreach (json_object_get(now, "nodes"), i, node)
         json_array_append_new(nodes, node_row(before, now, node));
     for (i = 0; i < ARRAY_LEN(protocols); i++)
         json_array_append_new(protocol_rows, protocol_row(before, now, protocols[i]));

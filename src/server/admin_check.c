@@ -82,11 +82,10 @@ json_t *admin_check_listener(struct server *s, unsigned argc, const struct slice
     (void)argc, (void)why;
     if (!slice_to_i64(argv[0], &port))
         port = -1;
-    json_array_foreach(json_object_get(facts, "listeners"), i,
-                       l) if (vitals_number(l, "port") == port ||
-                              slice_ieq(argv[0], vitals_text(l, "protocol"))) rows =
-        judge(rows, true, "%s listens on %s, port %lld", vitals_text(l, "protocol"),
-              vitals_text(l, "ip_address"), vitals_number(l, "port"));
+    json_array_foreach (json_object_get(facts, "listeners"), i, l)
+        if (vitals_number(l, "port") == port || slice_ieq(argv[0], vitals_text(l, "protocol")))
+            rows = judge(rows, true, "%s listens on %s, port %lld", vitals_text(l, "protocol"),
+                         vitals_text(l, "ip_address"), vitals_number(l, "port"));
     json_decref(facts);
     return rows != NULL ? rows
                         : judge(NULL, false, "there is no listener for %.*s",
@@ -160,8 +159,8 @@ json_t *admin_check_healthy(struct server *s, unsigned argc, const struct slice 
     json_t *rows = judge(NULL, healthy, "the cluster is %s", healthy ? "healthy" : "not healthy");
     size_t i;
 
-    json_array_foreach(json_object_get(health, "reasons"), i, reason)(void)
-        judge(rows, healthy, "%s", json_string_value(reason));
+    json_array_foreach (json_object_get(health, "reasons"), i, reason)
+        (void)judge(rows, healthy, "%s", json_string_value(reason));
     json_decref(health);
     return rows;
 }
@@ -175,8 +174,7 @@ static json_t *judge_alarms(json_t *nodes)
     json_t *rows = json_array(), *n;
     size_t i;
 
-    json_array_foreach(nodes, i, n)
-    {
+    json_array_foreach (nodes, i, n) {
         if (strcmp(vitals_text(n, "state"), "silent") == 0)
             (void)judge(rows, false, "node %lld does not answer", vitals_number(n, "node"));
         for (size_t k = 0; k < ARRAY_LEN(alarms); k++)

@@ -48,7 +48,8 @@ static json_t *table(struct server *s, struct slice name, rows_fn *add, struct b
     if (survey == NULL)
         return NULL;
     rows = json_array();
-    json_array_foreach(json_object_get(survey, "groups"), i, group) add(group, rows);
+    json_array_foreach (json_object_get(survey, "groups"), i, group)
+        add(group, rows);
     if (unasked(survey) != 0)
         json_array_append_new(
             rows, json_pack("{s:o}", "error",
@@ -63,8 +64,7 @@ static void add_summary(json_t *group, json_t *rows)
     json_t *row = json_copy(group), *topics = json_array(), *place, *last = NULL;
     size_t i;
 
-    json_array_foreach(json_object_get(group, "partitions"), i, place)
-    {
+    json_array_foreach (json_object_get(group, "partitions"), i, place) {
         json_t *topic = json_object_get(place, "topic");
 
         if (!json_equal(topic, last))
@@ -85,8 +85,7 @@ static void add_each(json_t *group, const char *key, json_t *rows)
     json_t *item;
     size_t i;
 
-    json_array_foreach(json_object_get(group, key), i, item)
-    {
+    json_array_foreach (json_object_get(group, key), i, item) {
         json_t *row = json_pack("{s:O}", "group", json_object_get(group, "name"));
 
         json_object_update(row, item);
@@ -278,8 +277,7 @@ static bool choose_places(struct reset *x, unsigned count, const struct slice *n
     json_t *place;
     size_t i;
 
-    json_array_foreach(json_object_get(x->group, "partitions"), i, place)
-    {
+    json_array_foreach (json_object_get(x->group, "partitions"), i, place) {
         struct slice topic = api_slice(json_object_get(place, "topic"));
         json_int_t index = json_integer_value(json_object_get(place, "partition"));
         json_t *committed = json_object_get(place, "committed");

@@ -187,8 +187,7 @@ static bool add_limit_rows(const struct topo_parameter *p, void *rows)
     json_t *limits = parameter_value(p), *value;
     const char *limit;
 
-    json_object_foreach(limits, limit, value)
-    {
+    json_object_foreach (limits, limit, value) {
         (void)json_array_append_new(
             rows, json_pack("{s:s, s:o, s:s, s:O}", "of",
                             slice_eq(p->component, PARAMETER_USER_LIMITS) ? "user" : "vhost", "name",

@@ -85,8 +85,7 @@ static void check_expiry(struct server *s, json_t *out)
     json_t *rows = list_certificates(s, WARN_DAYS), *row;
     size_t i;
 
-    json_array_foreach(rows, i, row)
-    {
+    json_array_foreach (rows, i, row) {
         const char *state = text_of(row, "state");
 
         if (strcmp(state, "reload failed") == 0)

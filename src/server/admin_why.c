@@ -44,8 +44,7 @@ static void look_at_nodes(struct inquiry *q)
     json_t *n;
     size_t i;
 
-    json_array_foreach(q->nodes, i, n)
-    {
+    json_array_foreach (q->nodes, i, n) {
         const char *state = vitals_text(n, "state"), *name = vitals_text(n, "name");
         long long id = vitals_number(n, "node");
 
@@ -77,8 +76,7 @@ static void look_at_writes(struct inquiry *q)
     json_t *findings = admin_doctor(q->server, 0, NULL, NULL), *row;
     size_t i;
 
-    json_array_foreach(findings, i, row)
-    {
+    json_array_foreach (findings, i, row) {
         const char *check = vitals_text(row, "check"), *level = vitals_text(row, "level");
 
         if (strcmp(level, "ok") != 0 && (strcmp(check, "cluster") == 0 || strcmp(check, "majority") == 0 ||
@@ -88,9 +86,10 @@ static void look_at_writes(struct inquiry *q)
     json_decref(findings);
     (void)server_damage(q->server, topology_pin(q->server->topology), tell_damage, q);
     topology_unpin(q->server->topology);
-    json_array_foreach(q->nodes, i, row) if (vitals_flag(row, "paused"))
-        tell(q, "warn", "CLIENT UNPAUSE on that node ends it",
-             "Redis clients of node %lld wait: somebody said CLIENT PAUSE", vitals_number(row, "node"));
+    json_array_foreach (q->nodes, i, row)
+        if (vitals_flag(row, "paused"))
+            tell(q, "warn", "CLIENT UNPAUSE on that node ends it",
+                 "Redis clients of node %lld wait: somebody said CLIENT PAUSE", vitals_number(row, "node"));
 }
 
 /* ---- room ---- */
@@ -101,8 +100,7 @@ static void look_at_memory(struct inquiry *q)
     json_t *n;
     size_t i;
 
-    json_array_foreach(q->nodes, i, n)
-    {
+    json_array_foreach (q->nodes, i, n) {
         long long id = vitals_number(n, "node"), used = mib(n, "memory_bytes"),
                   limit = mib(n, "memory_limit_bytes");
 
@@ -125,8 +123,7 @@ static void look_at_disks(struct inquiry *q)
     json_t *n;
     size_t i;
 
-    json_array_foreach(q->nodes, i, n)
-    {
+    json_array_foreach (q->nodes, i, n) {
         long long id = vitals_number(n, "node"), left = mib(n, "disk_free_bytes"),
                   reserve = mib(n, "disk_reserve_bytes");
 
@@ -178,8 +175,7 @@ static void look_at_publishers(struct inquiry *q)
     json_t *n;
     size_t i;
 
-    json_array_foreach(q->nodes, i, n)
-    {
+    json_array_foreach (q->nodes, i, n) {
         bool disk = vitals_flag(n, "disk_full") && vitals_number(n, "leads") != 0, memory = !disk;
 
         /* A full node that leads nothing passes on what is published (amqp/alarm.c). */
@@ -237,8 +233,7 @@ static void look_at_queues(struct inquiry *q)
 
     api_counts_ask(q->server, NULL, 0, &counts);
     queues = server_heaviest_queues(q->server, &counts, how_stuck, NAMED_MAX + 1);
-    json_array_foreach(queues, i, queue)
-    {
+    json_array_foreach (queues, i, queue) {
         if (i < NAMED_MAX)
             explain_queue(q, queue);
         else
@@ -278,8 +273,7 @@ static void explain_group(struct inquiry *q, const json_t *group)
     char what[400];
     size_t i;
 
-    json_array_foreach(json_object_get(group, "partitions"), i, p)
-    {
+    json_array_foreach (json_object_get(group, "partitions"), i, p) {
         if (vitals_number(p, "lag") > vitals_number(worst, "lag"))
             worst = p;
         if (vitals_number(p, "lag") != 0)
@@ -304,8 +298,7 @@ static void look_at_lag(struct inquiry *q)
            *group;
     size_t i, before = json_array_size(q->rows);
 
-    json_array_foreach(groups, i, group)
-    {
+    json_array_foreach (groups, i, group) {
         if (vitals_number(group, "lag") == 0)
             break;
         if (json_array_size(q->rows) - before == NAMED_MAX) {
@@ -342,8 +335,9 @@ static void tell_not_ready(struct inquiry *q)
     tell(q, "bad", "wait; gomsgctl status shows how far it is",
          "this node is %s and serves nobody; partitions recovered: %u", server_state_text(s),
          __atomic_load_n(&s->recovered, __ATOMIC_RELAXED));
-    json_array_foreach(json_object_get(health, "reasons"), i, reason) tell(
-        q, "bad", "gomsgctl doctor looks at the way to the other nodes", "%s", json_string_value(reason));
+    json_array_foreach (json_object_get(health, "reasons"), i, reason)
+        tell(q, "bad", "gomsgctl doctor looks at the way to the other nodes", "%s",
+             json_string_value(reason));
     json_decref(health);
 }
 

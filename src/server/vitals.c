@@ -181,7 +181,7 @@ json_t *server_laggards(const json_t *survey, unsigned most)
     struct buf ranking = {0};
     size_t i, count;
 
-    json_array_foreach(json_object_get(survey, "groups"), i, group)
+    json_array_foreach (json_object_get(survey, "groups"), i, group)
         rank(&ranking, (double)vitals_number(group, "lag"), group);
     count = settle(&ranking, most);
     for (i = 0; i < count; i++)
@@ -278,13 +278,12 @@ static void add_groups(struct server *s, json_t *answer, unsigned rows)
     uint64_t lag = 0;
     size_t i;
 
-    json_array_foreach(json_object_get(survey, "groups"), i, group) lag +=
-        (uint64_t)vitals_number(group, "lag");
+    json_array_foreach (json_object_get(survey, "groups"), i, group)
+        lag += (uint64_t)vitals_number(group, "lag");
     set_number(answer, "group_count", i);
     if (vitals_flag(survey, "whole"))
         set_number(answer, "lag", lag);
-    json_array_foreach(shown, i, group)
-    {
+    json_array_foreach (shown, i, group) {
         set_number(group, "members", json_array_size(json_object_get(group, "members")));
         set_number(group, "partitions", json_array_size(json_object_get(group, "partitions")));
     }
@@ -322,8 +321,7 @@ static json_t *topics_json(struct server *s)
     topology_unpin(s->topology);
     p = (void *)x.places.data;
     (void)server_groups_measure(s, p, x.places.len / sizeof(*p), -1);
-    json_array_foreach(x.rows, i, row)
-    {
+    json_array_foreach (x.rows, i, row) {
         uint64_t written = 0, records = 0;
         bool known = true;
 

@@ -271,17 +271,15 @@ static bool a_vote_may_go(void)
         live = text != NULL && json_array_append_new(groups, json_loads(text, 0, NULL)) == 0 && live;
         mem_free(text);
     }
-    json_array_foreach(groups, i, group)
-    {
+    json_array_foreach (groups, i, group) {
         unsigned voters = 0;
 
-        json_array_foreach(json_object_get(group, "members"), k, member)
-        {
+        json_array_foreach (json_object_get(group, "members"), k, member) {
             bool found = !json_is_true(json_object_get(member, "voter"));
 
             voters += !found;
-            json_array_foreach(groups, o, other) found =
-                found || number(other, "node_id") == number(member, "node_id");
+            json_array_foreach (groups, o, other)
+                found = found || number(other, "node_id") == number(member, "node_id");
             live = live && found;
         }
         live = live && voters >= 3;
@@ -389,8 +387,7 @@ static bool leads_nothing(const struct machine *m)
     bool nothing = nodes != NULL;
     size_t i;
 
-    json_array_foreach(nodes, i, node)
-    {
+    json_array_foreach (nodes, i, node) {
         if (strcmp(json_string_value(json_object_get(node, "name")), m->name) == 0)
             nothing = nothing && number(node, "leads") == 0;
     }
@@ -653,8 +650,7 @@ static bool ask_replicas(struct machine *m, struct replica *ret)
     bool good = json_is_array(rows);
     size_t i;
 
-    json_array_foreach(rows, i, row)
-    {
+    json_array_foreach (rows, i, row) {
         struct replica *r = &ret[number(row, "partition")];
 
         *r = (struct replica){.held = true, .epoch = number(row, "epoch"), .offset = number(row, "offset")};
