@@ -68,7 +68,7 @@ static bool may_send_verbs(const struct api_request *r)
     return allowed;
 }
 
-bool console_may_look(const struct api_request *r, const char *verb)
+static bool may_look(const struct api_request *r, const char *verb)
 {
     struct access_question q = {.kind = RULE_VERB,
                                 .operations = MAY_RUN,
@@ -90,13 +90,13 @@ bool console_require_verb(struct api_request *r, const char *verb)
     char reason[128];
 
     snprintf(reason, sizeof(reason), "This needs the tag monitoring, and no rule against verb:%s", verb);
-    return console_may_look(r, verb) || api_refuse(r, reason);
+    return may_look(r, verb) || api_refuse(r, reason);
 }
 
 void api_console_session(struct api_request *r)
 {
     json_t *may =
-        json_pack("{s:b, s:b, s:b}", "monitor", console_may_look(r, "status"), "manage",
+        json_pack("{s:b, s:b, s:b}", "monitor", may_look(r, "status"), "manage",
                   (r->tags & API_MANAGEMENT) != 0, "administer", (r->tags & API_ADMINISTRATOR) != 0);
 
     api_answer(r, 200,
@@ -272,7 +272,8 @@ struct buf console_question(enum console_question kind)
     return question;
 }
 
-uint32_t console_leader(const struct server *s, const struct topology *v, uint32_t partition)
+/* 0: none. */
+static uint32_t leader_of(const struct server *s, const struct topology *v, uint32_t partition)
 {
     return api_node_of_queue(s, v, &(struct topo_queue){.partition = partition});
 }
@@ -291,7 +292,7 @@ static json_t *answers_of(struct api_reports *reports)
 
 json_t *console_ask_leader(struct server *s, uint32_t partition, struct buf *question)
 {
-    uint32_t node = console_leader(s, topology_pin(s->topology), partition);
+    uint32_t node = leader_of(s, topology_pin(s->topology), partition);
     struct api_reports reports;
     json_t *all, *answer;
 

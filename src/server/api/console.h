@@ -30,8 +30,7 @@ struct slice console_redis_user(const struct api_request *r);
 void console_rules(struct server *s, struct slice user, struct acl_rules *ret);
 bool console_rules_allow(const struct acl_rules *rules, const uint8_t *host, const char *command,
                          struct slice argument);
-/* Whether the user may run a verb that only looks; the second refuses the request if not. */
-bool console_may_look(const struct api_request *r, const char *verb);
+/* Whether the user may run a verb that only looks; the request is refused if not. */
 bool console_require_verb(struct api_request *r, const char *verb);
 /* A whole number of the query, from 0 to `max`; an absent one leaves *ret as it is. */
 bool console_number(struct api_request *r, const char *name, int64_t max, int64_t *ret);
@@ -40,7 +39,6 @@ json_t *console_bytes(struct slice bytes, size_t max);
 
 enum console_question { CONSOLE_KEYS = 1, CONSOLE_VALUE, CONSOLE_SIZES, CONSOLE_MESSAGES, CONSOLE_PULSE };
 struct buf console_question(enum console_question kind);
-uint32_t console_leader(const struct server *s, const struct topology *v, uint32_t partition); /* 0: none */
 /* These take the question. NULL: the partition's leader does not answer. */
 json_t *console_ask_leader(struct server *s, uint32_t partition, struct buf *question);
 json_t *console_ask_all(struct server *s, struct buf *question, bool *ret_whole); /* a list */
