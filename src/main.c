@@ -1,17 +1,19 @@
 /* gomsgd: parse the command line, build the server, run it until a signal ends it. See gomsgd(8).
  *
- * Exit codes: 0 an orderly end, 1 the server could not start or failed, 2 wrong usage or configuration. */
+ * Exit codes: 0 an orderly end, 1 the server could not start or failed, 2 wrong usage or configuration,
+ * 3 the node was removed from its cluster. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/buf.h"
 #include "base/diag.h"
+#include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
 #include "server/server.h"
 
-enum { EXIT_GOOD = 0, EXIT_FAILED = 1, EXIT_USAGE = 2 };
+enum { EXIT_GOOD = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_REMOVED = 3 };
 
 static void usage(FILE *out)
 {
@@ -77,7 +79,8 @@ int main(int argc, char **argv)
         for (size_t at = 0; at < errors.len; at += strcspn((const char *)errors.data + at, "\n") + 1)
             diag_warn("configuration", "note=\"%.*s\"", (int)strcspn((const char *)errors.data + at, "\n"),
                       (const char *)errors.data + at);
-        code = server_run(config, file, n, rest) == 0 ? EXIT_GOOD : EXIT_FAILED;
+        err = server_run(config, file, n, rest);
+        code = err == 0 ? EXIT_GOOD : err == ERR_FENCED ? EXIT_REMOVED : EXIT_FAILED;
     }
     config_free(config);
     buf_fini(&errors);

@@ -7,6 +7,8 @@
 #include "cluster/topology/partition.h"
 #include "cluster/topology/wish.h"
 
+#define SINGLE_COPIES_LEVEL 5 /* before it the heir would not have synced its copy (rule 12d) */
+
 const struct plan_options plan_defaults = {
     .failure_timeout_ms = 1500,
     .first_fence_ms = 1200,
@@ -289,7 +291,7 @@ static struct seat *heir(const struct work *w, const struct topo_partition_chang
     const struct seat *now = seat_of(w, c->leader);
     struct seat *other;
 
-    if (w->desired != 1 || c->replicas.count != 2 || c->insync.count != 2 || c->chosen == c->leader || w->held[c->index] || !may_lead(now))
+    if (w->v->level < SINGLE_COPIES_LEVEL || w->desired != 1 || c->replicas.count != 2 || c->insync.count != 2 || c->chosen == c->leader || w->held[c->index] || !may_lead(now))
         return NULL;
     other = seat_of(w, c->replicas.nodes[c->replicas.nodes[0] == c->leader]);
     return may_lead(other) && !other->n->full && other->load < now->load ? other : NULL;

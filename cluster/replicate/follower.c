@@ -426,6 +426,8 @@ void follower_appended(struct rlog *l, int err, size_t bytes)
     if (err == 0) {
         metrics_add(METRIC_REPLICA_FETCHED_BYTES, bytes);
         fetcher_report(l, true);
+        if (bytes > LONG_BYTES)
+            synced_request(l); /* no watermark comes with its last piece */
         if (l->key.kind == LOG_QUEUE)
             queue_grew(l, bytes);
         return;
@@ -460,6 +462,8 @@ static void take_watermark(struct rlog *l, const struct fetch_log *a)
 
     if (hw > log_hw(l->log))
         log_set_hw(l->log, hw);
+    if (hw == a->hw)
+        synced_request(l);
     if (l->key.kind == LOG_TOPIC && a->start > log_start(l->log) && a->start <= log_end(l->log))
         log_advance_start(l->log, a->start); /* R20 */
     l->leader_start = a->start;

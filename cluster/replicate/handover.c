@@ -22,6 +22,7 @@
 #include "queue/queue.h"
 
 #define DRAIN_US 200000
+#define DRAIN_SYNCED_US 2000000 /* single copies: both disks are waited for (synced.c) */
 #define AGAIN_US 100000
 #define CARRY_LEVEL 3
 #define CARRY_BYTES (1u << 20) /* copied under one hold of the lock */
@@ -255,7 +256,7 @@ void handover_progress(struct rpart *part)
     case DRAINING:
         if (drained(part))
             send(part);
-        else if (now - h->since_us > DRAIN_US)
+        else if (now - h->since_us > (part->r->single_copies ? DRAIN_SYNCED_US : DRAIN_US))
             resume(part, "in-sync members did not reach the ends in time");
         else
             replication_arm_soon(part->r);

@@ -195,14 +195,14 @@ void insync_joined(struct rpart *part, struct follower *f)
 {
     uint64_t now = replication_now_us();
 
-    if (((part->rec.insync | part->pending) >> f->member & 1) || !f->subscribed || !may_propose(part))
+    if (((part->rec.insync | part->pending) >> f->member & 1) || !f->subscribed || !may_propose(part) || !synced_may_look(f, now))
         return;
     /* Who has not been heard of for a while only seems to have everything. */
     if (lag_us(part, f, now) > lag_max_us(part->r) || f->peer->session == NULL || now - f->peer->session->heard_us > HEARD_US)
         return;
     if (!heard_in_this_epoch(part, f) || !record_node_may_join(part->r, f->node_id) || !reached_all(part, (unsigned)(f - part->followers)))
         return;
-    if (!may_forget_for(part, part->rec.insync | 1u << f->member))
+    if (!synced_enough(part, f, now) || !may_forget_for(part, part->rec.insync | 1u << f->member))
         return; /* the scan comes back */
     diag_info("a follower has caught up", "partition=%u node=%u", part->index, f->node_id);
     propose(part, part->rec.insync | 1u << f->member);

@@ -58,6 +58,7 @@ struct follower {
     uint64_t caught_us; /* R21, over all logs; 0: never */
     uint32_t behind;    /* logs in which it has not all */
     uint64_t lag_records; /* atomic */
+    uint64_t sync_look_us; /* synced.c: when it was last found not to have synced; 0: no sync_goal is set */
     /* any thread */
     uint64_t seed_bytes, seed_left; /* atomic: struct seed_progress, while it is being added; else no bytes */
     int64_t main_end, main_durable; /* atomic; -1: unknown */
@@ -152,6 +153,7 @@ struct rpos {
     int64_t owed;       /* ... the records of its backlog that are still to be paid for */
     bool sent_data;     /* what is in flight is data from `end` on */
     int64_t end, durable; /* R15: of the last fetch that did not diverge */
+    int64_t sync_goal;  /* synced.c: the high watermark when it first caught up */
     int64_t ask_end;
     int32_t ask_epoch;
     int64_t prev_end;   /* the leader's end at the previous fetch (R21) */
@@ -316,6 +318,7 @@ struct replication {
         struct list held; /* of struct rpos */
     } seed;
     uint64_t discard_after_us; /* atomic */
+    bool seeds_sync, single_copies; /* synced.c */
 };
 
 static inline bool rpart_leads(const struct rpart *part)
@@ -402,6 +405,12 @@ struct seed_read seed_read_of(struct rpos *pos, size_t max); /* of the next read
 void seed_sent(struct rpos *pos, int64_t records, uint64_t bytes);
 void seed_scan(struct rpart *part);
 void seeds_soon(struct replication *r);
+
+/* synced.c */
+void synced_follow_topology(struct replication *r);
+void synced_request(struct rlog *l); /* following: the leader may wait for this log's sync */
+bool synced_may_look(const struct follower *f, uint64_t now); /* whether it has caught up, again */
+bool synced_enough(struct rpart *part, struct follower *f, uint64_t now); /* to join the in-sync set */
 
 /* discard.c */
 void discard_look(struct rpart *part, uint64_t now);

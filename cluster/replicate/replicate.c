@@ -54,7 +54,7 @@ static void take_news(struct rlog *l)
             waiters_notify(part); /* WAITAOF looks at this node's disk too */
         handover_progress(part);
     } else if (part->role == PARTITION_FOLLOWER && log_durable(l->log) > l->told_durable) {
-        fetcher_report(l, false);
+        fetcher_report(l, part->r->single_copies); /* commits wait for it then */
     }
 }
 
@@ -79,6 +79,7 @@ static void deliver_news(struct worker *w, struct mail *m)
 static void plan_all(struct replication *r)
 {
     seed_follow_throttle(r);
+    synced_follow_topology(r);
     for (uint32_t i = 0; i < r->count; i++)
         step_plan(&r->parts[i]);
 }

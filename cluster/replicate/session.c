@@ -232,6 +232,7 @@ static void reset_positions(struct rpart *part, struct follower *f, unsigned slo
             ASTOREX(&f->behind, f->behind - 1);
         *pos = (struct rpos){.log = l, .slot = slot, .hw_sent = -1, .start_sent = -1, .caught_us = f->caught_us, .cold = pos->cold, .fresh = pos->fresh};
     }
+    f->sync_look_us = 0;
     __atomic_store_n(&f->main_end, -1, __ATOMIC_RELEASE);
     __atomic_store_n(&f->main_durable, -1, __ATOMIC_RELEASE);
 }

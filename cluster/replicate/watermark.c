@@ -3,6 +3,7 @@
  *     a   every member of the maximal in-sync set has it: the committed set, who is being added to it (D3), and who has caught up and is about to ask (R16)
  *     b   the committed in-sync set has min_insync members (for a topic that asks for more, that many), and nobody else may be elected, who would lack it (R28)
  *     c   two replicas have it, or this node's durable position covers it: what is alone in the set is synced before it counts
+ *     d   with a replication factor of 1, all of them have synced it (synced.c)
  *
  * and while a former leader may believe in its lease, nothing is committed (rule 20). It never goes back here. */
 #include "cluster/replicate/private.h"
@@ -57,13 +58,19 @@ void watermark_update(struct rlog *l)
         const struct rpos *pos = &l->pos[i];
         int64_t has = pos->known ? pos->end : 0;
 
+        if (part->r->single_copies)
+            has = MIN_OF(has, pos->durable);
         copied = MAX_OF(copied, has);
         if (!counts(part, &part->followers[i], pos, now))
             continue;
         alone = false;
         hw = MIN_OF(hw, has);
     }
-    if (alone) {
+    if (part->r->single_copies) {
+        hw = MIN_OF(hw, log_durable(l->log));
+        if (log_durable(l->log) < end)
+            log_request_sync(l->log);
+    } else if (alone) {
         hw = MIN_OF(hw, MAX_OF(copied, log_durable(l->log)));
         if (hw < end)
             log_request_sync(l->log);

@@ -28,6 +28,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "cluster/topology/moves.h"
 #include "cluster/topology/private.h"
 
 enum {
@@ -492,7 +493,7 @@ static void told_whether_removed(struct bus_call *call, int err, struct slice pa
 
     reader_take(&in, 16);
     if (err == 0 && reader_u8(&in) & PROBE_REMOVED && !in.bad && !c->store->left)
-        host_fail(c->store, ERR_FENCED, "this node was removed from its cluster; to bring it back, start it with an empty data directory");
+        host_fail(c->store, ERR_FENCED, TOPO_REMOVED_TEXT);
     mem_free(c);
 }
 

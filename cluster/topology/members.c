@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "cluster/topology/moves.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/private.h"
 #include "log/effect.h"
@@ -282,7 +283,7 @@ static void check_self(struct topology_store *t)
     const struct topo_node *n = topo_node_find(&t->state.v, t->identity.node_id);
 
     if (n == NULL)
-        host_fail(t, ERR_FENCED, "this node was removed from its cluster; to bring it back, start it with an empty data directory");
+        host_fail(t, ERR_FENCED, TOPO_REMOVED_TEXT);
     else if (n->epoch > t->node_epoch)
         host_fail(t, ERR_FENCED, "this node's identity was registered again by another process: is a copy of its data directory in use?");
 }

@@ -30,4 +30,8 @@ void topo_cmd_retire_end(struct buf *out, uint32_t node); /* ERR_NOT_FOUND */
 /* Each node that has the setting, also one that was removed since. */
 void topo_each_retirement(const struct topology *v, void (*fn)(uint32_t node, void *arg), void *arg);
 
+/* How the text of TOPOLOGY_FAILED begins on a node that was removed. */
+#define TOPO_REMOVED_TEXT                                                                                    \
+    "this node was removed from its cluster; to bring it back, start it with an empty data directory"
+
 #endif

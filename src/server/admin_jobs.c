@@ -76,12 +76,33 @@ int admin_end_retirement(struct server *s, uint32_t node)
     return propose(s, &command);
 }
 
+static bool stays(const struct topo_node *n)
+{
+    return n != NULL && n->state != TOPO_NODE_JOINING && !topo_node_leaves(n);
+}
+
+/* Other nodes that have the setting and are about to be drained. */
+struct rivals {
+    const struct topology *v;
+    uint32_t of;
+    unsigned count;
+};
+
+static void count_rival(uint32_t node, void *arg)
+{
+    struct rivals *r = arg;
+
+    r->count += node != r->of && stays(topo_node_find(r->v, node));
+}
+
 static bool may_retire(const struct topology *v, const struct topo_node *n, struct buf *why)
 {
     unsigned factor = topo_effective_factor(v, v->replication_factor);
     unsigned staying = topo_effective_factor(v, UINT32_MAX);
+    struct rivals rivals = {.v = v, .of = n->id};
 
-    if (n->state == TOPO_NODE_JOINING || topo_node_leaves(n) || staying > factor)
+    topo_each_retirement(v, count_rival, &rivals);
+    if (!stays(n) || staying > factor + rivals.count)
         return true;
     buf_printf(why,
                "without node %u too few are left for %u copies of each partition; start another node first%s",
@@ -98,6 +119,17 @@ static bool may_succeed(const struct topo_node *n, const struct topo_node *succe
     else
         return true;
     return false;
+}
+
+/* Asked again when the node's setting is in the topology: of two requests at once, the later sees the other. */
+static bool may_still_retire(struct server *s, uint32_t node, struct buf *why)
+{
+    const struct topology *v = topology_pin(s->topology);
+    const struct topo_node *n = topo_node_find(v, node);
+    bool may = n == NULL || may_retire(v, n, why);
+
+    topology_unpin(s->topology);
+    return may;
 }
 
 /* NODE [SUCCESSOR] */
@@ -119,9 +151,14 @@ static json_t *retire(struct server *s, unsigned argc, const struct slice *argv,
     topo_cmd_retire(&command, node, successor);
     if (!is_done(propose(s, &command), why))
         return NULL;
+    if (!may_still_retire(s, node, why)) {
+        (void)admin_end_retirement(s, node);
+        return NULL;
+    }
     topo_cmd_node_drain(&command, node, TOPO_DRAIN_REPLICAS);
     err = propose(s, &command);
     if (err == ERR_IN_USE) {
+        (void)admin_end_retirement(s, node);
         buf_printf(why, "no node but %u is active: there is nobody to give to", node);
         return NULL;
     }

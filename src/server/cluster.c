@@ -23,6 +23,7 @@
 #include "cluster/replicate/replicate.h"
 #include "cluster/replicate/seed.h"
 #include "cluster/topology/identity.h"
+#include "cluster/topology/moves.h"
 #include "log/effect.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/amqp.h"
@@ -33,7 +34,7 @@
 #include "server/internal.h"
 #include "server/notify.h"
 
-enum { GIVE_UP_MS = 1000, HAND_OVER_MS = 2000, UNAPPLIED_FEW = 10000 };
+enum { GIVE_UP_MS = 1000, HAND_OVER_MS = 2000, UNAPPLIED_FEW = 10000, RECORD_BYTES = 2048 };
 
 bool server_is_clustered(const struct server *s)
 {
@@ -286,6 +287,17 @@ void server_cluster_leading(void *arg, bool leading, uint64_t term)
     member_leading(s->member, leading, term);
 }
 
+/* Of a partition's main log. Replay takes its time by bytes, too: long records count as one for each RECORD_BYTES. */
+static uint64_t records_lacking(struct partition *p)
+{
+    struct log *log = partition_main_log(p);
+    int64_t start = log_start(log), end = log_end(log), lacks = end - partition_applied(p);
+
+    if (lacks <= 0 || end <= start)
+        return 0;
+    return (uint64_t)lacks * MAX_OF(log_bytes(log) / (uint64_t)(end - start) / RECORD_BYTES, (uint64_t)1);
+}
+
 /* Records of the main logs that memory lacks. Looked at once a second when there were few. */
 static uint64_t unapplied(struct server *s)
 {
@@ -300,12 +312,10 @@ static uint64_t unapplied(struct server *s)
     for (uint32_t i = 0; i < partitions_count(s->partitions); i++) {
         const struct topo_partition *record = topo_partition_at(v, i);
         struct partition *p = partitions_get(s->partitions, i);
-        int64_t lacks;
 
         if (record == NULL || !topo_is_replica(record, self) || partition_state(p) != PARTITION_OPEN)
             continue;
-        lacks = log_end(partition_main_log(p)) - partition_applied(p);
-        s->unapplied += lacks > 0 ? (uint64_t)lacks : 0;
+        s->unapplied += records_lacking(p);
     }
     return s->unapplied;
 }
@@ -532,7 +542,7 @@ int server_cluster_news(struct server *s)
     topology_group_get(s->topology, &g);
     if (g.phase == TOPOLOGY_FAILED) {
         diag_error("the node cannot take part in its cluster", "reason=\"%s\"", g.text);
-        return ERR_FOREIGN;
+        return strncmp(g.text, TOPO_REMOVED_TEXT, strlen(TOPO_REMOVED_TEXT)) == 0 ? ERR_FENCED : ERR_FOREIGN;
     }
     topology_cluster_id(s->topology, cluster);
     if (!s->recovering && memcmp(cluster, none, 16) != 0) {

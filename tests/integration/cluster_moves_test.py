@@ -5,8 +5,10 @@ import pty
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "fault"))
+from cluster_damage_test import cut_power  # noqa: E402
 from moving import CONFIG, PARTITIONS, assert_kept, ended, fill, ids, join, loaded, seeding  # noqa: E402
 from node import run_tests  # noqa: E402
 from rig import BUILD, Cluster, eventually  # noqa: E402
@@ -68,6 +70,7 @@ def nodes_join_are_replaced_and_leave_and_no_request_fails():
             code, shown = on_a_terminal(first, "cluster", "replace", ids(first)[old.name], five, "--wait")
             assert code == 0 and "replacement [" in shown and "removed" in shown, shown
             ended(c, old)
+            assert old.deaths[-1][1] == 3  # RestartPreventExitStatus in conf/gomsgd.service
             assert fourth.ctl("cluster", "decommission", four, "--wait", timeout=120)["removed"]
             ended(c, fourth)
         assert [n["replicas"] for n in first.ctl("cluster", "nodes")] == [PARTITIONS] * 3
@@ -135,6 +138,26 @@ def single_copies_are_balanced_come_back_and_leave_for_good():
         assert_kept(c, data)
 
 
+def single_copies_that_moved_outlive_a_power_cut():
+    with formed(2, **{"cluster.replication_factor": 1, "cluster.min_insync": 1, "log.fsync_interval": "1h"}) as c:
+        first, second = c.nodes.values()
+        data = fill(c, 64 << 10)
+        first.ctl("cluster", "drain", ids(first)[second.name], "--replicas", "--wait", timeout=120)
+        first.kill()
+        cut_power(first)
+        first.start()
+        assert_kept(c, data)
+
+
+def few_long_values_that_memory_lacks_count_as_many():
+    with formed(3, **{"cluster.min_insync": 3, "kv.ack": "leader"}) as c:
+        c.nodes[3].stop()  # nothing is committed any more, so followers apply nothing
+        asked = c.nodes[1]
+        eventually(lambda: c.leader_of_slot(0) in c.living(), 30)
+        eventually(lambda: c.leader_of_slot(0).resp(30).call("SET", "", b"x" * (8 << 20)), 30)
+        eventually(lambda: max(n.get("unapplied", 0) for n in asked.ctl("cluster", "nodes")) > 100, 10)
+
+
 def a_decommission_is_cancelled_or_outlives_the_controller():
     with formed(4) as c:
         data = fill(c, 1 << 20)
@@ -162,6 +185,19 @@ def a_decommission_is_cancelled_or_outlives_the_controller():
         assert not c.problems(), c.problems()
 
 
+def decommissions_at_once_leave_enough_nodes():
+    with formed(4) as c:
+        asked, *others = c.nodes.values()
+        numbers = ids(asked)
+        with ThreadPoolExecutor(3) as pool:
+            asks = [pool.submit(n.ctl, "cluster", "decommission", numbers[n.name]) for n in others]
+        refused = [str(a.exception()) for a in asks if a.exception()]
+        assert len(refused) >= 2 and all("too few are left" in r for r in refused), refused
+        if len(refused) == 3:  # they leave nothing behind that is in the way
+            asked.ctl("cluster", "decommission", numbers[others[0].name])
+        eventually(lambda: [n["replicas"] for n in asked.ctl("cluster", "nodes")] == [PARTITIONS] * 3, 60)
+
+
 def lost_nodes_are_replaced_or_forgotten():
     with formed(4, **{"cluster.replace_after": "1h"}) as c:
         data = fill(c, 64 << 10)
@@ -182,6 +218,9 @@ if __name__ == "__main__":
     short = [nodes_join_are_replaced_and_leave_and_no_request_fails,
              single_copies_are_throttled_cancelled_moved_and_deleted]
     more = [single_copies_are_balanced_come_back_and_leave_for_good,
+            single_copies_that_moved_outlive_a_power_cut,
+            few_long_values_that_memory_lacks_count_as_many,
             a_decommission_is_cancelled_or_outlives_the_controller,
+            decommissions_at_once_leave_enough_nodes,
             lost_nodes_are_replaced_or_forgotten]
     run_tests(short + more if len(sys.argv) > 1 else short)

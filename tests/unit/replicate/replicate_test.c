@@ -949,6 +949,40 @@ Test(moves, a_write_that_waits_while_a_replica_is_dropped_is_answered)
     sim_end(&s);
 }
 
+Test(moves, a_new_replica_is_in_sync_only_when_its_backlog_is_on_its_disk)
+{
+    sim_init(&s, 3, 1);
+    s.sync_ms = 3600000;
+    sim_begin(&s, 2);
+    fill(0, 1000);
+    cr_assert(SIM_WAIT(log_hw(main_log(1, 0)) == log_end(main_log(1, 0))));
+    change_members(3, 0);
+    cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 3)));
+    cr_assert_eq(log_durable(main_log(3, 0)), log_end(main_log(1, 0)));
+    sim_end(&s);
+}
+
+Test(moves, what_is_committed_while_a_single_copy_moves_is_on_both_disks)
+{
+    struct buf b = {0};
+    int64_t end;
+
+    sim_init(&s, 2, 1);
+    s.sync_ms = 3600000;
+    sim_begin(&s, 1);
+    topo_cmd_cluster_settings(&b, 1, 1);
+    cr_assert_eq(sim_apply(&s, &b), 0);
+    change_members(2, 0);
+    cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 2)));
+    for (int i = 0; i < 5; i++) {
+        cr_assert_eq(set("k", "v", &end), 0);
+        cr_assert(SIM_WAIT(log_hw(main_log(1, 0)) >= end));
+        cr_assert_geq(log_durable(main_log(1, 0)), end);
+        cr_assert_geq(log_durable(main_log(2, 0)), end);
+    }
+    sim_end(&s);
+}
+
 Test(moves, the_throttle_holds_a_backlog_but_no_commit_and_no_new_write)
 {
     int64_t backlog, end;

@@ -1,0 +1,58 @@
+/* A move must not turn what was on a disk into what is only in a page cache (rule 12d).
+ *
+ * The former replica is dropped as soon as the new one is in sync. So a replica that is being added joins the
+ * in-sync set only when it has synced what was committed when it caught up.
+ *
+ * With a replication factor of 1 that is not enough: either of the two copies may be the only one a moment
+ * later. Then a copy counts only as far as it is synced, for the high watermark too (watermark.c). */
+#include "cluster/replicate/private.h"
+#include "cluster/topology/wish.h"
+
+enum {
+    SYNCED_LEVEL = 5,     /* an older follower syncs only by its own clock */
+    LOOK_AGAIN_US = 5000, /* a sync is reported log by log, and a look walks all logs */
+};
+
+void synced_follow_topology(struct replication *r)
+{
+    const struct topology *v = topology_view(r->o.topology);
+
+    r->seeds_sync = v->level >= SYNCED_LEVEL;
+    r->single_copies = r->seeds_sync && topo_effective_factor(v, v->replication_factor) == 1;
+}
+
+void synced_request(struct rlog *l)
+{
+    const struct replication *r = l->part->r;
+    bool awaited = r->single_copies || (l->part->rec.adding != 0 && seed_is(l->part, r->node_id));
+
+    if (awaited && log_durable(l->log) < log_end(l->log))
+        log_request_sync(l->log);
+}
+
+bool synced_may_look(const struct follower *f, uint64_t now)
+{
+    return now - f->sync_look_us >= LOOK_AGAIN_US;
+}
+
+bool synced_enough(struct rpart *part, struct follower *f, uint64_t now)
+{
+    const struct replication *r = part->r;
+    bool enough = true;
+
+    if (!r->single_copies && !(r->seeds_sync && seed_is(part, f->node_id)))
+        return true;
+    LIST_FOREACH (node, &part->logs) {
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+        struct rpos *pos;
+
+        if (l->log == NULL || l->pos == NULL || log_failed(l->log) != 0)
+            continue;
+        pos = &l->pos[f - part->followers];
+        if (f->sync_look_us == 0 || r->single_copies)
+            pos->sync_goal = log_hw(l->log);
+        enough &= pos->durable >= pos->sync_goal;
+    }
+    f->sync_look_us = enough ? 0 : now;
+    return enough;
+}
