@@ -216,6 +216,7 @@ class Judge:
 def main(argv=None):
     p = argparse.ArgumentParser(description="Faults against clusters of real nodes under load of all three protocols.")
     p.add_argument("--rounds", type=int, default=1, help="how often the faults are gone through")
+    p.add_argument("--own-once", action="store_true", help="faults that need a cluster of their own only in the first round")
     p.add_argument("--seed", type=int, default=None, help="of the first fault; the others count up")
     p.add_argument("--faults", default="", help="comma list of numbers or names; default: all of the short or long round")
     p.add_argument("--short", action="store_true", help="the round of make check")
@@ -259,8 +260,8 @@ def main(argv=None):
     seed = o.seed
     print("seed %d" % seed, flush=True)
     try:
-        for _ in range(o.rounds):
-            order = sorted(chosen, key=lambda f: f.nodes)
+        for nth in range(o.rounds):
+            order = sorted((f for f in chosen if nth == 0 or f.own is None or not o.own_once), key=lambda f: f.nodes)
             if o.shuffle:
                 random.Random(seed).shuffle(order)
             for f in order:
