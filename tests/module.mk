@@ -16,6 +16,7 @@ include tests/unit/raft/module.mk
 include tests/unit/topology/module.mk
 include tests/unit/member/module.mk
 include tests/unit/replicate/module.mk
+include tests/unit/backup/module.mk
 include tests/unit/resp/module.mk
 include tests/unit/kafka/module.mk
 include tests/unit/amqp/module.mk

@@ -313,15 +313,24 @@ static int read_runs(struct reading *r, int fd)
     return 0;
 }
 
+/* The caller has had these bytes, but must not fall silent while they are read again. */
+static int still_reading(void *arg, struct slice block)
+{
+    const struct reading *r = arg;
+
+    (void)r->fn(r->arg, slice_of(block.data, 0));
+    return 0;
+}
+
 /* A checkpoint's sum covers all behind it (queue/checkpoint.c). Producers that cannot be read are rebuilt. */
-static bool is_sound_state(int fd, const struct manifest *m, const struct reading *r)
+static bool is_sound_state(int fd, const struct manifest *m, struct reading *r)
 {
     struct buf all = {0};
     size_t size = (size_t)r->piece->bytes;
     bool sound;
 
     if (r->log->kind == LOG_MAIN)
-        return kv_snapshot_read(NULL, fd, m->cluster_id, r->log->partition, r->piece->base) == 0;
+        return kv_snapshot_scan(fd, m->cluster_id, r->log->partition, r->piece->base, still_reading, r) == 0;
     if (r->log->kind == LOG_TOPIC)
         return true;
     sound = size > 8 && size <= INT32_MAX && file_pread_all(fd, buf_reserve(&all, size), size, 0) == 0 &&

@@ -21,7 +21,7 @@ void folder_close(struct backup_folder *f); /* NULL is fine */
 /* ERR_NOT_FOUND, ERR_CORRUPT, ERR_LEVEL. *ret is to be finished either way. */
 int folder_load(struct backup_folder *f, struct buf *why, struct manifest *ret);
 
-/* Gets a piece run by run, a segment in whole batches; returns 0 to go on. */
+/* Gets a piece run by run, a segment in whole batches, and empty runs during long checks; returns 0 to go on. */
 typedef int folder_run_fn(void *arg, struct slice bytes);
 /* Reads a piece, and checks it against its sum and against the checksums of its own format. `fn` is called
  * before the end is known to be sound. ERR_CORRUPT; what `fn` returned, without a reason. */

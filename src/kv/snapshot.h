@@ -50,8 +50,10 @@ void kv_snapshot_discard(const char *dir, int64_t start);
 int kv_snapshot_load(struct kv *kv, const char *dir, const uint8_t cluster_id[16], uint32_t partition, int64_t *ret_start);
 /* The E of a published snapshot: from there on its log makes it whole. */
 int kv_snapshot_end(const char *dir, int64_t start, int64_t *ret_end);
-/* One file; on error the kv holds what came before it. Without a kv it is only checked. */
+/* One file; on error the kv holds what came before it. */
 int kv_snapshot_read(struct kv *kv, int fd, const uint8_t cluster_id[16], uint32_t partition, int64_t start);
+/* The same for who only checks it: `fn` gets each sound block, and returns 0 to go on. */
+int kv_snapshot_scan(int fd, const uint8_t cluster_id[16], uint32_t partition, int64_t start, int (*fn)(void *arg, struct slice block), void *arg);
 /* The S of a published snapshot's file name; ERR_NOT_FOUND for another name. */
 int kv_snapshot_name(const char *name, int64_t *ret_start);
 

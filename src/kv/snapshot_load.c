@@ -14,7 +14,7 @@
 #include "kv/snapshot.h"
 #include "kv/state.h"
 
-static int apply_block(struct kv *kv, struct slice payload)
+static int apply_block(void *kv, struct slice payload)
 {
     struct kv_replay replay = {.kv = kv};
     struct reader rd = reader_of(payload);
@@ -56,7 +56,7 @@ static int read_header(int fd, uint64_t size, const uint8_t cluster_id[16], uint
     return (int64_t)be64_get(h + 32) == start ? 0 : ERR_CORRUPT;
 }
 
-int kv_snapshot_read(struct kv *kv, int fd, const uint8_t cluster_id[16], uint32_t partition, int64_t start)
+int kv_snapshot_scan(int fd, const uint8_t cluster_id[16], uint32_t partition, int64_t start, int (*fn)(void *arg, struct slice block), void *arg)
 {
     struct stat st;
     struct buf block = {0};
@@ -103,10 +103,15 @@ int kv_snapshot_read(struct kv *kv, int fd, const uint8_t cluster_id[16], uint32
         crc = crc32c(crc, head + 4, 4);
         blocks++;
         pos += SNAPSHOT_BLOCK_HEAD + n;
-        err = kv == NULL ? 0 : apply_block(kv, buf_slice(&block));
+        err = fn(arg, buf_slice(&block));
     }
     buf_fini(&block);
     return err == ERR_MORE ? ERR_CORRUPT : err;
+}
+
+int kv_snapshot_read(struct kv *kv, int fd, const uint8_t cluster_id[16], uint32_t partition, int64_t start)
+{
+    return kv_snapshot_scan(fd, cluster_id, partition, start, apply_block, kv);
 }
 
 static int newest_first(const void *a, const void *b)
