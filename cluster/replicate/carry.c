@@ -4,7 +4,7 @@
  * by a message, which may be lost, and in its main log: a HANDOVER that names another.
  *
  *   QUEUE_CARRY   u32 partition | i32 epoch of the leader | u8 flags: 1 the first of a handover, 2 it was
- *                 given up | pieces (src/queue/carry.c); answered empty */
+ *                 given up, 4 (alone, from level 5 on) sync now | pieces (src/queue/carry.c); answered empty */
 #include "base/err.h"
 #include "cluster/replicate/private.h"
 #include "log/effect.h"
@@ -26,13 +26,17 @@ static int take(struct replication *r, uint32_t from, struct reader *in)
     struct rpart *part;
     struct queue_table *t;
 
-    if (in->bad || index >= r->count || (flags & ~(CARRY_BEGIN | CARRY_FORGET)) != 0)
+    if (in->bad || index >= r->count || (flags & ~(CARRY_BEGIN | CARRY_FORGET | CARRY_SYNC)) != 0)
         return ERR_MALFORMED;
     part = &r->parts[index];
     t = partition_queues(part->p);
     if (part->role != PARTITION_FOLLOWER || part->working == WORK_STEP || part->leader != from ||
         part->epoch != epoch)
         return ERR_AGAIN;
+    if ((flags & CARRY_SYNC) != 0) {
+        (void)log_store_request_round(r->o.logs);
+        return 0;
+    }
     if (flags != 0)
         queue_shelf_clear(t, 0);
     part->carried_epoch = (flags & CARRY_FORGET) != 0 ? -1 : epoch;

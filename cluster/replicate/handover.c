@@ -4,7 +4,7 @@
  *     copying   what queues in memory hold goes to the successor while the partition still serves (rule 18; from feature level 3 on)
  *     parking   as work: who enters waits from now on, and the HANDOVER record goes into the main log
  *     carrying  the rest of those queues, and what of them is live
- *     draining  every in-sync member has reached the end of every log; given up after 200 ms
+ *     draining  every in-sync member has reached the end of every log; given up after 200 ms. Where answers wait for a sync, the successor has synced it too (rule 12e); given up after 2 s
  *     sent      the record's compare-and-set is proposed: from here on only a definite refusal lets this node go on. Without an answer it may be applied yet, also when the lease has ended and come back: so the same is
  *               proposed again, since only one of them can be applied, and the partition stays parked until the topology says who leads. Who is parked does not wait for that without a lease
  *     ended     the topology moved the leadership (a step follows, which wakes the parked), or work opens the partition again
@@ -22,7 +22,7 @@
 #include "queue/queue.h"
 
 #define DRAIN_US 200000
-#define DRAIN_SYNCED_US 2000000 /* single copies: both disks are waited for (synced.c) */
+#define DRAIN_SYNCED_US 2000000 /* disks are waited for (synced.c) */
 #define AGAIN_US 100000
 #define CARRY_LEVEL 3
 #define CARRY_BYTES (1u << 20) /* copied under one hold of the lock */
@@ -36,6 +36,7 @@ struct handover {
     enum handover_state state;
     uint32_t to;
     uint64_t begun_us, since_us; /* since_us: in this state */
+    uint64_t sync_asked_us; /* of the successor, last; 0: never */
     struct buf record; /* of the HANDOVER effect */
     uint32_t version;  /* the proposal's */
     bool unsure;       /* one was not answered: it may be applied yet */
@@ -111,16 +112,20 @@ static void enter(struct handover *h, enum handover_state state)
     h->since_us = replication_now_us();
 }
 
-/* The queues go on here: the successor must not lead with what it was given. */
-static void take_back(struct rpart *part)
+static void tell_successor(struct rpart *part, enum carry_flag flag)
 {
     struct buf text = {0};
 
-    if (!part->handover->begun)
-        return;
-    carry_put_head(&text, part, CARRY_FORGET);
+    carry_put_head(&text, part, flag);
     (void)bus_send(part->r->o.bus, part->handover->to, BUS_QUEUE_CARRY, buf_slice(&text));
     buf_fini(&text);
+}
+
+/* The queues go on here: the successor must not lead with what it was given. */
+static void take_back(struct rpart *part)
+{
+    if (part->handover->begun)
+        tell_successor(part, CARRY_FORGET);
 }
 
 static void resume(struct rpart *part, const char *why)
@@ -240,6 +245,20 @@ static bool drained(struct rpart *part)
     return true;
 }
 
+/* It is asked again and again, since the message may be lost. */
+static bool successor_has_synced(struct rpart *part, uint64_t now)
+{
+    struct handover *h = part->handover;
+
+    if (!part->r->seeds_sync || !synced_lacks(part, h->to)) /* an older node cannot be asked */
+        return true;
+    if (now - h->sync_asked_us >= AGAIN_US) {
+        h->sync_asked_us = now;
+        tell_successor(part, CARRY_SYNC);
+    }
+    return false;
+}
+
 void handover_progress(struct rpart *part)
 {
     struct handover *h = part->handover;
@@ -254,9 +273,9 @@ void handover_progress(struct rpart *part)
     case RESUMING:
         break;
     case DRAINING:
-        if (drained(part))
+        if (drained(part) && successor_has_synced(part, now))
             send(part);
-        else if (now - h->since_us > (part->r->single_copies ? DRAIN_SYNCED_US : DRAIN_US))
+        else if (now - h->since_us > (part->r->single_copies || h->sync_asked_us != 0 ? DRAIN_SYNCED_US : DRAIN_US))
             resume(part, "in-sync members did not reach the ends in time");
         else
             replication_arm_soon(part->r);

@@ -113,10 +113,12 @@ static bool has_synced(struct rpart *part)
     return log_store_round_over(logs, part->vouch_round);
 }
 
-/* Any request has the topology forget whom it remembers and the new set does not hold. */
+/* Any request has the topology forget whom it remembers and the new set does not hold. Whom it holds a move may drop next (rule 12e). */
 static bool may_forget_for(struct rpart *part, uint32_t insync)
 {
-    return ((part->rec.last_known | part->rec.eligible) & ~insync) == 0 || has_synced(part) || log_store_health(part->r->o.logs) != 0 ||
+    uint32_t remembered = part->rec.last_known | part->rec.eligible;
+
+    return remembered == 0 || has_synced(part) || ((remembered & ~insync) == 0 && !synced_lacks(part, part->r->node_id)) || log_store_health(part->r->o.logs) != 0 ||
            replication_now_us() - part->vouch_us > SYNC_PATIENCE_US;
 }
 

@@ -411,6 +411,7 @@ void synced_follow_topology(struct replication *r);
 void synced_request(struct rlog *l); /* following: the leader may wait for this log's sync */
 bool synced_may_look(const struct follower *f, uint64_t now); /* whether it has caught up, again */
 bool synced_enough(struct rpart *part, struct follower *f, uint64_t now); /* to join the in-sync set */
+bool synced_lacks(struct rpart *part, uint32_t node); /* leading: its disk may lack what was answered as synced */
 
 /* discard.c */
 void discard_look(struct rpart *part, uint64_t now);
@@ -476,7 +477,7 @@ void handovers_free(struct replication *r);
 /* carry.c: the successor's part of queues in memory */
 bool carry_was_given_up(struct rpart *part); /* as work: the leader that carried them here went on itself */
 void carry_handle(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
-enum carry_flag { CARRY_BEGIN = 1, CARRY_FORGET = 2 };
+enum carry_flag { CARRY_BEGIN = 1, CARRY_FORGET = 2, CARRY_SYNC = 4 };
 void carry_put_head(struct buf *out, const struct rpart *part, uint8_t flags);
 
 /* ends.c */

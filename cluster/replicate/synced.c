@@ -4,7 +4,11 @@
  * in-sync set only when it has synced what was committed when it caught up.
  *
  * With a replication factor of 1 that is not enough: either of the two copies may be the only one a moment
- * later. Then a copy counts only as far as it is synced, for the high watermark too (watermark.c). */
+ * later. Then a copy counts only as far as it is synced, for the high watermark too (watermark.c).
+ *
+ * With log.fsync: always or flush.messages an answer says that the leader's disk has the write. Any other
+ * replica may be dropped, so that must hold of the next leader, too (rule 12e): before a handover, and after
+ * a failover before the former leader is forgotten. */
 #include "cluster/replicate/private.h"
 #include "cluster/topology/wish.h"
 
@@ -55,4 +59,33 @@ bool synced_enough(struct rpart *part, struct follower *f, uint64_t now)
     }
     f->sync_look_us = enough ? 0 : now;
     return enough;
+}
+
+static bool answers_when_synced(struct replication *r, const struct log_key *key)
+{
+    const struct topo_topic *t = key->kind == LOG_TOPIC ? record_topic(r, key->id) : NULL;
+
+    return log_store_sync_always(r->o.logs) || (t != NULL && topo_topic_config(t, "flush.messages").len != 0);
+}
+
+static int64_t durable_at(const struct rlog *l, uint32_t node)
+{
+    for (unsigned i = 0; i < l->part->follower_count; i++) {
+        if (l->part->followers[i].node_id == node)
+            return l->pos[i].known ? l->pos[i].durable : 0;
+    }
+    return log_durable(l->log);
+}
+
+bool synced_lacks(struct rpart *part, uint32_t node)
+{
+    LIST_FOREACH (at, &part->logs) {
+        const struct rlog *l = LIST_ENTRY(at, struct rlog, node);
+
+        if (l->log == NULL || l->pos == NULL || log_failed(l->log) != 0)
+            continue;
+        if (durable_at(l, node) < log_end(l->log) && answers_when_synced(part->r, &l->key))
+            return true;
+    }
+    return false;
 }

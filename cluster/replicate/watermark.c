@@ -2,7 +2,7 @@
  *
  *     a   every member of the maximal in-sync set has it: the committed set, who is being added to it (D3), and who has caught up and is about to ask (R16)
  *     b   the committed in-sync set has min_insync members (for a topic that asks for more, that many), and nobody else may be elected, who would lack it (R28)
- *     c   two replicas have it, or this node's durable position covers it: what is alone in the set is synced before it counts
+ *     c   two members of the committed set have it, or this node's durable position covers it: who is alone in the set leads again after a power cut and asks nobody (R29)
  *     d   with a replication factor of 1, all of them have synced it (synced.c)
  *
  * and while a former leader may believe in its lease, nothing is committed (rule 20). It never goes back here. */
@@ -36,8 +36,7 @@ void watermark_update(struct rlog *l)
 {
     struct rpart *part = l->part;
     uint64_t now = replication_now_us();
-    int64_t end, hw, copied = 0;
-    bool alone = true;
+    int64_t end, hw;
 
     if (l->log == NULL || l->pos == NULL || !rpart_leads(part) || part->working == WORK_STEP || !log_replicated(l->log))
         return;
@@ -60,19 +59,13 @@ void watermark_update(struct rlog *l)
 
         if (part->r->single_copies)
             has = MIN_OF(has, pos->durable);
-        copied = MAX_OF(copied, has);
         if (!counts(part, &part->followers[i], pos, now))
             continue;
-        alone = false;
         hw = MIN_OF(hw, has);
     }
-    if (part->r->single_copies) {
+    if (part->r->single_copies || count_bits(part->rec.insync) == 1) {
         hw = MIN_OF(hw, log_durable(l->log));
         if (log_durable(l->log) < end)
-            log_request_sync(l->log);
-    } else if (alone) {
-        hw = MIN_OF(hw, MAX_OF(copied, log_durable(l->log)));
-        if (hw < end)
             log_request_sync(l->log);
     }
     if (hw <= log_hw(l->log))
