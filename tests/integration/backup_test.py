@@ -575,7 +575,7 @@ def a_cluster_under_load_loses_a_node():
         old.start().wait_formed()
         nodes, folder = list(old.nodes.values()), Path(old.root, "backup")
         said = back_up(nodes[0], folder, code=1)
-        assert said.count("-u NAME") == 1, said
+        assert said.count("it needs -u NAME") == 1, said
         marks, noticed = [], 0
         with Load(nodes, pause=0.03 if LONG else 0.004) as load:
             while True:
