@@ -168,6 +168,7 @@ void amqp_trace_take(struct amqp_worker *aw, struct amqp_route *route, struct sl
     amqp_properties_write(properties, &t->bytes);
     t->properties_len = t->bytes.len - t->key_len;
     buf_put_slice(&t->bytes, body);
+    buf_put_slice(&t->bytes, route->exchange); /* the batch keeps these bytes, but not the route */
     tracer->bytes += t->bytes.len;
     list_push_back(&tracer->waiting, &t->node);
     worker_hook_once(aw->worker, &aw->hook);

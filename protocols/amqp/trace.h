@@ -15,7 +15,7 @@
 struct amqp_trace {
     struct list node;         /* amqp_tracer.waiting */
     struct amqp_route *route; /* owned */
-    struct buf bytes;         /* routing key, properties, body */
+    struct buf bytes;         /* routing key, properties, body, exchange */
     size_t key_len, properties_len;
     bool persistent;
 };

@@ -12,12 +12,12 @@ static void trace_free(struct amqp_trace *t)
 
 static void gather(struct amqp_tracer *tracer, struct amqp_trace *t)
 {
-    size_t body_at = t->key_len + t->properties_len;
+    size_t body_at = t->key_len + t->properties_len, exchange_at = t->bytes.len - t->route->exchange.len;
     struct amqp_publish p = {.channel = &tracer->channel,
-                             .exchange = t->route->exchange,
+                             .exchange = slice_of(t->bytes.data + exchange_at, t->route->exchange.len),
                              .routing_key = slice_of(t->bytes.data, t->key_len),
                              .properties = slice_of(t->bytes.data + t->key_len, t->properties_len),
-                             .body = slice_of(t->bytes.data + body_at, t->bytes.len - body_at),
+                             .body = slice_of(t->bytes.data + body_at, exchange_at - body_at),
                              .persistent = t->persistent,
                              .expiration_ms = -1};
 
