@@ -13,7 +13,7 @@ struct http_call {
     const char *path; /* behind "/api", without the query, not decoded */
     char peer[64];    /* as conn_peer_text has it */
     struct sockaddr_storage address;
-    bool from_loopback;
+    bool from_loopback, is_http_1_0;
     struct slice user, password; /* RFC 7617, for `admit` alone; user.data NULL: none were given */
     struct buf query, headers;   /* pairs of lslices: name, value */
     struct buf body;

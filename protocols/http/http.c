@@ -262,10 +262,9 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
 {
     struct http *h = arg;
 
-    (void)version;
     MAGIC_CHECK(h, HTTP_MAGIC);
     if (is_call(h, url) && *state == NULL) {
-        struct http_call head = {.method = method, .path = url + 4};
+        struct http_call head = {.method = method, .path = url + 4, .is_http_1_0 = strcmp(version, MHD_HTTP_VERSION_1_0) == 0};
 
         refresh(h, c);
         head.from_loopback = peer_of(c, head.peer, sizeof(head.peer));

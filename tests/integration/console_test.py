@@ -5,6 +5,7 @@ import base64
 import gzip
 import http.client
 import re
+import socket
 import struct
 import sys
 import time
@@ -231,6 +232,10 @@ def the_clients_of_a_proxy_are_not_local():
         Amqp(node.ports["amqp"]).declare("q")
         for mark in ("X_Forwarded_For", "Forwarded", "X_Real_IP", "Via"):
             nobody("GET", "/console/keys", None, 401, **{mark: "192.0.2.1"})
+        for version, status in ((b"1.0", b"401"), (b"1.1", b"200")):
+            with socket.create_connection(("127.0.0.1", node.ports["http"])) as s:
+                s.sendall(b"GET /api/console/keys HTTP/%s\r\nHost: 127.0.0.1\r\n\r\n" % version)
+                assert s.makefile("rb").readline().split()[1] == status
         guest("GET", "/overview", X_Forwarded_For="192.0.2.1")
         for page, status in (("http://shop.example", 401), ("http://mq.example", 204)):
             guest("DELETE", "/queues/%2F/q/contents", None, status, Origin=page, X_Forwarded_Host="mq.example")

@@ -46,7 +46,7 @@ bool api_is_by_proxy(const struct api_request *r)
     for (size_t i = 0; i < ARRAY_LEN(marks); i++)
         if (http_call_header(r->call, marks[i]).len != 0)
             return true;
-    return false;
+    return r->call->is_http_1_0; /* as nginx does unless it is told otherwise, and no browser */
 }
 
 /* Browsers send Sec-Fetch-Site only over TLS and to loopback, but Origin with every change. Behind a
