@@ -406,7 +406,8 @@ static const char *events_topic_refusal(const struct access_rights *r, const str
         return "only the server writes the topic of events";
     if ((q->operations & ~(MAY_READ | MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS)) && r->tagged != TOPO_ADMINISTERS)
         return "only administrators change the topic of events";
-    return access_allows_events(r, q->host, q->local) ? NULL : "events need the right to the verb cluster.events";
+    return access_allows_events(r, q->host, q->local) ? NULL
+                                                      : "events need the right to the verb cluster.events";
 }
 
 struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,

@@ -98,7 +98,8 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     *ret_done = false;
     destination = amqp_clean_name(s, kind, destination, clean[0]);
     source = amqp_clean_name(s, AMQP_EXCHANGE, source, clean[1]);
-    if (w != NULL && w->answered && w->proposal.err == 0 && w->proposal.command.data[0] == TOPO_CMD_EXCHANGE_DECLARE)
+    if (w != NULL && w->answered && w->proposal.err == 0 &&
+        w->proposal.command.data[0] == TOPO_CMD_EXCHANGE_DECLARE)
         w->answered = w->proposed = false; /* the exchange of events was made; now for the binding */
     if (w != NULL && w->answered) {
         int err = w->proposal.err;

@@ -205,7 +205,8 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
     const struct topo_topic *t = kafka_topic_resolve(kafka_view(m->s), &ref);
     int16_t refusal = kafka_topic_refusal(m->s, MAY_DESCRIBE, t, by_id ? SLICE_NONE : name);
 
-    if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name) && !slice_eq(name, EVENTS_TOPIC))
+    if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name) &&
+        !slice_eq(name, EVENTS_TOPIC))
         refusal = kafka_creation_refusal(m->s, name);
     if (refusal == 0 && t == NULL && !by_id && m->creates &&
         kafka_topic_collision(kafka_view(m->s), name) != NULL)

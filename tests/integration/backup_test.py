@@ -540,10 +540,11 @@ def check_in_cluster(folder, load, mark, count):
 
         def spread():
             rows = nodes[0].ctl("cluster", "nodes")
-            whole = all(row["replicas"] == 8 for row in rows) and new.healthy()
+            whole = all(row["replicas"] == 8 for row in rows)
             return whole and (not LONG or all(row["leads"] for row in rows))
 
         eventually(spread, 60)
+        new.wait_healthy(60)
         load.check(nodes, mark)
 
 
