@@ -262,6 +262,7 @@ struct reading {
     struct buf window; /* what was read and not passed on yet */
     int64_t next;      /* the offset at which the next batch must begin */
     uint32_t crc;
+    int refusal;        /* of `fn`; the rest is still read, since damage may be the reason */
     const char *defect; /* NULL: an error is not the piece's */
 };
 
@@ -303,10 +304,10 @@ static int read_runs(struct reading *r, int fd)
         pos += len;
         if (r->piece->role == PIECE_SEGMENT)
             err = check_batches(r, &whole);
-        if (err == 0)
-            err = r->fn(r->arg, slice_of(r->window.data, whole));
         if (err != 0)
             return err;
+        if (r->refusal == 0)
+            r->refusal = r->fn(r->arg, slice_of(r->window.data, whole));
         if (whole != 0)
             buf_consume(&r->window, whole);
     }
@@ -348,6 +349,8 @@ static int read_piece(struct reading *r, const struct manifest *m, int fd, uint6
     err = size == p->bytes ? read_runs(r, fd) : fails(r, "it has another size than it had");
     if (err == 0 && r->crc != p->crc)
         err = fails(r, "it differs from its checksum");
+    if (err == 0)
+        err = r->refusal;
     if (err == 0 && p->role == PIECE_SEGMENT && (r->window.len != 0 || (p->next >= 0 && r->next != p->next)))
         err = fails(r, "it does not end where it should");
     if (err == 0 && p->role == PIECE_STATE && !is_sound_state(fd, m, r))

@@ -385,8 +385,10 @@ def damage_is_found():
         for path in [manifest, *{p.name[0] + p.name[19]: p for p in pieces(folder)}.values()]:
             for damaged in (flip, lambda data: data[:-1], None):
                 refused(path, damaged, path.name)
-        first = pieces(folder)[0]  # its first batch's epoch is under no checksum of the log's own
-        refused(first, lambda data: data[:15] + bytes([data[15] ^ 2]) + data[16:], "checksum")
+        # A batch's epoch is under no checksum of the log's own.
+        first = next(p for p in pieces(folder) if p.name[19] == "l")
+        for at in (15, 13):  # later than the next batch's, which the log refuses
+            refused(first, lambda data, at=at: data[:at] + bytes([data[at] ^ 2]) + data[at + 1 :], "checksum")
         refused(manifest, lambda m: with_sum(m[:11] + b"\2" + m[12:]), "newer version")
         refused(manifest, lambda m: with_sum(m.replace(b"\4paid", b"\4../x")), "no cluster can have")
 
