@@ -233,7 +233,7 @@ static void check_partitions(struct server *s, json_t *out)
     }
     damaged = server_damage(s, v, find_damage, out);
     topology_unpin(s->topology);
-    if (s->replicating)
+    if (__atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE))
         replication_totals(s->replication, &totals);
     if (totals.damaged != 0)
         find(out, "partitions", BAD, "each is fetched again from its leader by itself, the files go to damaged/ in the data directory; where it was the last copy that may lead: bring its files back and restart if you can, then gomsgctl partitions recover PARTITION --accept-loss. Look after the disk: smartctl -a, dmesg",
