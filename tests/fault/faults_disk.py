@@ -210,8 +210,10 @@ def fail_sync(r, node, pattern: str) -> None:
         r.wrong(f"13: {node.name} counts again after a failed sync, without a restart")
     if "level=error" not in node.last_run():
         r.wrong(f"13: {node.name} does not say that its disk failed")
-    with r.load.lock:  # until it is fenced its queues are answered for as RabbitMQ's on a node that is down
-        r.load.odd[:] = [text for text in r.load.odd if "is unavailable: input/output error" not in text]
+    # Until it is fenced its queues are answered for as RabbitMQ's on a node that is down, and it takes no ack.
+    refusals = ("is unavailable: input/output error", "lost an acknowledgement: input/output error")
+    with r.load.lock:
+        r.load.odd[:] = [text for text in r.load.odd if not any(words in text for words in refusals)]
     node.alive()
     node.deaths = [d for d in node.deaths if d[2] or d[1] != 1]  # to end with an error is right, too
     restart(r, node)
