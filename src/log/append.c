@@ -341,7 +341,7 @@ static int make_room(struct log *l, size_t len, int64_t count)
     }
     if (seg == NULL)
         return log_first_segment(l);
-    if (l->pos != 0 && (l->pos + len > l->segment_bytes || l->end - seg->base + count > INT32_MAX))
+    if (l->pos != 0 && (l->pos + len > ALOADX(&l->segment_bytes) || l->end - seg->base + count > INT32_MAX))
         return log_roll(l);
     return 0;
 }
@@ -449,7 +449,7 @@ static inline __attribute__((always_inline)) int append_bytes(struct log *l, uin
     h = l->hot;
     if (replica && count > (int64_t)len)
         h = NULL; /* fillers: make_room sees to it that a segment's offsets fit its index */
-    if (GM_LIKELY(h != NULL && len < SMALL_APPEND) && l->pos + len <= l->segment_bytes && !l->store->fp_any &&
+    if (GM_LIKELY(h != NULL && len < SMALL_APPEND) && l->pos + len <= ALOADX(&l->segment_bytes) && !l->store->fp_any &&
         (GM_LIKELY(l->pos + len <= ALOAD(&h->zeroed)) || extend_here(l, h, len))) {
         if (replica) {
             log_copy_run(h->file->map + l->pos, data, len);
@@ -651,7 +651,7 @@ int log_append_replica(struct log *l, const uint8_t *data, size_t len, int64_t *
     if (err == 0)
         err = check_run(l, data, len);
     for (size_t at = 0, n; at < len && err == 0; at += n) {
-        uint64_t pos = ALOAD(&l->pos), room = l->segment_bytes > pos ? l->segment_bytes - pos : 0;
+        uint64_t pos = ALOAD(&l->pos), most = ALOADX(&l->segment_bytes), room = most > pos ? most - pos : 0;
         int64_t next, max_ts = -1, base;
         struct batch_header h, first;
 
@@ -665,7 +665,7 @@ int log_append_replica(struct log *l, const uint8_t *data, size_t len, int64_t *
                 break;
         }
         if (first.length > room)
-            room = l->segment_bytes;
+            room = most;
         /* What follows without a hole, in one epoch, and fits the segment, is one write. */
         for (n = 0; at + n < len; n += h.length) {
             CHECK(batch_header_read(data + at + n, len - at - n, &h) == 0);

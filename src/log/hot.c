@@ -53,7 +53,7 @@ void hot_promote(struct log *l)
     struct log_store *s = l->store;
     struct segfile *f;
     struct hot *h;
-    size_t len = page_floor(s, l->segment_bytes + s->opt.page_size - 1);
+    size_t len = page_floor(s, ALOADX(&l->segment_bytes) + s->opt.page_size - 1);
     uint8_t *map;
 
     if (l->hot != NULL || l->pos + PREFAULT_STEP > len || !ALOADX(&s->may_grow))

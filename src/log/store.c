@@ -843,7 +843,7 @@ int log_open(struct log_store *s, const struct log_options *o, struct log **ret)
     }
     log_ref(l);
     if (o->segment_bytes != 0)
-        l->segment_bytes = MIN_OF(o->segment_bytes, (uint64_t)SEGMENT_BYTES_MAX);
+        ASTOREX(&l->segment_bytes, MIN_OF(o->segment_bytes, (uint64_t)SEGMENT_BYTES_MAX)); /* others may append to it */
     mutex_unlock(&s->table_mutex);
     if (opened != NULL)
         opened(opened_arg, l, l->log_id);
