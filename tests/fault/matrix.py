@@ -1,0 +1,40 @@
+"""The command line of a matrix: every row meets every column, or those that are named."""
+import argparse
+import signal
+import sys
+import time
+import traceback
+from collections.abc import Callable, Collection
+
+from rig import Skip
+
+SKIPPED = 77
+
+
+def main(doc: str, rows: Collection[str], columns: Collection[str], run: Callable[[str, str, int], None]) -> int:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that everything is cleaned up
+    p = argparse.ArgumentParser(description=doc, formatter_class=argparse.RawDescriptionHelpFormatter)
+    p.add_argument("cells", nargs="*", default=[":"], metavar="ROW:FAULT")
+    p.add_argument("--seed", type=int, default=int(time.time()) % 1000000, help="of the load")
+    p.add_argument("--list", action="store_true")
+    o = p.parse_args()
+    cells = [(a, b) for a in rows for b in columns if {":", a + ":", ":" + b, a + ":" + b} & set(o.cells)]
+    if o.list or not cells:
+        print("rows: %s\nfaults: %s" % (" ".join(rows), " ".join(columns)))
+        return 0 if o.list else 2
+    passed = failed = 0
+    print("seed %d" % o.seed, flush=True)
+    for row, column in cells:
+        name, begin = row + ":" + column, time.monotonic()
+        try:
+            run(row, column, o.seed)
+            passed += 1
+            print("ok %s (%.1f s)" % (name, time.monotonic() - begin), flush=True)
+        except Skip as why:
+            print("skip %s - %s" % (name, why), flush=True)
+        except Exception:
+            failed += 1
+            traceback.print_exc(file=sys.stdout)
+            print("not ok %s (%.1f s)" % (name, time.monotonic() - begin), flush=True)
+    print("%d passed, %d failed" % (passed, failed))
+    return 1 if failed else 0 if passed else SKIPPED
