@@ -12,6 +12,7 @@
 
 #define SNAPSHOT_EVERY_BYTES (32u << 20) /* what a restart after a crash reads again, at most and about */
 #define SNAPSHOT_BYTES_MAX (256u << 20)
+#define DOUBTED_RECORDS 10000
 
 int stream_find_time(struct stream *s, int64_t timestamp_ms, int64_t *ret_offset, int64_t *ret_timestamp)
 {
@@ -192,6 +193,17 @@ static int read_log(struct stream *s, struct txn_index *x, int64_t hw) REQUIRES(
     return got;
 }
 
+/* The first release also wrote snapshots on a former leader, without the batches that had come since. So what lies
+ * behind the newest batch that a snapshot knows is read again, within a bound; usually that is nothing. */
+static void doubt_snapshot(struct stream *s) REQUIRES(s->mu)
+{
+    int64_t known = producers_known_end(&s->producers);
+    int64_t from = MAX_OF(s->producers_end - DOUBTED_RECORDS, MAX_OF(log_start(s->log), log_cleaned(s->log)));
+
+    if (known >= 0 && !s->transactional) /* it had no transactions */
+        s->producers_end = MIN_OF(s->producers_end, MAX_OF(known, from));
+}
+
 /* All from the beginning. Readers go on with the index that was until the new one is whole. */
 static int read_again(struct stream *s, int64_t hw) REQUIRES(s->mu)
 {
@@ -207,6 +219,7 @@ static int read_again(struct stream *s, int64_t hw) REQUIRES(s->mu)
                 s->transactional = true;
     if (x.unstable.count + x.aborted.count != 0)
         s->transactional = true;
+    doubt_snapshot(s);
     if (err == 0)
         err = read_log(s, &x, hw);
     if (err == 0) {

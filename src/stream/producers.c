@@ -166,6 +166,20 @@ void producers_note_gap(struct producers *ps)
             p->gap = true;
 }
 
+int64_t producers_known_end(const struct producers *ps)
+{
+    int64_t end = -1;
+
+    for (uint32_t i = 0; i < ps->bucket_count; i++)
+        for (const struct producer *p = ps->buckets[i]; p != NULL; p = p->next)
+            if (p->count != 0) {
+                const struct producer_batch *b = &p->batches[p->count - 1];
+
+                end = MAX_OF(end, b->base_offset + ((b->last_sequence - b->first_sequence) & INT32_MAX) + 1);
+            }
+    return end;
+}
+
 unsigned producers_expire(struct producers *ps, int64_t before_ms, int64_t now_ms)
 {
     unsigned gone = 0;

@@ -7,9 +7,11 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "base/fileio.h"
 #include "base/hash.h"
 #include "fake_workers.h"
 #include "rig.h"
+#include "stream/producers.h"
 #include "stream/stream.h"
 
 static struct rig r;
@@ -231,6 +233,35 @@ Test(stream, producers_are_rebuilt_from_the_headers)
     cr_assert(a.duplicate);
     cr_assert_eq(a.base, 18);
     stream_unref(s);
+    end();
+}
+
+/* As the first release left it on a node that was drained and then stopped. */
+Test(stream, a_snapshot_that_lacks_the_last_batches_is_completed)
+{
+    struct producers stale = {0};
+    struct stream_appended a;
+    struct buf bytes = {0};
+    struct stream *s;
+    char path[256];
+
+    begin();
+    s = open_stream(1, "orders", 0);
+    for (int i = 0; i < 10; i++)
+        cr_assert_eq(produce(s, batch(2, 1000, 42, i * 2, 10), &a), 0);
+    producers_note(&stale, &(struct batch_header){.producer_id = 42, .last_offset_delta = 1}, 0);
+    producers_encode(&stale, 20, log_last_epoch(stream_log(s)), &bytes);
+    stream_unref(s);
+    restart();
+    snprintf(path, sizeof(path), "%s/p-0003/topic/orders-0/producers", r.dir);
+    cr_assert_eq(file_replace(path, bytes.data, bytes.len), 0);
+    s = open_stream(1, "orders", 0);
+    cr_assert_eq(produce(s, batch(2, 1000, 42, 18, 10), &a), 0);
+    cr_assert(a.duplicate);
+    cr_assert_eq(produce(s, batch(1, 1000, 42, 20, 10), &a), 0);
+    stream_unref(s);
+    producers_fini(&stale);
+    buf_fini(&bytes);
     end();
 }
 
