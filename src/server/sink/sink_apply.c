@@ -1,0 +1,220 @@
+/* A share at the leader of its keys: short visits of the partition, each with its keys and the mark behind
+ * them in one batch; then the commit. A share that came before changes nothing, but its commit is waited
+ * for all the same. */
+#include <inttypes.h>
+
+#include "base/diag.h"
+#include "server/sink/sink_private.h"
+
+enum {
+    VISIT_RECORDS = 256,
+    VISIT_BYTES = 256 << 10,
+    APPLYING_MAX = 64 << 20, /* of shares that wait here; other nodes send theirs again */
+};
+
+struct applying {
+    struct list node;
+    struct sinks *all;
+    struct buf bytes;
+    struct share_head head; /* borrows from `bytes`, as the next */
+    struct reader rest;
+    struct bus_request *request; /* NULL: of this node */
+    void (*done)(void *arg, int err);
+    void *arg;
+    struct io_timer next;
+    struct partition_park park;
+    struct log_commit commit;
+    uint32_t cuts;
+    int32_t epoch; /* of the first visit, as `cuts` */
+    bool visited;
+};
+
+void sink_apply_cancel(struct applying *a)
+{
+    list_remove(&a->node);
+    io_timer_stop(a->all->worker, &a->next);
+    partition_park_cancel(&a->park);
+    log_commit_cancel(&a->commit);
+    a->all->applying_bytes -= a->bytes.len;
+    buf_fini(&a->bytes);
+    mem_free(a);
+}
+
+static void finish(struct applying *a, int err)
+{
+    void (*done)(void *arg, int err) = a->done;
+    void *arg = a->arg;
+
+    if (a->request != NULL)
+        bus_reply(a->all->bus, a->request, err, SLICE_NONE);
+    sink_apply_cancel(a);
+    if (done != NULL)
+        done(arg, err);
+}
+
+static void committed(struct log_commit *commit, int err)
+{
+    finish(CONTAINER_OF(commit, struct applying, commit), err);
+}
+
+static enum sink_fault fault_of(int err)
+{
+    if (err == 0)
+        return SINK_FINE;
+    return err == ERR_WRONG_TYPE ? SINK_WRONG_TYPE : err == ERR_TOO_LARGE ? SINK_TOO_LARGE : SINK_NOT_INTEGER;
+}
+
+static void count(const struct applying *a, const struct share_item *item, int64_t now_ms,
+                  struct sink_counts *counts)
+{
+    if (item->fault == SINK_FINE) {
+        counts->applied++;
+        return;
+    }
+    counts->skipped++;
+    counts->last_ms = (uint64_t)now_ms;
+    counts->last_index = a->head.index;
+    counts->last_offset = (uint64_t)item->mark.offset;
+    counts->last_fault = item->fault;
+    DIAG_EVERY(DIAG_WARN, "a sink skips a record", "topic=%.*s index=%u offset=%" PRId64 " reason=\"%s\"",
+               (int)a->head.topic.len, (const char *)a->head.topic.data, a->head.index, item->mark.offset,
+               sink_fault_text(item->fault));
+}
+
+/* Stops in front of a record that has to wait. */
+static int apply_items(struct applying *a, struct kv_ctx *kv, struct sink_mark *mark,
+                       struct sink_counts *counts)
+{
+    const uint8_t *began = a->rest.p;
+
+    for (unsigned n = 0; n < VISIT_RECORDS && a->rest.p - began < VISIT_BYTES; n++) {
+        struct share_item item;
+
+        if (reader_left(&a->rest) == 0)
+            break;
+        if (!share_item_get(&a->rest, &item))
+            return ERR_MALFORMED;
+        if (!sink_mark_before(*mark, item.mark))
+            continue;
+        if (item.fault == SINK_FINE) {
+            int err = key_write_apply(a->all->server->resp, kv, &item.write);
+
+            if (err == ERR_NOMEM || err == ERR_NOSPACE)
+                return err;
+            item.fault = fault_of(err);
+        }
+        count(a, &item, kv->now_ms, counts);
+        *mark = item.mark;
+    }
+    return 0;
+}
+
+static int visit(struct applying *a, struct partition_guard *g)
+{
+    const struct share_head *h = &a->head;
+    struct resp_front *resp = a->all->server->resp;
+    struct sink_mark before = sink_store_mark(&g->kv, h->topic_id, h->index), mark = before;
+    struct sink_counts counts = sink_store_counts(&g->kv, h->topic_id);
+    int err;
+
+    /* What the visits before have done may be undone: the mark must not pass it. */
+    if (a->visited && (a->cuts != partition_cuts(g->p) || a->epoch != partition_epoch(g->p)))
+        return ERR_NOT_LEADER;
+    a->visited = true;
+    a->cuts = partition_cuts(g->p);
+    a->epoch = partition_epoch(g->p);
+    if (!partition_quorum_ok(g->p))
+        return ERR_NO_REPLICAS;
+    if (!key_write_may_begin(resp))
+        return ERR_READ_ONLY;
+    g->kv.db = key_write_database(resp);
+    err = apply_items(a, &g->kv, &mark, &counts);
+    g->kv.db = KV_DB_INTERNAL;
+    if (sink_mark_before(before, mark)) {
+        sink_store_set_mark(&g->kv, h->topic_id, h->index, mark);
+        sink_store_set_counts(&g->kv, h->topic_id, h->topic, &counts);
+    }
+    return err;
+}
+
+static void go_on(struct applying *a)
+{
+    struct partitions *partitions = a->all->server->partitions;
+    struct partition_guard g;
+    int err = ERR_MALFORMED, left;
+
+    if (a->head.partition < partitions_count(partitions))
+        err = partition_enter(partitions_get(partitions, a->head.partition), KV_DB_INTERNAL, &a->park, &g);
+    if (err == ERR_PARKED)
+        return;
+    if (err == 0) {
+        err = visit(a, &g);
+        left = partition_leave(&g);
+        err = left != 0 ? left : err;
+    }
+    if (err != 0) {
+        finish(a, err);
+    } else if (reader_left(&a->rest) != 0) {
+        io_timer_start(a->all->worker, &a->next, 0, 0);
+    } else {
+        log_commit_since(&a->commit, g.mark);
+        log_commit_add(&a->commit, g.main, partition_guard_end(&g));
+        if (log_commit_arm(&a->commit))
+            finish(a, 0);
+    }
+}
+
+static void next_turn(struct worker *w, struct io_timer *t)
+{
+    (void)w;
+    go_on(CONTAINER_OF(t, struct applying, next));
+}
+
+static void unparked(struct worker *w, struct partition_park *park)
+{
+    (void)w;
+    go_on(CONTAINER_OF(park, struct applying, park));
+}
+
+struct applying *sink_apply(struct sinks *all, struct slice share, void (*done)(void *arg, int err),
+                            void *arg)
+{
+    struct applying *a = mem_alloc(sizeof(*a));
+
+    *a = (struct applying){
+        .all = all, .done = done, .arg = arg, .park = {.worker = all->worker, .retry = unparked}};
+    buf_put_slice(&a->bytes, share);
+    a->rest = reader_of(buf_slice(&a->bytes));
+    if (!share_head_get(&a->rest, &a->head))
+        a->head.partition = UINT32_MAX;
+    all->applying_bytes += share.len;
+    list_push_back(&all->applying, &a->node);
+    log_commit_init(&a->commit, all->worker, committed);
+    io_timer_init(&a->next, next_turn);
+    io_timer_start(all->worker, &a->next, 0, 0);
+    return a;
+}
+
+static void hear(void *arg, const struct bus_peer *from, struct bus_request *request, struct slice payload)
+{
+    struct sinks *all = arg;
+
+    (void)from;
+    if (request == NULL)
+        return;
+    if (!all->started || all->stopped || all->applying_bytes > APPLYING_MAX)
+        bus_reply(all->bus, request, ERR_BUSY, SLICE_NONE);
+    else
+        sink_apply(all, payload, NULL, NULL)->request = request;
+}
+
+void sink_apply_listen(struct sinks *all)
+{
+    bus_handle(all->bus, BUS_SINK_APPLY, hear, all);
+}
+
+void sink_apply_stop(struct sinks *all)
+{
+    LIST_FOREACH_SAFE (n, &all->applying)
+        finish(LIST_ENTRY(n, struct applying, node), ERR_CLOSED);
+}

@@ -1,0 +1,223 @@
+/* Records of a topic partition become shares: what each means, and which partition has its key. A record
+ * that means nothing travels all the same, so that it is counted once. */
+#include "protocols/amqp/stream_record.h"
+#include "protocols/amqp/stream_scan.h"
+#include "server/sink/sink_private.h"
+
+#define HEADER_PREFIX "redis-"
+#define TTL_MAX_MS (INT64_MAX / 4) /* the time of day can be added */
+
+enum { WINDOW_BYTES = 1 << 20, WINDOW_SCANS = 16 };
+
+/* ---- what a record means ---- */
+
+static bool read_op(struct slice word, enum key_write_op *ret)
+{
+    if (slice_ieq(word, "del"))
+        *ret = KEY_WRITE_DEL;
+    else if (slice_ieq(word, "incrby"))
+        *ret = KEY_WRITE_INCRBY;
+    else if (slice_ieq(word, "set"))
+        *ret = KEY_WRITE_SET;
+    else
+        return false;
+    return true;
+}
+
+/* A misspelt header must not turn an increment into a SET. */
+static bool read_header(struct slice name, struct slice value, struct key_write *w)
+{
+    if (name.len < strlen(HEADER_PREFIX) ||
+        !slice_ieq(slice_of(name.data, strlen(HEADER_PREFIX)), HEADER_PREFIX))
+        return true;
+    if (value.data == NULL)
+        return false;
+    if (slice_ieq(name, HEADER_PREFIX "op"))
+        return read_op(value, &w->op);
+    if (slice_ieq(name, HEADER_PREFIX "ttl-ms"))
+        return slice_to_i64(value, &w->ttl_ms) && w->ttl_ms > 0 && w->ttl_ms <= TTL_MAX_MS;
+    w->field = value;
+    return slice_ieq(name, HEADER_PREFIX "field");
+}
+
+static enum sink_fault read_record(const struct record *r, struct slice pattern, struct key_write *ret)
+{
+    struct reader headers = reader_of(r->headers);
+    struct slice name, value;
+
+    *ret = (struct key_write){
+        .op = r->value.data == NULL ? KEY_WRITE_DEL : KEY_WRITE_SET, .key = r->key, .value = r->value};
+    if (r->key.data == NULL)
+        return SINK_NO_KEY;
+    if (!slice_eq(pattern, SLICE_LIT("*")) && !slice_glob(pattern, r->key, false))
+        return SINK_OUTSIDE;
+    while (stream_record_next_header(&headers, &name, &value))
+        if (!read_header(name, value, ret))
+            return SINK_BAD_HEADER;
+    return headers.bad ? SINK_BAD_HEADER : SINK_FINE;
+}
+
+/* ---- shares ---- */
+
+static void add_item(struct window *w, const struct share_item *item)
+{
+    const struct key_write *write = &item->write;
+    uint32_t to = write->key.data == NULL ? w->head.partition : placement_of_key(write->key, w->partitions);
+    struct buf *out = &w->shares[to];
+
+    if (out->len == 0) {
+        buf_put_be32(out, to);
+        buf_put_be64(out, w->head.topic_id);
+        buf_put_lslice(out, w->head.topic);
+        buf_put_be32(out, w->head.index);
+    }
+    buf_put_varint(out, item->mark.epoch);
+    buf_put_uvarint(out, (uint64_t)item->mark.offset);
+    buf_put_u8(out, (uint8_t)item->fault);
+    if (item->fault != SINK_FINE)
+        return;
+    buf_put_u8(out, (uint8_t)write->op);
+    buf_put_u8(out, write->field.data != NULL);
+    buf_put_uvarint(out, (uint64_t)write->ttl_ms);
+    buf_put_lslice(out, write->key);
+    buf_put_lslice(out, write->field);
+    buf_put_lslice(out, write->op == KEY_WRITE_DEL ? SLICE_NONE : write->value);
+}
+
+bool share_head_get(struct reader *r, struct share_head *ret)
+{
+    ret->partition = reader_be32(r);
+    ret->topic_id = reader_be64(r);
+    ret->topic = reader_lslice(r);
+    ret->index = reader_be32(r);
+    return !r->bad && ret->topic.len <= TOPO_STREAM_NAME_MAX;
+}
+
+bool share_item_get(struct reader *r, struct share_item *ret)
+{
+    struct key_write *write = &ret->write;
+    bool has_field;
+
+    *ret = (struct share_item){.mark.epoch = reader_varint(r)};
+    ret->mark.offset = (int64_t)reader_uvarint(r);
+    ret->fault = reader_u8(r);
+    if (ret->fault != SINK_FINE)
+        return !r->bad;
+    write->op = reader_u8(r);
+    has_field = reader_u8(r) != 0;
+    write->ttl_ms = (int64_t)reader_uvarint(r);
+    write->key = reader_lslice(r);
+    write->field = reader_lslice(r);
+    write->value = reader_lslice(r);
+    if (!has_field)
+        write->field = SLICE_NONE;
+    return !r->bad && write->op <= KEY_WRITE_INCRBY && write->ttl_ms >= 0 && write->ttl_ms <= TTL_MAX_MS;
+}
+
+void window_drop(struct window *w)
+{
+    for (uint32_t i = 0; w->shares != NULL && i < w->partitions; i++)
+        buf_fini(&w->shares[i]);
+    mem_free(w->shares);
+    w->shares = NULL;
+}
+
+/* ---- reading ---- */
+
+static struct sink_mark mark_at(struct stream *s, int64_t offset)
+{
+    return (struct sink_mark){log_epoch_at(stream_log(s), offset), offset};
+}
+
+static void add_records(struct window *w, struct stream *s, struct slice scanned)
+{
+    struct share_item item;
+    struct record r;
+    bool ours;
+
+    for (struct reader in = reader_of(scanned); reader_left(&in) != 0;) {
+        CHECK(stream_record_get(&in, &r, &ours));
+        item.mark = mark_at(s, r.offset);
+        item.fault = read_record(&r, w->pattern, &item.write);
+        add_item(w, &item);
+    }
+}
+
+/* Nobody has looked into a producer's compressed batch. One that is as it was written and cannot be
+ * decoded never will be: it is passed. One that the disk has damaged is waited for. */
+static int pass_batch(struct window *w, struct stream *s, int64_t *offset, int why)
+{
+    struct log_span span = {.fd = -1};
+    struct buf bytes = {0};
+    struct batch_header h;
+
+    if (why != ERR_CORRUPT && why != ERR_TOO_LARGE && why != ERR_UNSUPPORTED)
+        return why;
+    if (log_read(stream_log(s), *offset, stream_scan_end(s), 1, false, &span) == 0 &&
+        log_span_copy(&span, &bytes) == 0 && batch_header_read(bytes.data, bytes.len, &h) == 0 &&
+        h.length <= bytes.len && batch_crc_ok(bytes.data, &h) && h.base_offset <= *offset &&
+        *offset <= h.base_offset + h.last_offset_delta) {
+        add_item(w, &(struct share_item){.mark = mark_at(s, *offset), .fault = SINK_UNREADABLE});
+        *offset = h.base_offset + h.last_offset_delta + 1;
+        why = 0;
+    }
+    log_span_release(&span);
+    buf_fini(&bytes);
+    return why;
+}
+
+/* What stands before an error is a window by itself. */
+static int scan(struct window *w, struct stream *s, int64_t *offset)
+{
+    struct buf scanned = {0};
+    int64_t from = *offset;
+    size_t bytes = 0;
+    int err = 0;
+
+    for (unsigned i = 0; i < WINDOW_SCANS && bytes < WINDOW_BYTES && err == 0; i++) {
+        if (*offset >= stream_scan_end(s))
+            break;
+        buf_clear(&scanned);
+        err = stream_scan(s, offset, SLICE_NONE, true, &scanned);
+        if (err == 0)
+            add_records(w, s, buf_slice(&scanned));
+        else
+            err = pass_batch(w, s, offset, err);
+        bytes += scanned.len;
+    }
+    buf_fini(&scanned);
+    return *offset > from ? 0 : err;
+}
+
+int64_t sink_place_in_log(struct stream *s, struct sink_mark next)
+{
+    int32_t epoch;
+    int64_t end;
+
+    if (next.offset < 0 || log_epoch_end(stream_log(s), (int32_t)next.epoch, &epoch, &end) != 0)
+        return stream_start(s);
+    return MIN_OF(next.offset, end);
+}
+
+int window_read(struct window *w, struct stream *s)
+{
+    int64_t start = stream_start(s), from = MAX_OF(sink_place_in_log(s, w->progress.next), start),
+            offset = from;
+    struct sink_mark next;
+    int err;
+
+    w->shares = mem_calloc(w->partitions, sizeof(*w->shares));
+    err = scan(w, s, &offset);
+    next = (struct sink_mark){mark_at(s, MAX_OF(offset - 1, start)).epoch, offset};
+    /* Retention has come between: records may be missing uncounted, and epochs be wrong. */
+    if (err == 0 && stream_start(s) > from)
+        err = ERR_AGAIN;
+    if (err != 0) {
+        window_drop(w);
+        return err;
+    }
+    if (w->progress.next.offset >= 0 && w->progress.next.offset < start)
+        w->progress.lost += (uint64_t)(start - w->progress.next.offset);
+    w->progress.next = next;
+    return 0;
+}

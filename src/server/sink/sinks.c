@@ -1,0 +1,283 @@
+/* Which topics are sinks, and a pump for each of their partitions that this node leads.
+ *
+ * A setting: "keys.sink." and the topic's id in 16 hex digits -> be64 topic id | lslices topic, pattern. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cluster/topology/commands.h"
+#include "server/sink/sink_private.h"
+
+#define SETTING "keys.sink."
+
+enum { NAME_BYTES = sizeof(SETTING) + 16, LOOK_MS = 100, SWEEP_PARTITIONS = 4 /* at each look */ };
+
+/* ---- settings ---- */
+
+static struct slice name_of(uint64_t topic_id, char text[NAME_BYTES])
+{
+    snprintf(text, NAME_BYTES, SETTING "%016" PRIx64, topic_id);
+    return slice_str(text);
+}
+
+void sink_setting_put(struct buf *command, const struct sink_setting *setting)
+{
+    struct buf value = {0};
+    char name[NAME_BYTES];
+
+    buf_put_be64(&value, setting->topic_id);
+    buf_put_lslice(&value, setting->topic);
+    buf_put_lslice(&value, setting->pattern);
+    topo_cmd_config_put(command, name_of(setting->topic_id, name), buf_slice(&value));
+    buf_fini(&value);
+}
+
+void sink_setting_delete(struct buf *command, uint64_t topic_id)
+{
+    char name[NAME_BYTES];
+
+    topo_cmd_config_delete(command, name_of(topic_id, name));
+}
+
+static bool read_setting(struct slice value, struct sink_setting *ret)
+{
+    struct reader r = reader_of(value);
+
+    ret->topic_id = reader_be64(&r);
+    ret->topic = reader_lslice(&r);
+    ret->pattern = reader_lslice(&r);
+    return !r.bad && ret->topic.len <= TOPO_STREAM_NAME_MAX && ret->pattern.len <= SINK_PATTERN_MAX;
+}
+
+bool sink_setting_find(const struct topology *v, uint64_t topic_id, struct sink_setting *ret)
+{
+    char name[NAME_BYTES];
+
+    (void)name_of(topic_id, name);
+    return read_setting(topo_config(v, name), ret);
+}
+
+static bool note_setting(struct slice name, struct slice value, void *arg)
+{
+    struct sink_setting setting;
+
+    (void)name;
+    if (read_setting(value, &setting))
+        buf_put(arg, &setting, sizeof(setting));
+    return true;
+}
+
+void sink_settings(const struct topology *v, struct buf *ret)
+{
+    topo_each_config(v, SLICE_LIT(SETTING), note_setting, ret);
+}
+
+const struct topo_topic *sink_topic(const struct topology *v, uint64_t topic_id, struct slice name)
+{
+    const struct topo_topic *t = topo_topic_find(v, name);
+
+    return t != NULL && t->id == topic_id ? t : NULL;
+}
+
+/* ---- pumps ---- */
+
+uint32_t sinks_leader(const struct sinks *all, const struct topology *v, uint32_t partition)
+{
+    const struct topo_partition *record = topo_partition_at(v, partition);
+
+    if (all->bus == NULL)
+        return topology_node_id(all->server->topology);
+    return record == NULL ? 0 : record->leader;
+}
+
+static struct sink *sink_new(const struct sink_setting *setting)
+{
+    struct sink *k = mem_zalloc(sizeof(*k));
+
+    k->setting = *setting;
+    k->setting.topic.data = memcpy(k->topic, setting->topic.data, setting->topic.len);
+    k->setting.pattern.data = memcpy(k->pattern, setting->pattern.data, setting->pattern.len);
+    return k;
+}
+
+static void sink_free(struct sink *k)
+{
+    list_remove(&k->node);
+    for (uint32_t i = 0; i < k->count; i++)
+        if (k->pumps[i] != NULL)
+            pump_end(k->pumps[i]);
+    mem_free(k->pumps);
+    mem_free(k);
+}
+
+static void follow_leaders(struct sinks *all, struct sink *k, const struct topology *v, uint32_t count)
+{
+    uint32_t me = topology_node_id(all->server->topology);
+
+    if (count > k->count)
+        k->pumps = mem_realloc(k->pumps, count * sizeof(struct pump *));
+    while (k->count < count)
+        k->pumps[k->count++] = NULL;
+    for (uint32_t i = 0; i < k->count; i++) {
+        bool here = sinks_leader(all, v, placement_of_topic(k->setting.topic, i, v->total_partitions)) == me;
+
+        if (k->pumps[i] == NULL) {
+            k->pumps[i] = here ? pump_new(all, &k->setting, i) : NULL;
+        } else if (here) {
+            pump_look(k->pumps[i], v);
+        } else {
+            pump_end(k->pumps[i]);
+            k->pumps[i] = NULL;
+        }
+    }
+}
+
+/* When it fails, the next change of the topology brings another attempt. */
+static void forgotten(struct topology_proposal *p)
+{
+    buf_fini(&p->command);
+    mem_free(p);
+}
+
+static void forget(struct sinks *all, uint64_t topic_id)
+{
+    struct topology_proposal *p;
+
+    if (all->bus != NULL && !topology_is_leading(all->server->topology))
+        return;
+    p = mem_zalloc(sizeof(*p));
+    p->done = forgotten;
+    sink_setting_delete(&p->command, topic_id);
+    topology_propose(all->server->topology, p);
+}
+
+/* The sink that has this setting, out of `before`, of which those in front of it end; else a new one. */
+static struct sink *take_sink(struct list *before, const struct sink_setting *setting)
+{
+    LIST_FOREACH_SAFE (n, before) {
+        struct sink *k = LIST_ENTRY(n, struct sink, node);
+
+        if (k->setting.topic_id > setting->topic_id)
+            break;
+        if (k->setting.topic_id == setting->topic_id && slice_eq(k->setting.pattern, setting->pattern)) {
+            list_remove(n);
+            return k;
+        }
+        sink_free(k);
+    }
+    return sink_new(setting);
+}
+
+static void end_sinks(struct list *sinks)
+{
+    LIST_FOREACH_SAFE (n, sinks)
+        sink_free(LIST_ENTRY(n, struct sink, node));
+}
+
+static void follow(struct sinks *all, const struct topology *v)
+{
+    struct buf settings = {0};
+    struct list before;
+
+    list_init(&before);
+    list_splice(&before, &all->list);
+    sink_settings(v, &settings);
+    for (size_t at = 0; at < settings.len; at += sizeof(struct sink_setting)) {
+        const struct sink_setting *setting = (const void *)(settings.data + at);
+        const struct topo_topic *t = sink_topic(v, setting->topic_id, setting->topic);
+        struct sink *k;
+
+        if (t == NULL) {
+            forget(all, setting->topic_id);
+            continue;
+        }
+        k = take_sink(&before, setting);
+        list_push_back(&all->list, &k->node);
+        follow_leaders(all, k, v, t->partitions);
+    }
+    end_sinks(&before);
+    buf_fini(&settings);
+}
+
+static void sweep(struct sinks *all, const struct topology *v)
+{
+    struct partitions *partitions = all->server->partitions;
+
+    for (unsigned i = 0; i < SWEEP_PARTITIONS && all->sweep_left != 0; i++) {
+        struct partition_guard g;
+
+        all->sweep_left--;
+        all->sweep_at = (all->sweep_at + 1) % partitions_count(partitions);
+        if (partition_enter(partitions_get(partitions, all->sweep_at), KV_DB_INTERNAL, NULL, &g) != 0)
+            continue; /* its leader does it, or the next sweep */
+        sink_store_sweep(&g.kv, v);
+        (void)partition_leave(&g);
+    }
+}
+
+static void look(struct worker *w, struct io_timer *t)
+{
+    struct sinks *all = CONTAINER_OF(t, struct sinks, timer);
+    const struct topology *v = topology_view(all->server->topology);
+
+    (void)w;
+    if (v->index != all->view_index && v->level >= SINK_LEVEL) {
+        all->view_index = v->index;
+        all->sweep_left = partitions_count(all->server->partitions);
+        follow(all, v);
+    }
+    sweep(all, v);
+}
+
+/* ---- start and stop ---- */
+
+struct sinks *sinks_new(struct server *s)
+{
+    struct sinks *all = mem_zalloc(sizeof(*all));
+
+    all->server = s;
+    all->bus = s->bus;
+    /* In a cluster the data worker, where the shares of other nodes arrive. */
+    all->worker = s->bus != NULL ? workers_extra(s->workers, 1)
+                                 : workers_get(s->workers, workers_client_count(s->workers) - 1);
+    list_init(&all->list);
+    list_init(&all->waiting);
+    list_init(&all->applying);
+    io_timer_init(&all->timer, look);
+    if (all->bus != NULL)
+        sink_apply_listen(all);
+    return all;
+}
+
+static void start(struct worker *w, void *arg)
+{
+    struct sinks *all = arg;
+
+    all->started = true;
+    io_timer_start(w, &all->timer, 0, LOOK_MS);
+}
+
+void sinks_start(struct sinks *all)
+{
+    worker_run(all->worker, start, all);
+}
+
+static void stop(struct worker *w, void *arg)
+{
+    struct sinks *all = arg;
+
+    all->stopped = true;
+    io_timer_stop(w, &all->timer);
+    end_sinks(&all->list);
+    sink_apply_stop(all);
+}
+
+void sinks_stop(struct sinks *all)
+{
+    if (all != NULL && all->started)
+        worker_run(all->worker, stop, all);
+}
+
+void sinks_free(struct sinks *all)
+{
+    mem_free(all);
+}
