@@ -186,6 +186,22 @@ def it_waits_for_memory_and_pauses_and_tells_what_retention_took():
         assert (s.settled()["lost"], s.redis("GET", "n")) == (2, b"102")
 
 
+def it_waits_for_room_on_the_disk():
+    with Node(FEW) as n:
+        s = Sunk(n.start())
+        s.admin("keys unsink t")
+        s.produce(("a", "1"))
+        n.args.append("--log.disk_reserve=1000000GiB")
+        n.restart()
+        s.connect()
+        s.admin("keys sink t")
+        eventually(lambda: "no space" in s.row()["error"])
+        n.args.pop()
+        n.restart()
+        s.connect()
+        assert (s.settled()["skipped"], s.redis("GET", "a")) == (0, b"1")
+
+
 def only_administrators_make_sinks_and_a_later_topic_is_none():
     with Node(FEW) as n:
         s = Sunk(n.start())
@@ -426,6 +442,7 @@ if __name__ == "__main__":
             records_mean_commands_or_are_counted_as_skipped,
             clients_of_redis_see_these_writes,
             it_waits_for_memory_and_pauses_and_tells_what_retention_took,
+            it_waits_for_room_on_the_disk,
             only_administrators_make_sinks_and_a_later_topic_is_none,
             an_amqp_transaction_is_one_batch_that_sets_keys,
             a_kill_between_two_partitions_repeats_nothing,
