@@ -15,6 +15,7 @@ struct pending {
     struct batch_builder records;
     size_t bytes;
     int err; /* it is refused when its turn comes */
+    const struct amqp_round *transaction; /* of its last record; compared only */
 };
 
 struct writer {
@@ -175,13 +176,25 @@ static void look_at_topic(struct writer *w, const struct topology *v)
     w->needs_key = cleanup.len != 0 && memmem(cleanup.data, cleanup.len, "compact", 7) != NULL;
 }
 
-static struct pending *open_batch(struct writer *w, size_t size, size_t batch_max, int err)
+/* A transaction begins only in the first half of a batch and may overfill it: so one of a usual size is not
+ * cut in two, and a crash leaves all of it or nothing. */
+static size_t batch_limit(const struct pending *b, size_t batch_max, const struct amqp_round *transaction)
+{
+    size_t usual = MIN_OF(batch_max, (size_t)REMOTE_BATCH_BYTES);
+
+    if (transaction == NULL)
+        return usual;
+    return b->transaction == transaction ? MIN_OF(batch_max, 2 * usual) : usual / 2;
+}
+
+static struct pending *open_batch(struct writer *w, size_t size, size_t batch_max, int err,
+                                  const struct amqp_round *transaction)
 {
     struct pending *b =
         list_empty(&w->pending) ? NULL : LIST_ENTRY(w->pending.prev, struct pending, confirms.node);
 
     if (b != NULL && !b->confirms.closed && b->err == err &&
-        b->records.bytes.len + size <= MIN_OF(batch_max, (size_t)REMOTE_BATCH_BYTES))
+        b->records.bytes.len + size <= batch_limit(b, batch_max, transaction))
         return b;
     b = mem_zalloc(sizeof(*b));
     b->err = err;
@@ -201,6 +214,7 @@ void amqp_stream_publish(struct amqp_session *s, const struct amqp_publish *p, u
         stream_record_prepare(&(struct stream_message){p->exchange, p->routing_key, p->properties, p->body},
                               headers, &s->aw->streams->reading.envelope);
     size_t size = RECORD_OVERHEAD + key.len + p->body.len + headers->len;
+    const struct amqp_round *transaction = amqp_batch_get(s)->transaction != NULL ? round : NULL;
     struct pending *b;
     int err = 0;
 
@@ -212,7 +226,8 @@ void amqp_stream_publish(struct amqp_session *s, const struct amqp_publish *p, u
         err = ERR_TOO_LARGE;
     else if (first->needs_key && key.data == NULL)
         err = ERR_INVALID;
-    b = open_batch(w, size, first->batch_max, err);
+    b = open_batch(w, size, first->batch_max, err, transaction);
+    b->transaction = transaction;
     if (err == 0)
         stream_record_add(&b->records, worker_wall_ms(s->aw->worker), key, p->body, buf_slice(headers));
     remote_batch_note(&b->confirms, s, p, round);
