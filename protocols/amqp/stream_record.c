@@ -175,7 +175,7 @@ static struct slice get_nullable(struct reader *r)
 }
 
 /* Nobody has checked a producer's headers: they end where they stop making sense. */
-static bool next_header(struct reader *r, struct slice *ret_name, struct slice *ret_value)
+bool stream_record_next_header(struct reader *r, struct slice *ret_name, struct slice *ret_value)
 {
     if (reader_left(r) == 0)
         return false;
@@ -189,7 +189,7 @@ static struct slice find_header(const struct record *r, struct slice wanted)
     struct reader in = reader_of(r->headers);
     struct slice name, value;
 
-    while (next_header(&in, &name, &value))
+    while (stream_record_next_header(&in, &name, &value))
         if (slice_eq(name, wanted))
             return value;
     return SLICE_NONE;
@@ -280,7 +280,7 @@ static void read_foreign(const struct record *r, struct stream_reading *how, str
     }
     if (r->key.data != NULL)
         put_foreign(how, SLICE_LIT(KEY), r->key);
-    while (next_header(&in, &name, &value))
+    while (stream_record_next_header(&in, &name, &value))
         if (!is_reserved(name) && !take_property(p, name, value))
             put_foreign(how, name, value);
 }
@@ -319,7 +319,7 @@ void stream_record_put(struct buf *out, const struct record *r, bool ours)
 {
     buf_put_uvarint(out, (uint64_t)r->offset);
     buf_put_varint(out, r->timestamp);
-    buf_put_u8(out, (uint8_t)(ours | (r->key.data != NULL) << 1));
+    buf_put_u8(out, (uint8_t)(ours | (r->key.data != NULL) << 1 | (r->value.data == NULL) << 2));
     buf_put_lslice(out, r->key);
     buf_put_lslice(out, r->value);
     buf_put_lslice(out, r->headers);
@@ -336,6 +336,8 @@ bool stream_record_get(struct reader *in, struct record *ret, bool *ret_ours)
     if (!(flags & 2))
         ret->key = SLICE_NONE;
     ret->value = reader_lslice(in);
+    if (flags & 4)
+        ret->value = SLICE_NONE;
     ret->headers = reader_lslice(in);
     *ret_ours = flags & 1;
     return !in->bad;

@@ -25,6 +25,9 @@ void stream_record_add(struct batch_builder *b, int64_t now_ms, struct slice key
 /* As Kafka's Java client chooses it; without a key the first, so that the order is kept. */
 uint32_t stream_record_partition(struct slice key, uint32_t partitions);
 
+/* Over a record's `headers`; false at their end. */
+bool stream_record_next_header(struct reader *r, struct slice *ret_name, struct slice *ret_value);
+
 /* A consumer's filter: empty for none, else u8 match-unfiltered, then the values as lslices. */
 bool stream_record_matches(const struct record *r, struct slice filter);
 
@@ -39,8 +42,8 @@ struct stream_reading {
 void stream_record_read(const struct record *r, bool ours, struct stream_reading *how,
                         struct stream_message *ret);
 
-/* Between nodes: uvarint offset | varint time | u8 1 ours, 2 has a key | lslice key | lslice value |
- * lslice headers. */
+/* Between nodes: uvarint offset | varint time | u8 1 ours, 2 has a key, 4 a null value | lslice key |
+ * lslice value | lslice headers. */
 void stream_record_put(struct buf *out, const struct record *r, bool ours);
 bool stream_record_get(struct reader *in, struct record *ret, bool *ret_ours);
 

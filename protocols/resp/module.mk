@@ -122,6 +122,8 @@ libresp_a_SOURCES = \
 	%D%/number.h \
 	%D%/parameters.def \
 	%D%/parameters.h \
+	%D%/key_write.c \
+	%D%/key_write.h \
 	%D%/pause.c \
 	%D%/pause.h \
 	%D%/pubsub.c \

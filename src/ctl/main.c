@@ -28,6 +28,7 @@
 #include "ctl/moves.h"
 #include "ctl/render.h"
 #include "ctl/schema.h"
+#include "ctl/sink_wait.h"
 #include "ctl/verbs.h"
 #include "ctl/watch.h"
 
@@ -133,6 +134,13 @@ static int run_health(const struct call *c)
     }
 }
 
+static int run_sink_wait(const struct call *c)
+{
+    int code = sink_wait(c->options, c->argc, c->argv, wait_until(c));
+
+    return code == EXIT_DONE ? run_plainly(c) : code;
+}
+
 /* For probes: 1 unless every row is ok. */
 static int run_check(const struct call *c)
 {
@@ -210,6 +218,8 @@ static int run_verb(struct call *c)
         return help_usage(v);
     if (is(v, "cluster health"))
         return run_health(c);
+    if (is(v, "keys lag") && c->wait)
+        return run_sink_wait(c);
     if (is(v, "cluster events") && count == 1 && strcmp(arguments[0], "--follow") == 0)
         return listen_main(o);
     if (moves_has_verb(v->words))

@@ -2,6 +2,7 @@ bin_PROGRAMS += gomsgctl
 gomsgctl_SOURCES = %D%/checksum.c %D%/checksum.h %D%/client.c %D%/client.h %D%/definitions.c %D%/definitions.h %D%/dev.c %D%/dev.h %D%/export.c %D%/export.h %D%/fetch.c %D%/fetch.h %D%/follow.c %D%/follow.h %D%/import.c %D%/import.h %D%/intake.c %D%/intake.h %D%/line.c %D%/line.h %D%/listen.c %D%/listen.h %D%/logdump.c %D%/logdump.h %D%/main.c %D%/names.c %D%/names.h %D%/nodes.c %D%/nodes.h \
 	%D%/parts.c %D%/parts.h %D%/progress.c %D%/progress.h %D%/render.c %D%/render.h %D%/replica.c %D%/replica.h %D%/tally.c %D%/tally.h \
 	%D%/moves.c %D%/moves.h \
+	%D%/sink_wait.c %D%/sink_wait.h \
 	%D%/backup.c %D%/backup.h %D%/backup_nodes.c %D%/backup_nodes.h \
 	%D%/authority.c %D%/authority.h %D%/tunnel.c %D%/tunnel.h \
 	%D%/bench.c %D%/bench.h %D%/bench_amqp.c %D%/bench_kafka.c %D%/bench_link.c %D%/bench_resp.c \

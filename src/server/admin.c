@@ -13,6 +13,7 @@
 #include "server/api/api.h"
 #include "server/groups.h"
 #include "server/internal.h"
+#include "server/sink/sink.h"
 #include "server/vitals.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
@@ -53,6 +54,10 @@ static const struct verb {
     {{"groups", "reset"}, 2, 256, true, false, admin_groups_reset},
     {{"groups", "delete"}, 1, 1, true, false, admin_groups_delete},
     {{"groups"}, 0, 0, false, false, admin_groups},
+    {{"keys", "sink"}, 1, 2, true, false, admin_keys_sink},
+    {{"keys", "unsink"}, 1, 1, true, false, admin_keys_unsink},
+    {{"keys", "sinks"}, 0, 0, false, false, admin_keys_sinks},
+    {{"keys", "lag"}, 1, 1, false, false, admin_keys_lag},
     {{"queues"}, 0, 1, false, false, admin_queues},
     {{"connections"}, 0, 0, false, true, admin_connections},
     {{"consumers"}, 0, 1, false, false, admin_consumers},
@@ -165,6 +170,8 @@ static const char *name_of(const struct verb *v, char text[VERB_NAME_MAX])
 static bool is_about_rules(struct slice first_word)
 {
     if (slice_ieq(first_word, "backup")) /* it has the hashes of all passwords */
+        return true;
+    if (slice_ieq(first_word, "keys")) /* a sink lets the writers of its topic write keys */
         return true;
     return slice_ieq(first_word, "permission") || slice_ieq(first_word, "acl") || slice_ieq(first_word, "definitions");
 }

@@ -77,6 +77,7 @@ struct server {
     uint64_t memory_there; /* what the machine or the cgroup has */
     struct io_timer memory_timer;
     bool told_memory; /* worker 0's: that memory is short */
+    struct sinks *sinks; /* topics that set keys */
 };
 
 void server_recover(struct server *s); /* begins it; once */

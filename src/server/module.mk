@@ -4,6 +4,8 @@ libserver_a_SOURCES = \
 	%D%/admin_jobs.c %D%/admin_moves.c %D%/admin_moves.h \
 	%D%/admin_acl.c %D%/admin_policy.c %D%/audit.c \
 	%D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c \
+	%D%/sink/sink.h %D%/sink/sink_admin.c %D%/sink/sink_apply.c %D%/sink/sink_private.h \
+	%D%/sink/sink_pump.c %D%/sink/sink_store.c %D%/sink/sink_window.c %D%/sink/sinks.c \
 	%D%/admin_groups.c %D%/groups.c %D%/groups.h %D%/admin_check.c %D%/admin_why.c %D%/vitals.c %D%/vitals.h \
 	%D%/admin_backup.c %D%/admin_backup.h %D%/backup_cut.c %D%/backup_cut.h \
 	%D%/policies.c %D%/queues.c %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c

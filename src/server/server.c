@@ -39,6 +39,7 @@
 #include "server/limits.h"
 #include "server/monitor/monitor.h"
 #include "server/notify.h"
+#include "server/sink/sink.h"
 
 static const char *state_name(enum server_state state)
 {
@@ -608,6 +609,7 @@ static int open_fronts(struct server *s)
     int err;
 
     s->api = api_new(s);
+    s->sinks = sinks_new(s);
     s->admin = admin_new(s);
     resp.admin_arg = s->admin;
     err = resp_front_new(&resp, &s->resp);
@@ -705,6 +707,7 @@ static int become_ready(struct server *s)
     if (err < 0)
         return err;
     server_events_start(s);
+    sinks_start(s->sinks);
     if (server_is_clustered(s)) {
         resp_front_settings_changed(s->resp); /* what came in a snapshot, or before this node was in a cluster */
         server_cluster_ready(s);
@@ -880,6 +883,7 @@ static void stop(struct server *s)
     if (s->workers != NULL)
         on_first_worker(s, close_listeners);
     server_audit_leave(s);
+    sinks_stop(s->sinks);
     amqp_front_stop_letters(s->amqp);
     server_leave_cluster(s);
     partitions_stop(s->partitions);
@@ -890,6 +894,7 @@ static void stop(struct server *s)
     partitions_join(s->partitions);
     admin_free(s->admin);
     api_free(s->api);
+    sinks_free(s->sinks);
     topology_close(s->topology);
     server_policies_free(s->policies);
     server_events_free(s);

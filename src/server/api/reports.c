@@ -9,6 +9,7 @@
 #include "protocols/amqp/census.h"
 #include "server/api/console.h"
 #include "server/groups.h"
+#include "server/sink/sink.h"
 #include "server/vitals.h"
 
 enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, REPORT_LEVEL = 3, READY_AGAIN_US = 500000 };
@@ -96,6 +97,8 @@ static int report(struct api *a, struct slice question, struct buf *out)
         return 0;
     case API_ASK_GROUPS:
         return server_groups_report(s, &r, out);
+    case API_ASK_SINKS:
+        return sinks_report(s, &r, out);
     case API_ASK_VITALS:
         server_vitals_report(s, out);
         return 0;

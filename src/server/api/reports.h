@@ -9,6 +9,7 @@
  *   API_ASK_FLOWS                                    flows.c
  *   API_ASK_GROUPS   server/groups.c                 protocols/kafka/group_census.h
  *   API_ASK_VITALS                                   JSON: server/vitals.c
+ *   API_ASK_SINKS    server/sink/sink_admin.c        the same
  *   API_ASK_CONSOLE  console.h                       JSON */
 #ifndef GM_SERVER_API_REPORTS_H
 #define GM_SERVER_API_REPORTS_H
@@ -26,6 +27,7 @@ enum api_question {
     API_ASK_GROUPS,
     API_ASK_VITALS,
     API_ASK_CONSOLE,
+    API_ASK_SINKS,
 };
 
 struct api_reports {
