@@ -123,6 +123,10 @@ struct partitions {
     uint32_t jobs; /* background jobs under way */
     struct freeing *freeing; /* counted: what is freed in the background may outlive this */
 
+    /* outbox.c; both atomic */
+    const struct outbox_host *outbox_host; /* borrowed; NULL: none */
+    uint64_t outbox_bound;
+
     /* evict.c; all atomic */
     uint32_t evict_policy; /* enum kv_policy */
     int64_t evict_owed;    /* bytes that are too many */
@@ -230,6 +234,10 @@ void partition_expire_along(struct partition_guard *g);
 void maintenance_start(struct partitions *ps);
 /* A timer ends then: the thread must not rest beyond it. Any thread, also under a partition's lock. */
 void maintenance_due(struct partitions *ps, int64_t at_ms);
+
+/* outbox.c: as outbox_host.wake */
+struct outbox_lane;
+void partition_wake_outbox(struct partition *p, const struct outbox_lane *lane);
 
 /* evict.c */
 /* Before a writer's batch is appended, while the node has too much in memory. */

@@ -88,6 +88,8 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
     partition_unlock(p);
     if (from == PARTITION_PARKED || role != PARTITION_PARKED)
         partition_unpark_all(p);
+    if (role == PARTITION_LEADER)
+        partition_wake_outbox(p, NULL);
 }
 
 int partition_admit_slow(struct partition *p, struct partition_park *park)

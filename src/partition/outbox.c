@@ -1,0 +1,342 @@
+/* The lanes of an outbox; see outbox.h.
+ *
+ * A target knows an intent by its offset and its time (queue/receive.c). Within a lane offsets count up by
+ * one, so that a topic gets long batches. A lane that was empty begins at the offset that the main log has
+ * reached. Each intent takes an offset there, too, so that is above all that the lane ever had, and an empty
+ * lane needs no key. A log that has lost its tail uses offsets again, but at a later time. */
+#include "partition/outbox.h"
+
+#include "base/check.h"
+#include "partition/private.h"
+
+#define PREFIX "outbox:"
+#define LANES SLICE_LIT(PREFIX "lanes")
+#define FULL SLICE_LIT(PREFIX "full")
+
+enum {
+    PREFIX_BYTES = sizeof(PREFIX) - 1,
+    LANE_BYTES = 12,
+    INTENT_OVERHEAD = 256, /* its head, and the effects on the list and both sets */
+    SCAN_LANES = 256,
+};
+
+struct stop {
+    struct outbox_lane lane;
+    uint64_t filter;
+    size_t from, len;
+};
+
+struct lane_name {
+    uint8_t bytes[PREFIX_BYTES + LANE_BYTES];
+};
+
+static struct slice key_of(struct outbox_lane lane, struct lane_name *space)
+{
+    memcpy(space->bytes, PREFIX, PREFIX_BYTES);
+    be64_put(space->bytes + PREFIX_BYTES, lane.id);
+    be32_put(space->bytes + PREFIX_BYTES + 8, lane.index);
+    return slice_of(space->bytes, sizeof(space->bytes));
+}
+
+static struct slice member_of(struct slice key)
+{
+    return slice_of(key.data + PREFIX_BYTES, LANE_BYTES);
+}
+
+static struct outbox_lane lane_of(struct slice member)
+{
+    struct reader r = reader_of(member);
+    uint64_t id = reader_be64(&r);
+
+    return (struct outbox_lane){id, reader_be32(&r)};
+}
+
+static struct kv_ctx internal(const struct partition_guard *g)
+{
+    struct kv_ctx c = g->kv;
+
+    c.db = KV_DB_INTERNAL;
+    c.known = SLICE_NONE;
+    return c;
+}
+
+/* ---- drafts ---- */
+
+void outbox_set_host(struct partitions *ps, const struct outbox_host *host)
+{
+    ASTORE(&ps->outbox_host, host);
+}
+
+void outbox_set_bound(struct partitions *ps, uint64_t bytes)
+{
+    ASTOREX(&ps->outbox_bound, bytes);
+}
+
+void outbox_draft_fini(struct outbox_draft *d)
+{
+    buf_fini(&d->why);
+    buf_fini(&d->payloads);
+    buf_fini(&d->stops);
+}
+
+/* NULL: there is none, and the draft says so. */
+static const struct outbox_host *draft_begin(struct partitions *ps, struct outbox_draft *d)
+{
+    const struct outbox_host *host = ALOAD(&ps->outbox_host);
+
+    d->answer = 0;
+    buf_clear(&d->why);
+    buf_clear(&d->payloads);
+    buf_clear(&d->stops);
+    if (host == NULL)
+        buf_put_slice(&d->why, SLICE_LIT("this server has no outbox"));
+    return host;
+}
+
+int outbox_draft_record(struct partitions *ps, const struct topology *v, const struct outbox_record *r,
+                        struct outbox_draft *d)
+{
+    const struct outbox_host *host = draft_begin(ps, d);
+
+    return host == NULL ? ERR_INVALID : host->draft_record(host->arg, v, r, d);
+}
+
+int outbox_draft_message(struct partitions *ps, const struct topology *v, const struct outbox_message *m,
+                         struct outbox_draft *d)
+{
+    const struct outbox_host *host = draft_begin(ps, d);
+
+    return host == NULL ? ERR_INVALID : host->draft_message(host->arg, v, m, d);
+}
+
+void outbox_draft_stop(struct outbox_draft *d, struct outbox_lane lane, uint64_t filter, size_t from)
+{
+    struct stop s = {lane, filter, from, d->payloads.len - from};
+
+    buf_put(&d->stops, &s, sizeof(s));
+}
+
+static bool stop_at(const struct outbox_draft *d, size_t i, struct stop *ret)
+{
+    if (i >= d->stops.len / sizeof(*ret))
+        return false;
+    memcpy(ret, d->stops.data + i * sizeof(*ret), sizeof(*ret));
+    return true;
+}
+
+size_t outbox_draft_bytes(const struct outbox_draft *d)
+{
+    size_t bytes = 0;
+    struct stop s;
+
+    for (size_t i = 0; stop_at(d, i, &s); i++)
+        bytes += s.len + INTENT_OVERHEAD;
+    return bytes;
+}
+
+/* ---- the bound ---- */
+
+static bool is_marked_full(struct kv_ctx *c, struct slice key)
+{
+    bool full;
+
+    return kv_set_has(c, FULL, member_of(key), &full) == 0 && full;
+}
+
+static void mark_fullness(const struct partition_guard *g, struct kv_ctx *c, struct slice key)
+{
+    struct slice member = member_of(key);
+    uint64_t bytes, changed;
+    bool full = kv_key_bytes(c, key, &bytes) == 0 && bytes >= ALOADX(&g->p->ps->outbox_bound);
+
+    if (full == is_marked_full(c, key))
+        return;
+    if (full)
+        (void)kv_set_add(c, FULL, &member, 1, &changed);
+    else
+        (void)kv_set_rem(c, FULL, &member, 1, &changed);
+}
+
+bool outbox_has_room(const struct partition_guard *g, const struct outbox_draft *d)
+{
+    struct kv_ctx c = internal(g);
+    struct lane_name name;
+    struct stop s;
+
+    for (size_t i = 0; stop_at(d, i, &s); i++)
+        if (is_marked_full(&c, key_of(s.lane, &name)))
+            return false;
+    return true;
+}
+
+struct search {
+    uint64_t topic_id;
+    bool found;
+};
+
+static void look_for_topic(struct slice member, struct slice value, void *arg)
+{
+    struct outbox_lane lane = lane_of(member);
+    struct search *s = arg;
+
+    (void)value;
+    s->found |= s->topic_id == 0 ? lane.index == OUTBOX_QUEUE : lane.id == s->topic_id;
+}
+
+bool outbox_is_full(const struct partition_guard *g, uint64_t topic_id)
+{
+    struct kv_ctx c = internal(g);
+    struct search s = {topic_id, false};
+
+    (void)kv_set_each(&c, FULL, look_for_topic, &s);
+    return s.found;
+}
+
+/* ---- intents ---- */
+
+bool outbox_intent_next(struct reader *parcel, struct outbox_intent *ret)
+{
+    if (reader_left(parcel) == 0)
+        return false;
+    ret->offset = (int64_t)(reader_uvarint(parcel) & INT64_MAX / 2);
+    ret->time_ms = (int64_t)(reader_uvarint(parcel) & INT64_MAX);
+    ret->filter = reader_uvarint(parcel);
+    ret->payload = reader_lslice(parcel);
+    return !parcel->bad;
+}
+
+static bool intent_at(struct kv_ctx *c, struct slice key, int64_t place, struct outbox_intent *ret)
+{
+    struct slice element;
+    struct reader r;
+
+    if (kv_list_get(c, key, place, &element) != 0)
+        return false;
+    r = reader_of(element);
+    return outbox_intent_next(&r, ret);
+}
+
+void partition_wake_outbox(struct partition *p, const struct outbox_lane *lane)
+{
+    const struct outbox_host *host = ALOAD(&p->ps->outbox_host);
+
+    if (host != NULL)
+        host->wake(host->arg, p->index, lane);
+}
+
+static void add_intent(struct partition_guard *g, const struct stop *s, struct slice payload,
+                       struct buf *scratch)
+{
+    struct kv_ctx c = internal(g);
+    struct lane_name name;
+    struct slice key = key_of(s->lane, &name), member = member_of(key), intent;
+    struct outbox_intent last;
+    bool first = !intent_at(&c, key, -1, &last);
+    uint64_t n;
+
+    buf_clear(scratch);
+    buf_put_uvarint(scratch, (uint64_t)(first ? log_end(g->main) + g->fx.batch->count : last.offset + 1));
+    buf_put_uvarint(scratch, (uint64_t)g->fx.now_ms);
+    buf_put_uvarint(scratch, s->filter);
+    buf_put_lslice(scratch, payload);
+    intent = buf_slice(scratch);
+    CHECK(kv_list_push(&c, key, KV_TAIL, &intent, 1, false, &n) == 0); /* drafts are far below KV_SIZE_MAX */
+    mark_fullness(g, &c, key);
+    if (first) {
+        (void)kv_set_add(&c, LANES, &member, 1, &n);
+        partition_wake_outbox(g->p, &s->lane);
+    }
+}
+
+void outbox_add(struct partition_guard *g, const struct outbox_draft *d)
+{
+    struct buf scratch = {0};
+    struct stop s;
+
+    for (size_t i = 0; stop_at(d, i, &s); i++)
+        add_intent(g, &s, slice_of(d->payloads.data + s.from, s.len), &scratch);
+    buf_fini(&scratch);
+}
+
+/* ---- parcels ---- */
+
+struct packing {
+    struct buf *out;
+    size_t end_max;
+};
+
+static bool pack(uint64_t place, struct slice intent, void *arg)
+{
+    struct packing *p = arg;
+
+    if (place != 0 && p->out->len + intent.len > p->end_max)
+        return false;
+    buf_put_slice(p->out, intent);
+    return true;
+}
+
+bool outbox_parcel_read(const struct partition_guard *g, struct outbox_lane lane, size_t max_bytes,
+                        struct buf *out)
+{
+    struct kv_ctx c = internal(g);
+    struct lane_name name;
+    size_t before = out->len;
+
+    (void)kv_list_walk(&c, key_of(lane, &name), KV_HEAD, pack, &(struct packing){out, before + max_bytes});
+    return out->len != before;
+}
+
+uint64_t outbox_parcel_done(struct partition_guard *g, struct outbox_lane lane, int64_t end)
+{
+    struct kv_ctx c = internal(g);
+    struct lane_name name;
+    struct slice key = key_of(lane, &name), member = member_of(key);
+    struct outbox_intent first;
+    uint64_t len, taken, n;
+
+    if (!intent_at(&c, key, 0, &first) || first.offset >= end)
+        return 0;
+    (void)kv_list_len(&c, key, &len);
+    taken = MIN_OF(len, (uint64_t)(end - first.offset));
+    if (taken == len) {
+        (void)kv_key_del(&c, key);
+        (void)kv_set_rem(&c, LANES, &member, 1, &n);
+    } else {
+        (void)kv_list_trim(&c, key, (int64_t)taken, -1);
+    }
+    mark_fullness(g, &c, key);
+    return taken;
+}
+
+/* ---- what waits ---- */
+
+static void gather_lane(struct slice member, struct slice value, void *arg)
+{
+    (void)value;
+    buf_put_lslice(arg, member);
+}
+
+uint64_t outbox_scan(const struct partition_guard *g, uint64_t cursor,
+                     void (*fn)(const struct outbox_backlog *b, void *arg), void *arg)
+{
+    struct kv_ctx c = internal(g);
+    struct buf members = {0};
+
+    cursor = kv_elements_scan(&c, LANES, KV_SET, cursor, SCAN_LANES, gather_lane, &members);
+    for (struct reader r = reader_of(buf_slice(&members)); reader_left(&r) != 0;) {
+        struct outbox_backlog b = {.lane = lane_of(reader_lslice(&r))};
+        struct lane_name name;
+        struct slice key = key_of(b.lane, &name);
+        struct outbox_intent first;
+
+        if (!intent_at(&c, key, 0, &first))
+            continue;
+        b.oldest_ms = first.time_ms;
+        b.full = is_marked_full(&c, key);
+        (void)kv_list_len(&c, key, &b.intents);
+        (void)kv_key_bytes(&c, key, &b.bytes);
+        fn(&b, arg);
+    }
+    buf_fini(&members);
+    return cursor;
+}
