@@ -176,7 +176,7 @@ static bool copies_allowed(struct amqp_session *s, struct access_question *q, st
     return true;
 }
 
-static bool routes_by_topic(const struct topo_exchange *x)
+bool amqp_routes_by_topic(const struct topo_exchange *x)
 {
     enum topo_exchange_type type = x->type;
 
@@ -204,12 +204,12 @@ bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struc
     const struct topology *v = amqp_session_view(ch->session);
     const struct topo_exchange *x = v->rules.count == 0 ? NULL : topo_exchange_find(v, ch->session->vhost, exchange);
 
-    return x == NULL || !routes_by_topic(x) || keys_permitted(ch, p, exchange, routing_key, headers);
+    return x == NULL || !amqp_routes_by_topic(x) || keys_permitted(ch, p, exchange, routing_key, headers);
 }
 
 bool amqp_letter_key_permitted(struct amqp_channel *ch, struct slice exchange, struct slice routing_key)
 {
     const struct topo_exchange *x = topo_exchange_find(amqp_session_view(ch->session), ch->session->vhost, exchange);
 
-    return (x != NULL && !routes_by_topic(x)) || keys_permitted(ch, AMQP_WRITE, exchange, routing_key, SLICE_NONE);
+    return (x != NULL && !amqp_routes_by_topic(x)) || keys_permitted(ch, AMQP_WRITE, exchange, routing_key, SLICE_NONE);
 }

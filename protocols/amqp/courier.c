@@ -4,6 +4,8 @@
  *   a queue's   routes its dead, starts an errand for each new lane, and ends when there are no dead
  *   a lane's    reads a parcel -> waits until its intents are committed -> takes it to the target, or
  *               sends it to that one's leader -> waits for the commit there -> tells the lane, and again
+ *   an outbox's starts an errand for each lane of a partition that this node has begun to lead; the lanes
+ *               of an outbox (partition/outbox.h) go the way of a queue's
  *
  * After any failure an errand pauses, longer each time, and begins again with reading. */
 #include "base/clock.h"
@@ -12,6 +14,7 @@
 #include "cluster/bus/bus.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/letters.h"
+#include "protocols/amqp/outbox.h"
 #include "protocols/amqp/stream_private.h"
 
 enum {
@@ -35,6 +38,9 @@ struct courier {
 
 struct amqp_couriers {
     struct amqp_arrivals arrivals;
+    struct outbox_host outbox;
+    uint64_t record_max; /* atomic */
+    uint64_t *terms;     /* owned, atomic: how often this node has begun to lead each partition */
     unsigned count;
     struct courier each[];
 };
@@ -60,6 +66,11 @@ struct errand {
     struct stream_call stream; /* instead, to a stream queue */
     uint32_t asked_node;
     int32_t asked_epoch;
+    /* Of an outbox, whose `opened` is one of `terms`. */
+    bool of_outbox;
+    struct outbox_lane lane;
+    size_t parcel_max;
+    uint64_t cursor; /* of the search for lanes */
 };
 
 /* ---- turns ---- */
@@ -140,7 +151,8 @@ static void parcel_ended(struct errand *e, int err, int64_t end)
         e->stuck |= err != ERR_BUSY && err != ERR_AGAIN;
         metrics_add(METRIC_LETTERS_RETRIES, e->stuck);
         if (e->failures > 2 * PAUSE_SHIFT_MAX)
-            DIAG_EVERY(DIAG_WARN, "amqp: dead letters or delayed messages wait for their target",
+            DIAG_EVERY(DIAG_WARN, e->of_outbox ? "outbox: messages or records wait for their target"
+                                               : "amqp: dead letters or delayed messages wait for their target",
                        "source=%llu target=%llu error=\"%s\"", (unsigned long long)e->source,
                        (unsigned long long)e->target, err_text(err));
         try_later(e);
@@ -195,6 +207,26 @@ static void send_to_stream(struct errand *e, const struct topo_queue *q)
         stream_call_send(&e->stream);
 }
 
+static void send_to_topic(struct errand *e, const struct topology *v)
+{
+    const struct topo_topic *t = topo_topic_by_uuid(v, e->lane.uuid);
+    struct courier *c = e->courier;
+    struct slice intents = slice_of(e->request.data + AMQP_PARCEL_HEAD, e->request.len - AMQP_PARCEL_HEAD);
+
+    if (t == NULL || t->id != e->target) { /* as of a queue */
+        parcel_ended(e, e->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
+        return;
+    }
+    e->stream.done = taken_by_stream;
+    e->commit_end = stream_intents_request(&e->stream, &c->front->workers[worker_index(c->worker)], t,
+                                           e->lane.index, e->source, intents);
+    buf_fini(&e->request);
+    if (e->commit_end == 0)
+        parcel_ended(e, ERR_MALFORMED, 0);
+    else
+        stream_call_send(&e->stream);
+}
+
 /* 0: nobody. */
 static uint32_t leader_of(const struct amqp_front *f, const struct topology *v, const struct topo_queue *q,
                           int32_t *ret_epoch)
@@ -239,6 +271,8 @@ static void send_parcel(struct log_commit *commit, int err)
     io_timer_stop(c->worker, &e->timer);
     if (err != 0) {
         parcel_ended(e, err, 0);
+    } else if (e->of_outbox && e->lane.index != OUTBOX_QUEUE) {
+        send_to_topic(e, v);
     } else if (q == NULL) { /* deleted; or the last leader's view was ahead of this one */
         parcel_ended(e, e->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
     } else if (q->stream) {
@@ -354,7 +388,102 @@ static void step_queue(struct errand *e, struct queue *q, struct partition_guard
     }
 }
 
-static void step(struct errand *e)
+/* ---- the same for outboxes ---- */
+
+static void start_outbox_errand(struct amqp_front *f, uint32_t partition, const struct outbox_lane *lane)
+{
+    struct amqp_couriers *all = f->couriers;
+    struct errand *e = errand_new(&all->each[partition % all->count], partition, OUTBOX_SOURCE(partition),
+                                  __atomic_load_n(&all->terms[partition], __ATOMIC_ACQUIRE), false);
+
+    e->of_outbox = true;
+    e->parcel_max = PARCEL_BYTES;
+    if (lane != NULL) {
+        e->lane = *lane;
+        e->target = lane->id;
+    }
+    make_ready(e);
+}
+
+static void wake_outbox(void *front, uint32_t partition, const struct outbox_lane *lane)
+{
+    struct amqp_front *f = front;
+
+    if (lane == NULL)
+        __atomic_fetch_add(&f->couriers->terms[partition], 1, __ATOMIC_ACQ_REL);
+    start_outbox_errand(f, partition, lane);
+}
+
+static void adopt_outbox_lane(const struct outbox_backlog *b, void *arg)
+{
+    const struct errand *e = arg;
+
+    start_outbox_errand(e->courier->front, e->partition, &b->lane);
+}
+
+static void step_outbox(struct errand *e, struct partition_guard *g)
+{
+    e->cursor = outbox_scan(g, e->cursor, adopt_outbox_lane, e);
+    (void)partition_leave(g);
+    if (e->cursor == 0)
+        errand_free(e);
+    else
+        make_ready(e);
+}
+
+/* False: another errand has done it. A search may start a second one for a lane, which ends here. */
+static bool tell_outbox_lane(struct errand *e, struct partition_guard *g)
+{
+    uint64_t count = outbox_parcel_done(g, e->lane, e->taken_end);
+
+    metrics_add(e->taken_end == INT64_MAX ? METRIC_OUTBOX_DROPPED : METRIC_OUTBOX_CARRIED, count);
+    e->parcel_max = MIN_OF(2 * e->parcel_max + 1, (size_t)PARCEL_BYTES);
+    e->taken_end = 0;
+    return count != 0;
+}
+
+static void step_outbox_lane(struct errand *e, struct partition_guard *g)
+{
+    struct courier *c = e->courier;
+    bool more = e->taken_end == 0 || tell_outbox_lane(e, g);
+
+    if (e->stuck) /* a topic refuses a batch of which it has a part: halving finds where that ends */
+        e->parcel_max /= 2;
+    amqp_parcel_begin(&e->request, e->target, e->source, false);
+    more = more && outbox_parcel_read(g, e->lane, c->carried > CARRIED_MAX ? 1 : e->parcel_max, &e->request);
+    log_commit_init(&e->commit, c->worker, send_parcel);
+    if (more)
+        log_commit_add(&e->commit, g->main, log_end(g->main));
+    if (partition_leave(g) < 0) {
+        log_commit_cancel(&e->commit);
+        try_later(e);
+    } else if (!more) {
+        errand_free(e);
+    } else {
+        e->carried = e->request.len;
+        c->carried += e->carried;
+        if (log_commit_arm(&e->commit))
+            send_parcel(&e->commit, 0);
+    }
+}
+
+static void step_of_outbox(struct errand *e)
+{
+    const struct amqp_front *f = e->courier->front;
+    struct partition_guard g;
+    int err = e->opened != __atomic_load_n(&f->couriers->terms[e->partition], __ATOMIC_ACQUIRE)
+                  ? ERR_NOT_LEADER
+                  : amqp_letters_enter(f, e->partition, false, &g);
+
+    if (err == 0)
+        (e->target == 0 ? step_outbox : step_outbox_lane)(e, &g);
+    else if (err == ERR_NOT_LEADER) /* the next term has errands of its own */
+        errand_free(e);
+    else
+        try_later(e);
+}
+
+static void step_of_queue(struct errand *e)
 {
     struct partition_guard g;
     int err = amqp_letters_enter(e->courier->front, e->partition, e->exclusive, &g);
@@ -380,8 +509,10 @@ static void turn(struct worker *w, struct mail *m)
 
     mutex_lock(&c->lock);
     while (!c->stopped && clock_mono_us() < until_us && (n = list_pop_front(&c->ready)) != NULL) {
+        struct errand *e = LIST_ENTRY(n, struct errand, ready);
+
         mutex_unlock(&c->lock);
-        step(LIST_ENTRY(n, struct errand, ready));
+        (e->of_outbox ? step_of_outbox : step_of_queue)(e);
         mutex_lock(&c->lock);
     }
     c->posted = !c->stopped && !list_empty(&c->ready);
@@ -400,12 +531,35 @@ void amqp_front_letters(struct amqp_front *f, uint32_t partition, uint64_t queue
     make_ready(errand_new(c, partition, queue_id, opened, exclusive));
 }
 
+void amqp_outbox_open(struct amqp_front *f)
+{
+    outbox_set_host(f->o.partitions, &f->couriers->outbox);
+}
+
+void amqp_outbox_start(struct amqp_front *f)
+{
+    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++)
+        wake_outbox(f, i, NULL);
+}
+
+void amqp_outbox_set_record_max(struct amqp_front *f, uint64_t bytes)
+{
+    __atomic_store_n(&f->couriers->record_max, bytes, __ATOMIC_RELAXED);
+}
+
+uint64_t amqp_outbox_record_max(const struct amqp_front *f)
+{
+    return __atomic_load_n(&f->couriers->record_max, __ATOMIC_RELAXED);
+}
+
 struct amqp_couriers *amqp_couriers_new(struct amqp_front *f)
 {
     unsigned count = workers_client_count(f->o.workers);
     struct amqp_couriers *all = mem_zalloc(sizeof(*all) + count * sizeof(all->each[0]));
 
     all->count = count;
+    all->outbox = (struct outbox_host){amqp_outbox_draft_record, amqp_outbox_draft_message, wake_outbox, f};
+    all->terms = mem_calloc(partitions_count(f->o.partitions), sizeof(all->terms[0]));
     amqp_arrivals_init(&all->arrivals, f);
     for (unsigned i = 0; i < count; i++) {
         struct courier *c = &all->each[i];
@@ -458,5 +612,6 @@ void amqp_couriers_free(struct amqp_couriers *all)
             errand_free(LIST_ENTRY(c->all.next, struct errand, node));
         mutex_fini(&c->lock);
     }
+    mem_free(all->terms);
     mem_free(all);
 }

@@ -27,6 +27,11 @@ const struct queue_filter *amqp_filter_of(const struct topology *v, uint64_t exc
 /* Adds what x-message-deduplication means, and the bounds of a history. */
 void amqp_plugins_queue_spec(const struct topo_queue *q, struct queue_spec *spec);
 
+/* ---- access.c ---- */
+
+/* A topic exchange, or a delaying one of that type: rules for routing keys count. */
+bool amqp_routes_by_topic(const struct topo_exchange *x);
+
 /* ---- choose.c ---- */
 
 /* The one binding that takes the message; NULL: none. *ret_once: the choice is good for this message

@@ -6,7 +6,7 @@ enum { RETRY_MS = 20, WATCH_MS = 100 /* for another leader */, ALONE_MS = 1000 }
 
 static const struct topo_topic *topic_of(const struct stream_call *c, const struct topology *v)
 {
-    return topo_stream_topic(v, topo_queue_by_id(v, be64_get(c->request.data)));
+    return stream_request_topic(v, buf_slice(&c->request));
 }
 
 static void withdraw(struct stream_call *c)

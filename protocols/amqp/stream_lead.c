@@ -5,6 +5,7 @@
  *   the disk or long -> an append waits for its commit, a read for records (then mail again) -> answered */
 #include "base/clock.h"
 #include "metrics/metrics.h"
+#include "protocols/amqp/outbox.h"
 #include "protocols/amqp/stream_private.h"
 
 enum { POLL_US = 5000000 /* the node that asked may be gone */, POLL_TICK_MS = 1000 };
@@ -54,6 +55,26 @@ int64_t stream_topic_number(const struct topo_topic *t, const char *config, int6
     int64_t n;
 
     return text.data != NULL && slice_to_i64(text, &n) ? n : unset;
+}
+
+size_t stream_batch_max(const struct amqp_front *f, const struct topo_topic *t)
+{
+    return (size_t)stream_topic_number(t, "max.message.bytes", (int64_t)amqp_outbox_record_max(f));
+}
+
+/* Where the batches of an APPEND begin. */
+static size_t batches_at(struct slice request)
+{
+    return STREAM_HEAD + 1 + (be64_get(request.data) == 0 ? 16 : 0);
+}
+
+const struct topo_topic *stream_request_topic(const struct topology *v, struct slice request)
+{
+    uint64_t queue_id = be64_get(request.data);
+
+    if (queue_id != 0)
+        return topo_stream_topic(v, topo_queue_by_id(v, queue_id));
+    return request.len < batches_at(request) ? NULL : topo_topic_by_uuid(v, request.data + STREAM_HEAD + 1);
 }
 
 struct stream_place stream_place_of(const struct amqp_front *f, const struct topo_topic *t, uint32_t index)
@@ -141,8 +162,8 @@ static void committed(struct log_commit *commit, int err)
 static void append_run(struct bg_job *bg)
 {
     struct stream_job *j = CONTAINER_OF(bg, struct stream_job, bg);
-    uint8_t *data = j->in.data + STREAM_HEAD + 1;
-    size_t len = j->in.len - STREAM_HEAD - 1;
+    uint8_t *data = j->in.data + batches_at(buf_slice(&j->in));
+    size_t len = j->in.len - batches_at(buf_slice(&j->in));
     struct stream_appended done;
     struct batch_header h;
 
@@ -309,7 +330,7 @@ static int find_stream(struct stream_job *j)
     j->stream = NULL;
     if (j->in.len < STREAM_HEAD + (j->type == BUS_STREAM_READ ? 8u : 9u))
         return ERR_MALFORMED;
-    t = topo_stream_topic(v, topo_queue_by_id(v, be64_get(j->in.data)));
+    t = stream_request_topic(v, buf_slice(&j->in));
     if (t == NULL || be32_get(j->in.data + 8) >= t->partitions)
         return ERR_NOT_FOUND; /* or not yet in this node's view */
     j->place = stream_place_of(f, t, be32_get(j->in.data + 8));

@@ -1,5 +1,6 @@
 /* Letters to a stream queue. Their source is one of the topic's producers, whose sequence numbers are the
  * offsets of its intents (stream/producers.h): so the topic drops repeats as a queue does. */
+#include "protocols/amqp/outbox.h"
 #include "protocols/amqp/stream_private.h"
 #include "queue/letters.h"
 #include "stream/producers.h"
@@ -8,6 +9,14 @@ static void end_batch(struct batch_builder *b, struct buf *out)
 {
     if (b->count != 0)
         buf_put_slice(out, batch_finish(b));
+}
+
+static void next_batch(struct batch_builder *b, struct buf *out, uint64_t source, int64_t offset, int64_t time_ms)
+{
+    end_batch(b, out);
+    batch_begin(b, time_ms);
+    batch_set_producer(b, PRODUCER_OF_LETTERS(source), (int16_t)(offset >> 31 & INT16_MAX),
+                       (int32_t)(offset & INT32_MAX));
 }
 
 /* A batch for each run of offsets. A request is for one topic partition, and ends where that changes. */
@@ -34,12 +43,8 @@ int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, co
         } else if (its != index) {
             break;
         }
-        if (end == 0 || l.offset != end || (l.offset & INT32_MAX) == 0) {
-            end_batch(&batch, &c->request);
-            batch_begin(&batch, l.time_ms);
-            batch_set_producer(&batch, PRODUCER_OF_LETTERS(source), (int16_t)(l.offset >> 31 & INT16_MAX),
-                               (int32_t)(l.offset & INT32_MAX));
-        }
+        if (end == 0 || l.offset != end || (l.offset & INT32_MAX) == 0)
+            next_batch(&batch, &c->request, source, l.offset, l.time_ms);
         stream_record_add(&batch, l.time_ms, key, l.m.body, buf_slice(&headers));
         end = l.offset + 1;
     }
@@ -47,5 +52,30 @@ int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, co
     batch_builder_fini(&batch);
     buf_fini(&headers);
     buf_fini(&scratch);
+    return end;
+}
+
+int64_t stream_intents_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_topic *t,
+                               uint32_t index, uint64_t source, struct slice intents)
+{
+    enum { RECORD_HEAD_MAX = 32 };
+    size_t batch_max = stream_batch_max(aw->front, t);
+    struct reader r = reader_of(intents);
+    struct batch_builder batch = {0};
+    struct amqp_outbox_payload p;
+    struct outbox_intent i;
+    int64_t end = 0;
+
+    stream_call_begin(c, aw, BUS_STREAM_APPEND, 0, index);
+    buf_put_u8(&c->request, true);
+    buf_put(&c->request, t->uuid, sizeof(t->uuid));
+    while (outbox_intent_next(&r, &i) && amqp_outbox_payload_read(i.payload, &p)) {
+        if (end == 0 || (i.offset & INT32_MAX) == 0 || batch.bytes.len + RECORD_HEAD_MAX + i.payload.len > batch_max)
+            next_batch(&batch, &c->request, source, i.offset, i.time_ms);
+        stream_record_add_nullable(&batch, i.time_ms, p.key, p.value, p.headers);
+        end = i.offset + 1;
+    }
+    end_batch(&batch, &c->request);
+    batch_builder_fini(&batch);
     return end;
 }

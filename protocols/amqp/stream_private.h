@@ -1,7 +1,8 @@
 /* What the files of stream queues share. All of a worker's runs on that worker.
  *
  *   request   u64 queue id | u32 topic partition | then
- *     APPEND    u8 wait for the commit | record batches with producer id and sequence
+ *     APPEND    u8 wait for the commit | record batches with producer id and sequence;
+ *               with queue id 0 (level 6) the topic's uuid stands before the batches
  *     READ      u64 offset | a filter (stream_record.h); waits while there is nothing
  *     LOOK      u8 enum stream_from | u64 offset or time
  *   answer    u8 FORWARD_OK or FORWARD_REFUSED (forward.h) | then
@@ -50,6 +51,9 @@ int stream_scan_find(struct stream *s, enum stream_from from, int64_t value, int
 /* ---- stream_lead.c ---- */
 struct amqp_streams *streams_of(struct amqp_worker *aw);
 int64_t stream_topic_number(const struct topo_topic *t, const char *config, int64_t unset);
+/* The topic that a request is about; NULL: there is none in this view. */
+const struct topo_topic *stream_request_topic(const struct topology *v, struct slice request);
+size_t stream_batch_max(const struct amqp_front *f, const struct topo_topic *t);
 struct stream_job;
 /* A request to this node. `done` never runs from within. */
 struct stream_job *stream_job_start(struct amqp_worker *aw, enum bus_type type, struct slice request,
@@ -85,6 +89,9 @@ void stream_calls_stop(struct amqp_streams *all);
 /* Makes the call's request of the first letters of a parcel; returns their end, for queue_parcel_done. */
 int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_queue *target,
                                uint64_t source, struct slice letters);
+/* The same for all intents of an outbox's parcel. */
+int64_t stream_intents_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_topic *t,
+                               uint32_t index, uint64_t source, struct slice intents);
 
 /* ---- stream_write.c, stream_read.c ---- */
 void stream_writers_fini(struct amqp_streams *all);

@@ -122,10 +122,15 @@ static size_t nullable_len(struct slice s)
 void stream_record_add(struct batch_builder *b, int64_t now_ms, struct slice key, struct slice value,
                        struct slice headers)
 {
+    stream_record_add_nullable(b, now_ms, key, not_null(value), headers); /* an empty body is no tombstone */
+}
+
+void stream_record_add_nullable(struct batch_builder *b, int64_t now_ms, struct slice key, struct slice value,
+                                struct slice headers)
+{
     int64_t delta = now_ms - b->base_timestamp, count = be32_get(headers.data);
     size_t len;
 
-    value = not_null(value); /* an empty body is no tombstone */
     len = 1 + varint_len(delta) + varint_len(b->count) + nullable_len(key) + nullable_len(value) +
           varint_len(count) + headers.len - 4;
     buf_reserve(&b->bytes, VARINT_MAX + len);

@@ -22,6 +22,9 @@ struct stream_message {
 struct slice stream_record_prepare(const struct stream_message *m, struct buf *headers, struct buf *scratch);
 void stream_record_add(struct batch_builder *b, int64_t now_ms, struct slice key, struct slice value,
                        struct slice headers);
+/* The same, but a value with data NULL is a tombstone. */
+void stream_record_add_nullable(struct batch_builder *b, int64_t now_ms, struct slice key, struct slice value,
+                                struct slice headers);
 /* As Kafka's Java client chooses it; without a key the first, so that the order is kept. */
 uint32_t stream_record_partition(struct slice key, uint32_t partitions);
 

@@ -126,9 +126,16 @@ static const char *set_category(struct acl_selector *s, struct slice name, bool 
 
     if (category == 0)
         return UNKNOWN;
-    for (int i = 0; i < COMMANDS; i++)
-        if (command_table[i].acl & category)
+    for (int i = 0; i < COMMANDS; i++) {
+        if (!(command_table[i].acl & category))
+            continue;
+        if (i == COMMAND_GOMSG) { /* its subcommands are no administration, and go by their own categories */
+            set_one(s, COMMAND_GOMSG, allow);
+            forget_first_args(s, COMMAND_GOMSG);
+        } else {
             set_command(s, &command_table[i], allow);
+        }
+    }
     say(s, name, allow);
     return NULL;
 }
@@ -175,7 +182,7 @@ static const char *set_named(struct acl_selector *s, struct slice name, bool all
     arg = slice_of(bar + 1, (size_t)(name.data + name.len - bar - 1));
     if (arg.len == 0 || has_blanks(arg))
         return SYNTAX;
-    if (top->has_subcommands)
+    if (top->handler == NULL)
         return UNKNOWN;
     /* A command that is denied otherwise may be run with this first argument. */
     buf_put_be16(&s->first_args, top->id);

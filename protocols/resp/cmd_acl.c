@@ -457,7 +457,7 @@ void cmd_acl_dryrun(struct exec *x)
     if (u == NULL) {
         reply_errorf(&x->r, "ERR User '%.*s' not found", (int)MIN_OF(x->argv[2].len, (size_t)128),
                      (const char *)x->argv[2].data);
-    } else if (c == NULL || (c->has_subcommands && argc > 1)) {
+    } else if (c == NULL || (c->handler == NULL && argc > 1)) {
         reply_errorf(&x->r, "ERR Command '%.*s' not found", (int)MIN_OF(argv[0].len, (size_t)128),
                      (const char *)argv[0].data);
     } else if (!command_arity_ok(c, argc)) {

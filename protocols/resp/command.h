@@ -41,6 +41,7 @@ enum {
     CMD_ENTERS = 1 << 23,  /* enters the partitions of its keys itself */
     CMD_SPAN = 1 << 24, /* may use every partition: visits them one after another, inside EXEC, or when it has keys too, all
                            are locked (P2) */
+    CMD_OUTBOX = 1 << 25, /* writes to the outbox of a partition, and has no key that says which (outbox.h) */
 };
 
 enum {

@@ -367,7 +367,7 @@ static bool refuse_shape(struct exec *x)
         unknown_command(x);
         return true;
     }
-    if (c->has_subcommands && x->argc > 1) {
+    if (c->handler == NULL && x->argc > 1) {
         char upper[32];
         size_t n = 0;
 
@@ -754,8 +754,8 @@ void exec_reply_large(struct exec *x, int err)
 
 #define REPLIES_SMALL 16384 /* less than this in the buffer: the connection's output cannot have filled since it was looked at */
 
-/* An EXEC that is refused ends its transaction and says so (execCommandAbort in Redis' multi.c). */
-static void abort_exec(struct exec *x, size_t mark)
+/* An EXEC that is refused says that its transaction has ended (execCommandAbort in Redis' multi.c). */
+void exec_reply_abort(struct exec *x, size_t mark)
 {
     char why[256];
     size_t skip = x->r.out->len - mark > 5 && memcmp(x->r.out->data + mark, "-ERR ", 5) == 0 ? 5 : 1;
@@ -764,13 +764,14 @@ static void abort_exec(struct exec *x, size_t mark)
              (const char *)x->r.out->data + mark + skip);
     x->r.out->len = mark;
     reply_errorf(&x->r, "EXECABORT Transaction discarded because of: %s", why);
-    transaction_drop(x->s);
 }
 
 static void after_refusal(struct exec *x, size_t mark)
 {
-    if (x->cmd != NULL && x->cmd->id == COMMAND_EXEC)
-        abort_exec(x, mark);
+    if (x->cmd != NULL && x->cmd->id == COMMAND_EXEC) {
+        exec_reply_abort(x, mark);
+        transaction_drop(x->s);
+    }
     if (x->cmd != NULL && x->cmd->id == COMMAND_SCRIPT_DEBUG)
         debugger_refused(x);
     session_count_error(x->w, x->r.out->data + mark + 1, x->r.out->len - mark - 1);

@@ -34,6 +34,7 @@ struct exec {
     enum exec_outcome outcome;
     size_t error_at; /* exec_each_partition: where its error begins */
     uint32_t slot;   /* in a cluster: of its keys */
+    const struct outbox_visit *outbox; /* of a CMD_OUTBOX within EXEC or a script (cmd_outbox.h) */
 };
 
 /* The keyspace of a key whose partition was entered, with the session's database: of any key that the command's row names. */
@@ -51,6 +52,9 @@ static inline int64_t exec_now_ms(const struct exec *x)
  * parked; what fn wrote stays in front of it. */
 bool exec_each_partition(struct exec *x, uint32_t from,
                          bool (*fn)(struct exec *x, struct kv_ctx *kv, uint32_t index, void *arg), void *arg);
+
+/* The error that was written since `mark` becomes EXEC's EXECABORT. */
+void exec_reply_abort(struct exec *x, size_t mark);
 
 /* After a walk that failed half way: drops what was written since `at` except the error at the end. */
 void exec_keep_last_error(struct exec *x, size_t at);

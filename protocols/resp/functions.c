@@ -9,6 +9,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "cluster/topology/topology.h"
+#include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/script.h"
 
 #define LOAD_NS                                                                                              \
@@ -290,6 +291,7 @@ struct library *library_load(struct functions *fs, struct slice code, bool patie
     if (!read_head(code, &name, &line, why))
         return NULL;
     l = fs->loading = library_new(name, code);
+    l->posts = outbox_is_named(code);
     ok = run_text(fs, slice_of(l->code.data + line, l->code.len - line), patient, why);
     fs->loading = NULL;
     if (ok && fs->clash[0] != '\0') {
@@ -427,7 +429,7 @@ int lua_register_function(lua_State *L)
     for (size_t i = 0; i < len; i++)
         f->name[len + 1 + i] = (char)tolower((unsigned char)name[i]);
     f->node.key = slice_of(f->name + len + 1, len);
-    f->flags = flags;
+    f->flags = flags | (fs->loading->posts ? SCRIPT_POSTS : 0);
     f->description = lua_isnil(L, 3) ? NULL : mem_strdup(lua_tostring(L, 3));
     lua_settop(L, 2);
     f->ref = luaL_ref(L, LUA_REGISTRYINDEX);

@@ -28,6 +28,7 @@ struct library {
     struct slice name, code; /* in the same allocation */
     struct list functions;
     uint32_t count;
+    bool posts; /* SCRIPT_POSTS */
 };
 
 struct functions {

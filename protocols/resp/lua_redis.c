@@ -9,6 +9,7 @@
 #include "protocols/resp/acl.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/debugger.h"
 #include "protocols/resp/script.h"
 
@@ -118,6 +119,24 @@ static const char *refuse_place(struct lua_home *h, struct exec *x)
     return exec_lacks_replicas(x, h->wrote_to) ? "-NOREPLICAS Not enough good replicas to write." : NULL;
 }
 
+/* The home is that of the first key that the script was given; without one, where it writes. */
+static const char *refuse_home(struct lua_home *h, struct exec *x, struct outbox_visit *v)
+{
+    uint32_t home = h->home_key.data != NULL ? exec_index_of_key(x, h->home_key) : h->wrote_to;
+
+    v->home = home != OUTBOX_NO_HOME ? outbox_held(x, home) : outbox_any_held(x);
+    v->overdraws = __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) == LUA_WROTE;
+    if (v->home == NULL || v->home->stale)
+        return "-CLUSTERDOWN Hash slot not served";
+    home = partition_index(v->home->p);
+    if (!cluster_on(h->w->front))
+        return NULL;
+    if (h->wrote_to != UINT32_MAX && h->wrote_to != home)
+        return "Script attempted to access keys that do not hash to the same slot";
+    h->wrote_to = home;
+    return exec_lacks_replicas(x, home) ? "-NOREPLICAS Not enough good replicas to write." : NULL;
+}
+
 /* A script that has written goes on to its end, also when memory or disk are short. */
 static const char *refuse_growth(struct lua_home *h)
 {
@@ -134,13 +153,13 @@ static const char *refuse_growth(struct lua_home *h)
     return (const char *)h->out.data;
 }
 
-static const char *refuse(struct lua_home *h, struct exec *x)
+static const char *refuse(struct lua_home *h, struct exec *x, struct outbox_visit *visit)
 {
     const struct command *c = x->cmd;
     const char *why;
     uint32_t runs = LUA_RUNS;
 
-    if (c == NULL || c->handler == NULL || (c->has_subcommands && x->argc > 1))
+    if (c == NULL || c->handler == NULL)
         return "Unknown Redis command called from script";
     if (!command_arity_ok(c, x->argc))
         return "Wrong number of args calling Redis command from script";
@@ -156,7 +175,7 @@ static const char *refuse(struct lua_home *h, struct exec *x)
     if ((c->flags & CMD_WRITE) && __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) != LUA_WROTE &&
         exec_all_lack_followers(x))
         return "-NOREPLICAS Not enough good replicas to write.";
-    why = refuse_place(h, x);
+    why = GM_UNLIKELY(c->flags & CMD_OUTBOX) ? refuse_home(h, x, visit) : refuse_place(h, x);
     if (why != NULL || !(c->flags & CMD_WRITE))
         return why;
     if (!__atomic_compare_exchange_n(&h->w->script_phase, &runs, LUA_WROTE, false, __ATOMIC_ACQ_REL,
@@ -170,6 +189,7 @@ static int call(lua_State *L, bool raise)
 {
     struct lua_home *h = lua_home_of(L);
     uint32_t n = (uint32_t)lua_gettop(L);
+    struct outbox_visit visit = {0};
     struct exec x;
     const char *why;
 
@@ -191,11 +211,12 @@ static int call(lua_State *L, bool raise)
                       .guards = h->x->guards,
                       .guards_count = h->x->guards_count,
                       .slot = h->x->slot,
+                      .outbox = &visit,
                       .in_exec = true,
                       .in_script = true};
     if (GM_UNLIKELY(h->debugger != NULL))
         debugger_note_command(h->debugger, h->argv, n);
-    why = refuse(h, &x);
+    why = refuse(h, &x, &visit);
     if (why != NULL) {
         if (h->debugger != NULL)
             debugger_note_refusal(h->debugger, why);

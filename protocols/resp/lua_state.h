@@ -33,6 +33,7 @@ struct lua_home {
     const char *name;            /* of what runs */
     struct buf out;              /* owned: the reply of one of its commands */
     struct slice *argv;          /* owned: the arguments of one of its commands */
+    struct slice home_key;       /* borrowed: the first that it was given (cmd_outbox.h); data NULL: none */
     uint32_t argv_cap;
     uint32_t wrote_to; /* in a cluster: the one partition that it changes */
     uint32_t held;     /* partitions it holds */

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/debugger.h"
 #include "protocols/resp/functions.h"
 #include "protocols/resp/handlers.h"
@@ -267,6 +268,7 @@ static bool compile(lua_State *L, struct reply *r, struct slice text, uint32_t *
     err = luaL_loadbuffer(L, (const char *)text.data, text.len, "@user_script");
     if (err == 0) {
         *ret_flags |= script_keeps_to_keys(text) ? FLAG_OWN_KEYS : 0;
+        *ret_flags |= outbox_is_named(text) ? SCRIPT_POSTS : 0;
         return true;
     }
     reply_errorf(r, "ERR Error compiling script (new function): %s", lua_tostring(L, -1));
@@ -405,7 +407,8 @@ static bool enter(struct exec *x, const struct script_entry *c, uint32_t keys)
 
     if (cluster_on(x->w->front) && keys > 0)
         return exec_enter_keys(x, &(struct command_keys){.first = 3, .last = 2 + keys, .step = 1});
-    if (cluster_on(x->w->front) || !(c->flags & FLAG_OWN_KEYS) || x->s->debug != DEBUG_OFF)
+    if (cluster_on(x->w->front) || !(c->flags & FLAG_OWN_KEYS) || x->s->debug != DEBUG_OFF ||
+        (keys == 0 && (c->flags & SCRIPT_POSTS)))
         return enter_all(x);
     for (uint32_t i = 0; i < keys; i++)
         n = exec_index_add(x, n, exec_index_of_key(x, x->argv[3 + i]));
@@ -487,6 +490,7 @@ static void run(struct exec *x, struct lua_home *h, const struct script_entry *c
     h->proto = 2;
     h->held = x->guards_count;
     h->wrote_to = UINT32_MAX;
+    h->home_key = keys != 0 ? x->argv[3] : SLICE_NONE;
     h->readonly = (x->cmd->flags & CMD_READONLY) || (c->flags & FLAG_NO_WRITES);
     h->over_memory = !(c->flags & FLAG_ALLOW_OOM) && __atomic_load_n(&f->over_memory, __ATOMIC_RELAXED);
     h->began_ns = clock_mono_ns();
@@ -560,9 +564,23 @@ bool script_keys_ok(struct exec *x, int64_t keys)
     return false;
 }
 
+/* Once it has written it cannot be stopped, and nobody knows before where it will publish. True: an error was written. */
+static bool refuse_posting(struct exec *x, const struct script_entry *e, uint32_t keys)
+{
+    const struct partition_guard *home = keys != 0 ? outbox_held(x, exec_index_of_key(x, x->argv[3])) : outbox_any_held(x);
+
+    if ((e->flags & FLAG_NO_WRITES) || (x->cmd->flags & CMD_READONLY) || home == NULL || !outbox_has_full_lane(home))
+        return false;
+    metrics_add(METRIC_OUTBOX_REFUSED, 1);
+    reply_error(&x->r, OUTBOX_FULL_TEXT);
+    return true;
+}
+
 void script_execute(struct exec *x, struct lua_home *h, const struct script_entry *e, uint32_t keys)
 {
     if (refuse_script(x, e) || (!x->in_exec && !enter(x, e, keys)))
+        return;
+    if (GM_UNLIKELY(e->flags & SCRIPT_POSTS) && refuse_posting(x, e, keys))
         return;
     if (monitor_wanted(x->w->front)) /* in front of its commands */
         monitor_show(x);

@@ -28,6 +28,7 @@ struct script_entry {
     bool is_function; /* gets its keys and arguments as two tables, not as KEYS and ARGV */
 };
 #define SCRIPT_SHEBANG (1u << 5) /* it says by flags what it does; without them it may do anything */
+#define SCRIPT_POSTS (1u << 7)   /* its text, or its library's, names GOMSG */
 /* "no-writes" and its like; 0: there is no such flag. The names by their bits, NULL behind the last. */
 uint32_t script_flag(struct slice name);
 const char *script_flag_name(unsigned bit);

@@ -157,7 +157,7 @@ static bool call_keeps(const struct text *t, const struct word *w)
     if (!is(w, "(") || w[1].kind != STRING || !(is(w + 2, ",") || is(w + 2, ")")))
         return false;
     c = command_find(w[1].text);
-    if (c == NULL || c->has_subcommands || (c->flags & (CMD_SPAN | CMD_MOVABLE_KEYS)))
+    if (c == NULL || c->handler == NULL || (c->flags & (CMD_SPAN | CMD_MOVABLE_KEYS)))
         return false;
     if (c->first == 0 || (c->flags & CMD_NOT_KEY))
         return true;

@@ -7,6 +7,7 @@
 #include "protocols/resp/acl.h"
 #include "protocols/resp/aside.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
@@ -24,6 +25,7 @@ struct queued {
     struct slice *argv; /* owned: one allocation with the bytes behind, or else in `input` */
     uint32_t argc;
     struct buf input; /* owned: of a long command, which is not copied */
+    struct outbox_draft *draft; /* owned: of a CMD_OUTBOX, from EXEC on */
     /* of one that ran beside the worker, to be counted there */
     uint64_t ns;
     size_t reply_at;
@@ -43,6 +45,7 @@ struct transaction {
     bool tainted;   /* watches count as changed */
     bool refused;   /* ran beside the worker, where a watched key had changed */
     struct list watched;
+    uint32_t home; /* with CMD_OUTBOX (cmd_outbox.h) */
     /* of an EXEC in pieces */
     struct buf reply; /* owned */
     uint32_t at;      /* the command to go on with */
@@ -137,6 +140,10 @@ static void free_queue(struct resp_worker *w, struct transaction *tx)
         struct queued *q = &tx->queue[i];
 
         mem_free(q->argv);
+        if (GM_UNLIKELY(q->draft != NULL)) {
+            outbox_draft_fini(q->draft);
+            mem_free(q->draft);
+        }
         if (GM_UNLIKELY(q->input.data != NULL)) {
             struct freeing *f = mem_zalloc(sizeof(*f));
 
@@ -805,6 +812,59 @@ void transaction_free(struct resp_worker *w, struct transaction *tx)
     mem_free(tx);
 }
 
+/* ---- EXEC with messages and records ----
+ *
+ * A command that fails within EXEC does not stop the others. So all that could refuse a CMD_OUTBOX is asked
+ * before anything runs, and discards the whole transaction. */
+
+static uint32_t home_of(struct exec *x, const struct transaction *tx)
+{
+    struct command_keys keys;
+
+    for (const struct queued *q = tx->queue; q < tx->queue + tx->count; q++)
+        if (command_keys(q->cmd, q->argv, q->argc, &keys))
+            return exec_index_of_key(x, q->argv[keys.alone != 0 ? keys.alone : keys.first]);
+    return outbox_own_home(x);
+}
+
+/* Adds the home to the n partitions. False: an error was written. */
+static bool find_home(struct exec *x, struct transaction *tx, uint32_t *n)
+{
+    tx->home = home_of(x, tx);
+    if (tx->flags & CMD_WALKS) /* its pieces are appended one by one */
+        reply_error(&x->r, "EXECABORT Transaction discarded because of: GOMSG cannot be atomic with a command "
+                           "that waits for other threads or nodes");
+    else if (tx->home == OUTBOX_NO_HOME)
+        reply_err(&x->r, ERR_NO_LEADER);
+    else
+        *n = exec_index_add(x, *n, tx->home);
+    return !(tx->flags & CMD_WALKS) && tx->home != OUTBOX_NO_HOME;
+}
+
+/* Under the locks. False: an error was written. */
+static bool draft_all(struct exec *x, struct transaction *tx)
+{
+    const struct partition_guard *home = outbox_held(x, tx->home);
+    size_t mark = x->r.out->len, bytes = tx->bytes;
+    struct exec inner = *x;
+
+    for (struct queued *q = tx->queue; q < tx->queue + tx->count; q++) {
+        if (!(q->cmd->flags & CMD_OUTBOX))
+            continue;
+        inner.cmd = q->cmd;
+        inner.argv = q->argv;
+        inner.argc = q->argc;
+        q->draft = mem_zalloc(sizeof(*q->draft));
+        if ((x->s->restricted && acl_refuse_queued(&inner)) || !outbox_draft_command(&inner, q->draft) ||
+            !outbox_admits(&inner, home, q->draft, bytes)) {
+            exec_reply_abort(x, mark);
+            return false;
+        }
+        bytes += outbox_draft_bytes(q->draft);
+    }
+    return true;
+}
+
 /* ---- EXEC ---- */
 
 void cmd_exec(struct exec *x)
@@ -830,7 +890,7 @@ void cmd_exec(struct exec *x)
     }
     tx = transaction_of(s);
     n = collect_indexes(x, tx);
-    if (refuse_whole(x, tx, n)) {
+    if ((GM_UNLIKELY(tx->flags & CMD_OUTBOX) && !find_home(x, tx, &n)) || refuse_whole(x, tx, n)) {
         transaction_drop(s);
         return;
     }
@@ -866,10 +926,12 @@ void cmd_exec(struct exec *x)
     }
     if (watches_dirty(x, tx)) {
         reply_null_array(&x->r);
-    } else {
+    } else if (GM_LIKELY(!(tx->flags & CMD_OUTBOX)) || draft_all(x, tx)) {
+        struct outbox_visit visit = {.home = tx->flags & CMD_OUTBOX ? outbox_held(x, tx->home) : NULL};
         struct exec inner = {.s = s,
                              .w = x->w,
                              .r = x->r,
+                             .outbox = &visit,
                              .guards = x->guards,
                              .guards_count = x->guards_count,
                              .in_exec = true};
@@ -878,6 +940,7 @@ void cmd_exec(struct exec *x)
         reply_array(&x->r, tx->count);
         s->in_multi = false;
         for (uint32_t i = 0; i < tx->count; i++) {
+            visit.draft = tx->queue[i].draft;
             run_queued(&inner, &tx->queue[i], &ticks);
             CHECK(inner.outcome == EXEC_DONE);
         }

@@ -15,8 +15,8 @@
 
 enum {
     PREFIX_BYTES = sizeof(PREFIX) - 1,
-    LANE_BYTES = 12,
-    INTENT_OVERHEAD = 256, /* its head, and the effects on the list and both sets */
+    LANE_BYTES = 28,
+    INTENT_OVERHEAD = 320, /* its head, and the effects on the list and both sets */
     SCAN_LANES = 256,
 };
 
@@ -35,6 +35,7 @@ static struct slice key_of(struct outbox_lane lane, struct lane_name *space)
     memcpy(space->bytes, PREFIX, PREFIX_BYTES);
     be64_put(space->bytes + PREFIX_BYTES, lane.id);
     be32_put(space->bytes + PREFIX_BYTES + 8, lane.index);
+    memcpy(space->bytes + PREFIX_BYTES + 12, lane.uuid, sizeof(lane.uuid));
     return slice_of(space->bytes, sizeof(space->bytes));
 }
 
@@ -45,10 +46,14 @@ static struct slice member_of(struct slice key)
 
 static struct outbox_lane lane_of(struct slice member)
 {
-    struct reader r = reader_of(member);
-    uint64_t id = reader_be64(&r);
+    struct outbox_lane lane = {0};
 
-    return (struct outbox_lane){id, reader_be32(&r)};
+    if (member.len == LANE_BYTES) {
+        lane.id = be64_get(member.data);
+        lane.index = be32_get(member.data + 8);
+        memcpy(lane.uuid, member.data + 12, sizeof(lane.uuid));
+    }
+    return lane;
 }
 
 static struct kv_ctx internal(const struct partition_guard *g)
@@ -169,6 +174,13 @@ bool outbox_has_room(const struct partition_guard *g, const struct outbox_draft 
     return true;
 }
 
+bool outbox_has_full_lane(const struct partition_guard *g)
+{
+    struct kv_ctx c = internal(g);
+
+    return kv_key_type(&c, FULL) != KV_NONE;
+}
+
 struct search {
     uint64_t topic_id;
     bool found;
@@ -220,6 +232,7 @@ void partition_wake_outbox(struct partition *p, const struct outbox_lane *lane)
 {
     const struct outbox_host *host = ALOAD(&p->ps->outbox_host);
 
+    ASTOREX(&p->outbox_idle, false);
     if (host != NULL)
         host->wake(host->arg, p->index, lane);
 }
@@ -310,6 +323,11 @@ uint64_t outbox_parcel_done(struct partition_guard *g, struct outbox_lane lane, 
 
 /* ---- what waits ---- */
 
+bool outbox_is_idle(const struct partition *p)
+{
+    return ALOADX(&p->outbox_idle);
+}
+
 static void gather_lane(struct slice member, struct slice value, void *arg)
 {
     (void)value;
@@ -322,6 +340,7 @@ uint64_t outbox_scan(const struct partition_guard *g, uint64_t cursor,
     struct kv_ctx c = internal(g);
     struct buf members = {0};
 
+    ASTOREX(&g->p->outbox_idle, kv_key_type(&c, LANES) == KV_NONE);
     cursor = kv_elements_scan(&c, LANES, KV_SET, cursor, SCAN_LANES, gather_lane, &members);
     for (struct reader r = reader_of(buf_slice(&members)); reader_left(&r) != 0;) {
         struct outbox_backlog b = {.lane = lane_of(reader_lslice(&r))};

@@ -8,7 +8,7 @@
  *
  * Lanes are keys of KV_DB_INTERNAL, so snapshots, replicas and backups have them, and no client reaches them:
  *
- *   outbox:LANE    a list of intents, each a letter (queue/letters.h); LANE is be64 id | be32 index
+ *   outbox:LANE    a list of intents, each a letter (queue/letters.h); LANE is be64 id | be32 index | uuid
  *   outbox:lanes   the set of every LANE that has intents
  *   outbox:full    the set of those that have reached the bound
  *
@@ -17,11 +17,15 @@
 #define GM_PARTITION_OUTBOX_H
 
 #include "partition/partition.h"
+#include "stream/producers.h"
 
 struct access_question;
 struct topology;
 
 enum { OUTBOX_LEVEL = 6 };
+
+/* What targets know an outbox by, in place of a queue's id; no topology counts that far. */
+#define OUTBOX_SOURCE(partition) (PRODUCER_OUTBOXES | (partition))
 
 /* ---- drafts ---- */
 
@@ -52,15 +56,16 @@ struct outbox_message {
 };
 
 struct outbox_lane {
-    uint64_t id;    /* of a queue or a topic */
-    uint32_t index; /* the topic partition, or OUTBOX_QUEUE */
+    uint64_t id;      /* of a queue or a topic */
+    uint32_t index;   /* the topic partition, or OUTBOX_QUEUE */
+    uint8_t uuid[16]; /* of a topic */
 };
 #define OUTBOX_QUEUE UINT32_MAX
 
 /* Zeros at first. It may be used again: each drafting begins by emptying it. */
 struct outbox_draft {
-    uint32_t answer; /* a record's topic partition; how many queues a message goes to */
-    struct buf why;  /* after an error: a sentence for the user */
+    uint32_t answer;            /* a record's topic partition; how many queues a message goes to */
+    struct buf why;             /* after an error: a sentence for the user */
     struct buf payloads, stops; /* private */
 };
 void outbox_draft_fini(struct outbox_draft *d);
@@ -80,6 +85,7 @@ size_t outbox_draft_bytes(const struct outbox_draft *d);
 bool outbox_has_room(const struct partition_guard *g, const struct outbox_draft *d);
 /* Some lane to this topic has reached the bound; with 0, some lane to a queue. One look-up, as a rule. */
 bool outbox_is_full(const struct partition_guard *g, uint64_t topic_id);
+bool outbox_has_full_lane(const struct partition_guard *g);
 /* Adds the intents to the guard's batch and wakes the courier. It does not look at the bound. Not from within
  * a call of the keyspace, such as kv_options.lapsed. */
 void outbox_add(struct partition_guard *g, const struct outbox_draft *d);
@@ -95,7 +101,7 @@ struct outbox_host {
     void (*wake)(void *arg, uint32_t partition, const struct outbox_lane *lane);
     void *arg;
 };
-/* Before the partitions are recovered. The host is borrowed until partitions_join. */
+/* Before the partitions are recovered. The host is borrowed while anybody adds or steps roles. */
 void outbox_set_host(struct partitions *ps, const struct outbox_host *host);
 /* The bytes of memory at which a lane is full. */
 void outbox_set_bound(struct partitions *ps, uint64_t bytes);
@@ -122,6 +128,8 @@ struct outbox_backlog {
     int64_t oldest_ms;
     bool full;
 };
+/* Without the lock: the last scan found no lane, and none was made since. */
+bool outbox_is_idle(const struct partition *p);
 /* Some of the lanes that have intents, as kv_scan: a lane may come twice. */
 uint64_t outbox_scan(const struct partition_guard *g, uint64_t cursor,
                      void (*fn)(const struct outbox_backlog *b, void *arg), void *arg);

@@ -73,6 +73,7 @@ struct partition {
     int64_t stale_from;         /* atomic: below, memory is a fuzzy snapshot that its log has not made whole yet */
     int64_t pinned;             /* atomic: the log stays from here on for a replica that gets a snapshot; INT64_MAX: no pin */
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */
+    bool outbox_idle;           /* atomic: outbox_is_idle */
     uint64_t transit_until_us;  /* atomic: partition_in_transit */
 };
 

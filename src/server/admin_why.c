@@ -10,6 +10,7 @@
 enum {
     NAMED_MAX = 5,  /* groups, and queues */
     BACKLOG = 1000, /* below it, consumers that run count as keeping up */
+    OUTBOX_SLOW_S = 5,
 };
 
 struct inquiry {
@@ -243,6 +244,25 @@ static void look_at_queues(struct inquiry *q)
     api_counts_fini(&counts);
 }
 
+/* ---- outboxes ---- */
+
+static void look_at_outboxes(struct inquiry *q)
+{
+    const char *advice = "see whether the target is full or has no leader; gomsgctl outbox on that node lists all";
+    json_t *n;
+    size_t i;
+
+    json_array_foreach (q->nodes, i, n) {
+        const json_t *outbox = json_object_get(n, "outbox"), *worst = json_object_get(outbox, "worst");
+        bool full = vitals_number(outbox, "full") != 0;
+
+        if (full || vitals_number(worst, "age") >= OUTBOX_SLOW_S)
+            tell(q, full ? "bad" : "warn", advice, "the outbox for %s %s %s on node %lld; waiting there: %lld, for %lld s",
+                 vitals_text(worst, "kind"), vitals_text(worst, "target"), full ? "is full" : "is behind",
+                 vitals_number(n, "node"), vitals_number(worst, "waiting"), vitals_number(worst, "age"));
+    }
+}
+
 /* ---- Kafka ---- */
 
 static void explain_running_group(struct inquiry *q, const json_t *group, const json_t *worst,
@@ -322,7 +342,7 @@ static const struct {
 } subjects[] = {
     {"nodes", look_at_nodes}, {"writes", look_at_writes},         {"memory", look_at_memory},
     {"disk", look_at_disks},  {"publishers", look_at_publishers}, {"queues", look_at_queues},
-    {"lag", look_at_lag},
+    {"outbox", look_at_outboxes}, {"lag", look_at_lag},
 };
 
 static void tell_not_ready(struct inquiry *q)

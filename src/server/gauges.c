@@ -7,6 +7,7 @@
 #include "partition/partition.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
+#include "server/admin_outbox.h"
 #include "server/internal.h"
 
 static double up(void *arg)
@@ -460,6 +461,7 @@ void server_register_gauges(struct server *s)
     for (size_t i = 0; i < sizeof(gauges) / sizeof(gauges[0]); i++)
         metrics_gauge_register(gauges[i].name, gauges[i].help, NULL, gauges[i].counter, gauges[i].read, s);
     register_cluster_gauges(s);
+    server_outbox_gauges(s);
     metrics_gauge_register("gomsg_queue_replayed_records_total", "Records of queues that were read back from their logs", "when=\"opening\"", 1, replayed_opening, s);
     metrics_gauge_register("gomsg_queue_replayed_records_total", "Records of queues that were read back from their logs", "when=\"opening_locked\"", 1, replayed_locked, s);
     metrics_gauge_register("gomsg_queue_replayed_records_total", "Records of queues that were read back from their logs", "when=\"following\"", 1, replayed_following, s);

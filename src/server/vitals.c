@@ -9,6 +9,7 @@
 #include "cluster/topology/moves.h"
 #include "metrics/totals.h"
 #include "protocols/resp/holdups.h"
+#include "server/admin_outbox.h"
 #include "server/groups.h"
 
 enum { ROWS_MAX = 1000 };
@@ -79,6 +80,7 @@ json_t *server_own_vitals(struct server *s)
     set_number(row, "node", topology_node_id(s->topology));
     json_object_set_new(row, "cut_off", json_boolean(!server_has_majority(s)));
     add_partitions(s, row);
+    json_object_set_new(row, "outbox", server_outbox_summary(s));
     return row;
 }
 

@@ -92,10 +92,12 @@ static int check_letters(const struct producer *p, const struct batch_header *h,
     const struct producer_batch *known = &p->batches[p->count - 1];
     int64_t ahead = (int64_t)(h->producer_epoch - p->epoch) * (1ll << 31) + h->base_sequence - known->last_sequence;
 
-    if (ahead > 0 || h->max_timestamp > known->timestamp)
+    if (ahead > 0 || h->base_timestamp > known->timestamp)
         return 0;
     *ret_repeated = known;
-    return ahead + h->last_offset_delta <= 0 ? ERR_DUPLICATE : ERR_OUT_OF_ORDER; /* in part: they come again one by one */
+    if (ahead + h->last_offset_delta <= 0 && h->max_timestamp <= known->timestamp)
+        return ERR_DUPLICATE;
+    return ERR_OUT_OF_ORDER; /* in part: they come again in smaller batches */
 }
 
 /* A batch in front of it waits for its transaction's coordinator, or was turned away for that. */
@@ -166,6 +168,11 @@ void producers_note_gap(struct producers *ps)
             p->gap = true;
 }
 
+static bool is_outbox(int64_t id)
+{
+    return id == PRODUCER_OF_LETTERS(id) && id >= PRODUCER_OF_LETTERS(PRODUCER_OUTBOXES);
+}
+
 unsigned producers_expire(struct producers *ps, int64_t before_ms, int64_t now_ms)
 {
     unsigned gone = 0;
@@ -174,7 +181,7 @@ unsigned producers_expire(struct producers *ps, int64_t before_ms, int64_t now_m
         for (struct producer **at = &ps->buckets[i], *p; (p = *at) != NULL;) {
             if (p->last_ms == PRODUCER_LOADED)
                 p->last_ms = now_ms;
-            if (p->last_ms >= before_ms || p->txn_first >= 0) {
+            if (p->last_ms >= before_ms || p->txn_first >= 0 || is_outbox(p->id)) {
                 at = &p->next;
                 continue;
             }

@@ -1,0 +1,217 @@
+/* GOMSG PUBLISH and GOMSG PRODUCE; see cmd_outbox.h. */
+#include "protocols/resp/cmd_outbox.h"
+
+#include "base/mem.h"
+#include "cluster/topology/audit.h"
+#include "protocols/resp/acl.h"
+#include "protocols/resp/cluster.h"
+#include "protocols/resp/handlers.h"
+
+enum { FIRST_OPTION = 5 };
+
+/* ---- homes ---- */
+
+uint32_t outbox_own_home(const struct exec *x)
+{
+    struct partitions *ps = x->w->front->o.partitions;
+    uint32_t count = partitions_count(ps), first = (uint32_t)((x->s->c->id * 0x9e3779b97f4a7c15ull) >> 40);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (partition_role(partitions_get(ps, (first + i) % count)) == PARTITION_LEADER)
+            return (first + i) % count;
+    return OUTBOX_NO_HOME;
+}
+
+struct partition_guard *outbox_held(const struct exec *x, uint32_t home)
+{
+    for (uint32_t i = 0; i < x->guards_count; i++)
+        if (partition_index(x->guards[i].p) == home)
+            return &x->guards[i];
+    return NULL;
+}
+
+struct partition_guard *outbox_any_held(const struct exec *x)
+{
+    struct partition_guard *g = outbox_held(x, outbox_own_home(x));
+
+    return g != NULL || x->guards_count == 0 ? g : &x->guards[0];
+}
+
+bool outbox_is_named(struct slice text)
+{
+    for (size_t i = 0; i + 5 <= text.len; i++)
+        if ((text.data[i] | 0x20) == 'g' && slice_ieq(slice_of(text.data + i, 5), "gomsg"))
+            return true;
+    return false;
+}
+
+/* ---- drafts ---- */
+
+/* A client on this machine that needs no login could give itself any permission, so it needs none. */
+static bool session_may(void *arg, struct access_question *q)
+{
+    struct session *s = arg;
+    struct slice user = slice_str(acl_name(s));
+    const struct acl_rules *rules = acl_find(s->w, user);
+    bool trusted = s->user == NULL && session_is_trusted(s);
+    struct access_verdict d = {0};
+
+    q->host = s->host;
+    q->by_queue |= trusted;
+    if (rules != NULL)
+        d = access_decide(rules->rights, topology_view(s->w->front->o.topology), q);
+    if (d.allowed || (trusted && d.rule == NULL && q->kind != RULE_TOPIC))
+        return true;
+    audit_refusal(s->c, user, q);
+    return false;
+}
+
+struct options {
+    struct slice vhost;
+    int64_t index;                  /* -1: none */
+    struct buf headers, properties; /* of slices */
+};
+
+static bool read_options(struct exec *x, struct options *o)
+{
+    bool publishes = x->cmd->id == COMMAND_GOMSG_PUBLISH;
+
+    for (uint32_t i = FIRST_OPTION; i < x->argc; i += 2) {
+        uint32_t behind = x->argc - i - 1;
+
+        if (behind >= 2 && exec_arg_is(x, i, "header")) {
+            buf_put(&o->headers, &x->argv[++i], 2 * sizeof(struct slice));
+        } else if (behind >= 2 && publishes && exec_arg_is(x, i, "property")) {
+            buf_put(&o->properties, &x->argv[++i], 2 * sizeof(struct slice));
+        } else if (behind >= 1 && publishes && exec_arg_is(x, i, "vhost")) {
+            o->vhost = x->argv[i + 1];
+        } else if (behind < 1 || publishes || !exec_arg_is(x, i, "partition")) {
+            exec_syntax_error(x);
+            return false;
+        } else if (!slice_to_i64(x->argv[i + 1], &o->index) || o->index < 0 || o->index > INT32_MAX) {
+            reply_err(&x->r, ERR_NOT_INTEGER);
+            return false;
+        }
+    }
+    return true;
+}
+
+static const struct slice *pairs_in(const struct buf *b)
+{
+    return (const struct slice *)(const void *)b->data;
+}
+
+static uint32_t pair_count(const struct buf *b)
+{
+    return (uint32_t)(b->len / (2 * sizeof(struct slice)));
+}
+
+static int draft(struct exec *x, const struct options *o, struct outbox_draft *d)
+{
+    const struct resp_options *front = &x->w->front->o;
+    const struct topology *v = front->topology == NULL ? NULL : topology_view(front->topology);
+    struct outbox_sender sender = {session_may, x->s, slice_str(acl_name(x->s))};
+
+    if (x->cmd->id == COMMAND_GOMSG_PRODUCE)
+        return outbox_draft_record(front->partitions, v,
+                                   &(struct outbox_record){.topic = x->argv[2],
+                                                           .key = x->argv[3],
+                                                           .value = x->argv[4],
+                                                           .has_index = o->index >= 0,
+                                                           .index = (uint32_t)o->index,
+                                                           .headers = pairs_in(&o->headers),
+                                                           .header_count = pair_count(&o->headers),
+                                                           .sender = sender},
+                                   d);
+    return outbox_draft_message(front->partitions, v,
+                                &(struct outbox_message){.vhost = o->vhost,
+                                                         .exchange = x->argv[2],
+                                                         .routing_key = x->argv[3],
+                                                         .body = x->argv[4],
+                                                         .headers = pairs_in(&o->headers),
+                                                         .header_count = pair_count(&o->headers),
+                                                         .properties = pairs_in(&o->properties),
+                                                         .property_count = pair_count(&o->properties),
+                                                         .sender = sender},
+                                d);
+}
+
+bool outbox_draft_command(struct exec *x, struct outbox_draft *d)
+{
+    struct options o = {.vhost = SLICE_LIT("/"), .index = -1};
+    bool ok = read_options(x, &o);
+    int err = ok ? draft(x, &o, d) : 0;
+
+    if (err != 0)
+        reply_errorf(&x->r, "%s %.*s", err == ERR_ACCESS ? "NOPERM" : "ERR", (int)d->why.len,
+                     (const char *)d->why.data);
+    buf_fini(&o.headers);
+    buf_fini(&o.properties);
+    return ok && err == 0;
+}
+
+/* ---- adding ---- */
+
+static bool fits(struct exec *x, const struct partition_guard *home, const struct outbox_draft *d,
+                 size_t before)
+{
+    size_t bytes = outbox_draft_bytes(d);
+
+    if (before + bytes <= partition_guard_room(home))
+        return exec_claim(x, 2 * (uint64_t)bytes); /* the lanes, and their way into the log */
+    exec_reply_large(x, ERR_TOO_LARGE);
+    return false;
+}
+
+bool outbox_admits(struct exec *x, const struct partition_guard *home, const struct outbox_draft *d,
+                   size_t before)
+{
+    if (outbox_has_room(home, d))
+        return fits(x, home, d, before);
+    metrics_add(METRIC_OUTBOX_REFUSED, 1);
+    reply_error(&x->r, OUTBOX_FULL_TEXT);
+    return false;
+}
+
+static void add(struct exec *x, struct partition_guard *home, const struct outbox_draft *d)
+{
+    outbox_add(home, d);
+    reply_int(&x->r, d->answer);
+}
+
+/* The caller leaves it. NULL: an error was written, or the command is parked. */
+static struct partition_guard *enter_home(struct exec *x)
+{
+    uint32_t home = outbox_own_home(x);
+
+    if (home != OUTBOX_NO_HOME)
+        return exec_enter_indexes(x, exec_index_add(x, 0, home)) ? x->guards : NULL;
+    reply_err(&x->r, ERR_NO_LEADER);
+    return NULL;
+}
+
+static void post(struct exec *x)
+{
+    const struct outbox_visit *v = x->outbox;
+    struct outbox_draft d = {0};
+    struct partition_guard *home;
+
+    if (v != NULL && v->draft != NULL) {
+        add(x, v->home, v->draft);
+        return;
+    }
+    if (outbox_draft_command(x, &d) && (home = v != NULL ? v->home : enter_home(x)) != NULL &&
+        (v != NULL && v->overdraws ? fits(x, home, &d, 0) : outbox_admits(x, home, &d, 0)))
+        add(x, home, &d);
+    outbox_draft_fini(&d);
+}
+
+void cmd_gomsg_publish(struct exec *x)
+{
+    post(x);
+}
+
+void cmd_gomsg_produce(struct exec *x)
+{
+    post(x);
+}
