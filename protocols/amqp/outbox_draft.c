@@ -15,7 +15,7 @@ enum {
     SHORT_MAX = 255,
     RECORD_OVERHEAD = BATCH_HEADER_SIZE + 24, /* of a batch with one record, beside key, value and headers */
     HEADER_FRAME_OVERHEAD = 20,
-    RECORD_BYTES_MAX = 128 << 20, /* one request between nodes */
+    PAYLOAD_MAX = 128 << 20, /* fits an element of a list, and a request between nodes */
 };
 #define EXPIRATION_MAX_MS 315360000000 /* as of basic.publish */
 
@@ -67,7 +67,7 @@ static int add_record(const struct amqp_front *f, const struct topo_topic *t, ui
     struct slice cleanup = topo_topic_config(t, "cleanup.policy");
     struct outbox_lane lane = {.id = t->id, .index = index};
     size_t from = d->payloads.len, bytes = RECORD_OVERHEAD + p->key.len + p->value.len + p->headers.len;
-    size_t most = MIN_OF(stream_batch_max(f, t), (size_t)RECORD_BYTES_MAX);
+    size_t most = MIN_OF(stream_batch_max(f, t), (size_t)PAYLOAD_MAX);
 
     if (bytes > most)
         return refuse(d, ERR_TOO_LARGE, "the record takes %zu bytes, and topic '%.*s' at most %zu", bytes,
@@ -262,14 +262,14 @@ static int check_sender(const struct sending *s)
 
 static int compose(struct sending *s)
 {
-    uint64_t body_max = AMQP_LIMIT(s, max_message_bytes);
+    uint64_t body_max = MIN_OF(AMQP_LIMIT(s, max_message_bytes), (uint64_t)PAYLOAD_MAX);
     uint32_t frame_max = AMQP_LIMIT(s, frame_max);
     int err;
 
     if (s->m->exchange.len > SHORT_MAX || s->m->routing_key.len > SHORT_MAX)
         return refuse(s->d, ERR_INVALID, "an exchange and a routing key have 255 bytes at most");
     if (s->m->body.len > body_max)
-        return refuse(s->d, ERR_TOO_LARGE, "the body has %zu bytes, and amqp.message_max_bytes is %llu",
+        return refuse(s->d, ERR_TOO_LARGE, "the body has %zu bytes, and a message at most %llu",
                       s->m->body.len, (unsigned long long)body_max);
     if ((err = read_properties(s->m, &s->p, s->d)) != 0 ||
         (err = write_headers(s->m, &s->headers, s->d)) != 0)

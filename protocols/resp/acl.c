@@ -21,6 +21,7 @@ struct user {
 
 struct acl {
     struct strmap users;
+    struct access_cache rights; /* of acl_decide */
     /* False in a cluster until the node has the view that the others have: until then who connects is let in
      * as far as before users, and administration by any but GOMSG waits. */
     bool known;
@@ -50,6 +51,7 @@ void acl_free(struct acl *a)
         return;
     strmap_each(&a->users, user_free, NULL);
     strmap_fini(&a->users);
+    access_cache_fini(&a->rights);
     mem_free(a);
 }
 
@@ -81,6 +83,13 @@ const struct acl_rules *acl_find(struct resp_worker *w, struct slice name)
     struct user *u = find(w, name);
 
     return u == NULL ? NULL : &u->rules;
+}
+
+struct access_verdict acl_decide(const struct session *s, const struct access_question *q)
+{
+    const struct topology *v = topology_view(s->w->front->o.topology);
+
+    return access_decide(access_cache_get(&s->w->acl->rights, v, slice_str(acl_name(s))), v, q);
 }
 
 /* ---- sessions ---- */

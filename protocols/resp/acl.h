@@ -31,6 +31,9 @@ bool acl_administers(const struct session *s);
 /* The rules of a user, until the next turn; NULL: there is none of this name. */
 const struct acl_rules *acl_find(struct resp_worker *w, struct slice name);
 
+/* About what is not Redis' own, such as a topic; by the view of this moment. */
+struct access_verdict acl_decide(const struct session *s, const struct access_question *q);
+
 /* Of restricted sessions: whether the command must not run; true: an error was written. */
 bool acl_refuse(struct exec *x);
 /* The same when EXEC comes to it, since rules may have changed. */

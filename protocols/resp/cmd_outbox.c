@@ -51,18 +51,15 @@ bool outbox_is_named(struct slice text)
 static bool session_may(void *arg, struct access_question *q)
 {
     struct session *s = arg;
-    struct slice user = slice_str(acl_name(s));
-    const struct acl_rules *rules = acl_find(s->w, user);
     bool trusted = s->user == NULL && session_is_trusted(s);
-    struct access_verdict d = {0};
+    struct access_verdict d;
 
     q->host = s->host;
     q->by_queue |= trusted;
-    if (rules != NULL)
-        d = access_decide(rules->rights, topology_view(s->w->front->o.topology), q);
+    d = acl_decide(s, q);
     if (d.allowed || (trusted && d.rule == NULL && q->kind != RULE_TOPIC))
         return true;
-    audit_refusal(s->c, user, q);
+    audit_refusal(s->c, slice_str(acl_name(s)), q);
     return false;
 }
 

@@ -181,7 +181,7 @@ unsigned producers_expire(struct producers *ps, int64_t before_ms, int64_t now_m
         for (struct producer **at = &ps->buckets[i], *p; (p = *at) != NULL;) {
             if (p->last_ms == PRODUCER_LOADED)
                 p->last_ms = now_ms;
-            if (p->last_ms >= before_ms || p->txn_first >= 0 || is_outbox(p->id)) {
+            if (is_outbox(p->id) || p->last_ms >= before_ms || p->txn_first >= 0) {
                 at = &p->next;
                 continue;
             }

@@ -49,8 +49,33 @@ Test(producers, letters_of_a_queue_have_gaps_and_are_known_however_they_are_cut)
     cr_assert_eq(check(&ps, batch(id, 1, 13, 2)), ERR_DUPLICATE);
     cr_assert_eq(check(&ps, batch(id, 0, 99, 1)), ERR_DUPLICATE);
     cr_assert_eq(check(&ps, batch(id, 1, 14, 2)), ERR_OUT_OF_ORDER);
-    later.max_timestamp = 1;
+    later.base_timestamp = later.max_timestamp = 1;
     cr_assert_eq(check(&ps, later), 0, "of a log that lost its tail");
+    producers_fini(&ps);
+}
+
+Test(producers, letters_that_come_again_with_later_ones_are_neither_new_nor_known)
+{
+    const int64_t id = PRODUCER_OF_LETTERS(7);
+    struct batch_header longer = batch(id, 0, 10, 8), cut = batch(id, 0, 10, 2);
+    struct producers ps = {0};
+
+    note(&ps, batch(id, 0, 10, 5));
+    longer.max_timestamp = cut.max_timestamp = 1;
+    cr_assert_eq(check(&ps, longer), ERR_OUT_OF_ORDER, "a next leader has read more of the lane");
+    cr_assert_eq(check(&ps, cut), ERR_OUT_OF_ORDER, "the second is of a log that lost its tail");
+    producers_fini(&ps);
+}
+
+Test(producers, an_outbox_is_never_forgotten)
+{
+    const int64_t id = PRODUCER_OF_LETTERS(PRODUCER_OUTBOXES | 3);
+    struct producers ps = {0};
+
+    note(&ps, batch(id, 0, 10, 5));
+    note(&ps, batch(PRODUCER_OF_LETTERS(7), 0, 10, 5));
+    cr_assert_eq(producers_expire(&ps, 5000, 5000), 1);
+    cr_assert_eq(check(&ps, batch(id, 0, 10, 5)), ERR_DUPLICATE);
     producers_fini(&ps);
 }
 

@@ -1,0 +1,422 @@
+"""GOMSG PUBLISH and GOMSG PRODUCE: all or nothing with the keys, and exactly once at the target, through
+kill -9, power cuts, failover, handover and cut networks."""
+
+import binascii
+import itertools
+import json
+import struct
+import sys
+import threading
+import time
+import types
+
+from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
+from cluster_damage_test import cut_power
+from dead_letter_test import bind, count, exchange, table
+from node import Node, eventually, run_tests
+from wire import Amqp, Kafka, Resp, RespError, longstr, shortstr, unvarint
+
+LONG = "--long" in sys.argv
+PARTITIONS = 32
+
+
+def clients(node):
+    return Resp(node.ports["resp"]), Kafka(node.ports["kafka"]), Amqp(node.ports["amqp"])
+
+
+def ctl(node, *verb):
+    return json.loads(Resp(node.control).call("GOMSG", *verb))
+
+
+def transaction(r, *commands):
+    return r.pipeline([("MULTI",), *commands, ("EXEC",)])[-1]
+
+
+def refusal(r, *command):
+    answer = r.pipeline([command])[0]
+    assert isinstance(answer, RespError), (command, answer)
+    return str(answer)
+
+
+def values(k, topic, partition=0):
+    return [v for _, v in k.read_all(topic, partition)]
+
+
+def drain(c, queue, n):
+    """The first n bodies; there are no more."""
+    c.qos(10000)
+    offset = table(x_stream_offset="first")
+    c.method(1, 60, 20, b"\0\0" + shortstr(queue) + shortstr("") + b"\0" + longstr(offset))
+    tag = c.expect(60, 21)[1:].decode()
+    got = []
+    for i in range(n):
+        number, _, body = c.delivery()
+        got.append(body)
+        if i % 1000 == 999 or i == n - 1:
+            c.ack(number, multiple=True)
+    c.cancel(tag)
+    assert not c.deliveries, (queue, len(c.deliveries))
+    return got
+
+
+def first_record(k, topic, partition):
+    """Its key, value and headers."""
+    data, at = eventually(lambda: k.fetch(topic, partition, 0)[2]), 61
+
+    def number():
+        nonlocal at
+        n, at = unvarint(data, at)
+        return n
+
+    def text():
+        nonlocal at
+        n = number()
+        at += max(n, 0)
+        return None if n < 0 else data[at - n : at]
+
+    for _ in range(4):
+        number()
+    return text(), text(), [(text(), text()) for _ in range(number())]
+
+
+def settled(node):
+    eventually(lambda: ctl(node, "outbox") == [])
+
+
+def alone_in_transactions_and_in_scripts():
+    with Node() as node:
+        node.start()
+        r, k, c = clients(node)
+        assert k.create_topic("t", 1) == k.create_topic("wide", 10) == 0
+        for queue in ("a", "b", "late"):
+            c.declare(queue)
+        c.declare("s", arguments=table(x_queue_type="stream"))
+        exchange(c, "all", "fanout")
+        exchange(c, "later", "x-delayed-message", table(x_delayed_type="fanout"))
+        for queue, source in (("a", "all"), ("b", "all"), ("s", "all"), ("late", "later")):
+            bind(c, queue, source)
+
+        # As Kafka's Java client: murmur2("foobar") is -790332482.
+        assert r.call("GOMSG", "PRODUCE", "wide", "foobar", "", "HEADER", "h", "1") == 6
+        assert first_record(k, "wide", 6) == (b"foobar", b"", [(b"h", b"1")])
+        assert r.call("GOMSG", "PRODUCE", "wide", "foobar", "v", "PARTITION", 9) == 9
+        assert first_record(k, "wide", 9) == (b"foobar", b"v", [])
+        assert r.call("GOMSG", "PUBLISH", "", "nobody", "x") == 0
+
+        options = ("VHOST", "/", "HEADER", "h", "1", "PROPERTY", "content-type", "text/plain")
+        assert r.call("GOMSG", "PUBLISH", "", "a", "x", *options, "PROPERTY", "priority", 3) == 1
+        eventually(lambda: count(c, "a"))
+        c.method(1, 60, 70, b"\0\0" + shortstr("a") + b"\1")
+        c.expect(60, 71)
+        properties = struct.pack(">H", 0xB800) + shortstr("text/plain") + longstr(table(h="1")) + b"\2\3"
+        assert c.read_frame()[2][12:] == properties and c.read_frame()[2] == b"x"
+
+        post = "redis.call('gomsg', 'produce', 't', 'k', ARGV[1]) return redis.call('gomsg', 'publish', 'all', '', ARGV[1])"
+        library = f"#!lua name=l\nredis.register_function('post', function(KEYS, ARGV) {post} end)"
+        r.call("FUNCTION", "LOAD", library)
+        both = [("GOMSG", "PRODUCE", "t", "k", 0), ("GOMSG", "PUBLISH", "all", "", 0)]
+        assert transaction(r, ("SET", "k", 0), *both, ("SET", "other", 0)) == [b"OK", 0, 3, b"OK"]
+        assert r.call("EVAL", "redis.call('set', KEYS[1], 1) " + post, 1, "k", 1) == 3
+        assert r.call("FCALL", "post", 1, "k", 2) == 3
+        assert transaction(r, ("EVAL", post, 1, "k", 3)) == [3]
+        settled(node)
+        # Without a key: in the order of the connection.
+        assert r.call("EVAL", post, 0, 4) == 3
+        assert transaction(r, *[(*command[:-1], 5) for command in both]) == [0, 3]
+        r.pipeline([(*command[:-1], n) for n in range(6, 3000) for command in both])
+        r.call("GOMSG", "PUBLISH", "later", "", "hour", "HEADER", "x-delay", 3600000)
+        r.call("GOMSG", "PUBLISH", "later", "", "soon", "HEADER", "x-delay", 1)
+        assert r.call("DBSIZE") == 2
+        settled(node)
+        everything = [b"%d" % n for n in range(3000)]
+        assert values(k, "t") == values(k, "s") == everything
+        assert drain(c, "a", 3000) == drain(c, "b", 3000) == drain(c, "s", 3000) == everything
+        assert drain(c, "late", 1) == [b"soon"]
+        assert node.metric("gomsg_outbox_carried_total") == 4 * 3000 + 5
+
+
+def what_is_refused_changes_nothing():
+    with Node("--amqp.message_max_bytes=4096", "--kafka.message_max_bytes=2048") as node:
+        node.start()
+        r, k, c = clients(node)
+        assert k.create_topic("t", 1) == 0
+        c.declare("q")
+        c.declare("s", arguments=table(x_queue_type="stream"))
+        good = ("GOMSG", "PRODUCE", "t", "k", "v")
+        publish = ("PUBLISH", "", "q", "v")
+        for words, command in (
+            ("no topic 'none'", ("PRODUCE", "none", "k", "v")),
+            ("partitions 0 to 0", ("PRODUCE", "t", "k", "v", "PARTITION", 1)),
+            ("not an integer", ("PRODUCE", "t", "k", "v", "PARTITION", -1)),
+            ("at most 2048", ("PRODUCE", "t", "k", "v" * 2048)),
+            ("at most 2048", ("PUBLISH", "", "s", "v" * 2048)),
+            ("not x-amqp", ("PRODUCE", "t", "k", "v", "HEADER", "x-amqp", "")),
+            ("syntax", ("PRODUCE", "t", "k", "v", "HEADER", "h")),
+            ("syntax", ("PRODUCE", "t", "k", "v", "VHOST", "/")),
+            ("no exchange 'none'", ("PUBLISH", "none", "q", "v")),
+            ("in vhost 'none'", (*publish, "VHOST", "none")),
+            ("is internal", ("PUBLISH", "amq.rabbitmq.trace", "q", "v")),
+            ("255 bytes", ("PUBLISH", "", "q" * 256, "v")),
+            ("at most 4096", ("PUBLISH", "", "q", "v" * 4097)),
+            ("into a frame", (*publish, "HEADER", "h", "v" * 131072)),
+            ("not CC or BCC", (*publish, "HEADER", "CC", "q")),
+            ("no property", (*publish, "PROPERTY", "colour", "red")),
+            ("no property", (*publish, "PROPERTY", "priority", 256)),
+            ("expiration", (*publish, "PROPERTY", "expiration", "soon")),
+            ("user-id", (*publish, "PROPERTY", "user-id", "root")),
+        ):
+            assert words in refusal(r, "GOMSG", *command), command
+            answer = str(transaction(r, ("SET", "k", 1), good, ("GOMSG", *command)))
+            assert answer.startswith("EXECABORT") and words in answer, answer
+        assert "EXECABORT" in str(transaction(r, ("SET", "k", 1), good, ("CLIENT", "LIST")))
+        assert "EXECABORT" in str(transaction(r, good, ("GOMSG", "status")))
+        r.pipeline([("MULTI",), good, ("DISCARD",), ("WATCH", "w"), ("SET", "w", 1)])
+        assert transaction(r, good) is None
+        script = "return redis.call('gomsg', unpack(ARGV))"
+        assert "read-only" in refusal(r, "EVAL_RO", script, 0, *good[1:])
+        assert "read-only" in refusal(r, "EVAL", "#!lua flags=no-writes\n" + script, 0, *good[1:])
+        assert "not allowed from script" in refusal(r, "EVAL", script, 0, "status")
+        settled(node)
+        assert r.call("EXISTS", "k") == 0 and values(k, "t") == [] and count(c, "q") == 0
+        rules_are_obeyed(node, r, c)
+
+
+def rules_are_obeyed(node, admin, c):
+    def logged_in(name):
+        r = Resp(node.ports["resp"])
+        r.call("AUTH", name, "secret")
+        return r
+
+    produce, publish = ("GOMSG", "PRODUCE", "t", "k", "v"), ("GOMSG", "PUBLISH", "amq.topic", "a.b", "v")
+    admin.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "-@dangerous")
+    admin.call("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@read", "+gomsg|status")
+    app, reader = logged_in("app"), logged_in("reader")
+    assert "NOPERM" in refusal(reader, *produce) and "NOPERM" in refusal(app, "GOMSG", "status")
+    assert reader.call("GOMSG", "status") and app.call(*produce) == 0
+    assert "NOPERM access to vhost" in refusal(app, *publish)
+    ctl(node, "permission", "set", "app", "/", "", "^amq.topic$", "")
+    assert app.call(*publish, "PROPERTY", "user-id", "app") == 0
+    assert "NOPERM write access to exchange" in refusal(app, "GOMSG", "PUBLISH", "", "q", "v")
+    ctl(node, "permission", "set-topic", "app", "/", "amq.topic", "^mine", "")
+    assert "NOPERM write access to routing key" in refusal(app, *publish)
+    assert "NOPERM" in refusal(app, "GOMSG", "PRODUCE", "s", "k", "v")  # by the stream queue's rules
+    ctl(node, "acl", "add", "--deny", "app", "write", "topic:t")
+    assert "NOPERM write access to topic" in refusal(app, *produce)
+    assert "NOPERM write access to topic" in refusal(app, "EVAL", "redis.call(unpack(ARGV))", 0, *produce)
+
+
+def a_full_target_holds_up_only_what_goes_there():
+    with Node("--kv.outbox_max_bytes=64KiB") as node:
+        node.start()
+        r, _, c = clients(node)
+        for queue in ("full", "doomed"):
+            c.declare(queue, arguments=table(x_max_length=50, x_overflow="reject-publish"))
+        c.declare("free")
+
+        def send(queue, n):
+            return transaction(r, ("INCR", "{k}" + queue), ("GOMSG", "PUBLISH", "", queue, b"%1000d" % n))
+
+        def fill(queue):
+            assert all(send(queue, n) == [n + 1, 1] for n in range(50))
+            eventually(lambda: count(c, queue) == 50 and queue not in str(ctl(node, "outbox")))
+            return next(n for n in range(50, 200) if isinstance(send(queue, n), RespError))
+
+        sent, doomed = fill("full"), fill("doomed")
+        assert "OUTBOXFULL" in str(send("full", 0)) and int(r.call("GET", "{k}full")) == sent
+        assert send("free", 0) == [1, 1]
+        script = "redis.call('set', KEYS[1], 1) redis.call('GOMSG', 'PUBLISH', '', 'full', '')"
+        assert "OUTBOXFULL" in refusal(r, "EVAL", script, 1, "{k}script") and not r.call("EXISTS", "{k}script")
+        r.call("FUNCTION", "LOAD", f"#!lua name=l\nredis.register_function('f', function(KEYS) {script} end)")
+        assert "OUTBOXFULL" in refusal(r, "FCALL", "f", 1, "{k}script") and not r.call("EXISTS", "{k}script")
+        assert "is full" in ctl(node, "why", "outbox")[0]["finding"]
+
+        r.call("SWAPDB", 0, 1)
+        r.call("FLUSHALL")
+        r.call("SAVE")
+        node.kill()
+        node.start()
+        r, _, c = clients(node)
+        rows = {row["target"]: (row["waiting"], row["state"]) for row in ctl(node, "outbox")}
+        rows.pop("free", None)
+        assert rows == {"full": (sent - 50, "full"), "doomed": (doomed - 50, "full")}, rows
+        assert node.metric("gomsg_outbox_waiting") >= sent + doomed - 100
+        c.method(1, 50, 40, b"\0\0" + shortstr("doomed") + b"\0")
+        c.expect(50, 41)
+        assert [int(body) for body in drain(c, "full", sent)] == list(range(sent))
+        settled(node)
+        assert node.metric("gomsg_outbox_dropped_total") == doomed - 50
+        assert send("full", 0) == [1, 1] and count(c, "free") == 1
+
+
+class Writers:
+    """Each notes a number in its list and sends it to a topic, a queue and a stream queue, in one transaction or
+    script. Whatever happens, all four must end up alike."""
+
+    SCRIPT = (
+        "redis.call('rpush', KEYS[1], ARGV[1]) redis.call('gomsg', 'produce', 't', KEYS[1], ARGV[1]) "
+        "return {redis.call('gomsg', 'publish', 'all', '', ARGV[1])}"
+    )
+
+    def __init__(self, connect, k, c, factor):
+        assert k.create_topic("t", 3, factor) == 0
+        exchange(c, "all", "fanout")
+        c.declare("q")
+        c.declare("s", arguments=table(x_queue_type="stream"))
+        bind(c, "q", "all")
+        bind(c, "s", "all")
+        self.connect, self.stopped = connect, False
+        self.acked = {"key%d" % i: [] for i in range(4)}
+        self.threads = [threading.Thread(target=self.write, args=(key,), daemon=True) for key in self.acked]
+        for t in self.threads:
+            t.start()
+
+    def commands(self, key, n):
+        value = "%s:%d" % (key, n)
+        if n % 2:
+            return [("EVAL", self.SCRIPT, 1, key, value)]
+        produce, publish = ("GOMSG", "PRODUCE", "t", key, value), ("GOMSG", "PUBLISH", "all", "", value)
+        return [("MULTI",), produce, ("RPUSH", key, value), publish, ("EXEC",)]
+
+    def write(self, key):
+        numbers = itertools.count()
+        while not self.stopped:
+            try:
+                r = self.connect(key)
+                while not self.stopped:
+                    some = list(itertools.islice(numbers, 4))
+                    answers = r.pipeline([c for n in some for c in self.commands(key, n)])
+                    if any(isinstance(a, RespError) for a in answers):
+                        break
+                    self.acked[key] += [b"%s:%d" % (key.encode(), n) for n in some]
+                    time.sleep(0.002)
+            except (OSError, EOFError):
+                pass
+            time.sleep(0.02)
+
+    def go_on(self):
+        before = {key: len(acked) for key, acked in self.acked.items()}
+        eventually(lambda: all(len(self.acked[key]) > n + 40 for key, n in before.items()), 30)
+
+    def stop(self):
+        self.stopped = True
+        for t in self.threads:
+            t.join()
+
+    def check(self, records, c):
+        lists = {key: eventually(lambda key=key: self.connect(key).call("LRANGE", key, 0, -1)) for key in self.acked}
+        total = sum(map(len, lists.values()))
+        assert count(c, "q") == total
+        for name, got in (("topic", records), ("queue", drain(c, "q", total)), ("stream", drain(c, "s", total))):
+            for key, noted in lists.items():
+                arrived = [v for v in got if v.startswith(key.encode())]
+                assert arrived == noted, (name, key, len(arrived), len(noted))
+        return all(set(self.acked[key]) <= set(lists[key]) for key in lists)
+
+
+def kills_and_power_cuts_part_nothing():
+    with Node("--kv.ack=quorum") as node:
+        node.start()
+        w = Writers(lambda _: Resp(node.ports["resp"]), *clients(node)[1:], 1)
+        for i in range(60 if LONG else 4):
+            w.go_on()
+            node.kill()
+            if i % 2:
+                cut_power(types.SimpleNamespace(data=node.data))
+            node.start()
+        w.stop()
+        settled(node)
+        _, k, c = clients(node)
+        assert w.check([v for p in range(3) for v in values(k, "t", p)], c), "an acknowledged one is lost"
+
+
+def partition_of(key):
+    return binascii.crc_hqx(key.encode(), 0) % 16384 * PARTITIONS // 16384
+
+
+def nothing_leaves_before_it_is_committed(cluster):
+    """A paused follower holds up commits until it is fenced, and an exclusive queue needs none."""
+    leader = cluster.controller()
+    follower = next(n for n in cluster.living() if n is not leader)
+    c, r, queue = amqp(leader), leader.resp(20), queue_led_by(cluster, leader)
+    c.declare(queue, exclusive=True)
+    assert r.call("GOMSG", "PUBLISH", "", queue, "first") == 1
+    eventually(lambda: count(c, queue) == 1 and not leader.ctl("outbox"))
+    follower.pause()
+    r.send(r.encode("GOMSG", "PUBLISH", "", queue, "second"))
+    eventually(lambda: count(c, queue) == 2 or leader.ctl("outbox"))
+    arrived = count(c, queue)
+    in_sync = all(p["insync"].count(",") == 2 for p in leader.ctl("cluster", "partitions"))
+    follower.resume()
+    assert arrived == 1 or not in_sync, "sent before its intent was committed"
+    eventually(lambda: count(c, queue) == 2 and healthy(cluster), 30)
+
+
+def a_cluster_loses_and_repeats_nothing():
+    with formed(loopback=None if LONG else True, kv_ack="quorum") as cluster:
+        nodes = cluster.living()
+        ids = {n: node_id(cluster, n) for n in nodes}
+        turns = itertools.cycle(nodes)
+        nothing_leaves_before_it_is_committed(cluster)
+
+        def leader_id(via, key):
+            return via.ctl("cluster", "partitions")[partition_of(key)]["leader"]
+
+        def connect(key):
+            r = next(turns).resp(1)
+            if isinstance(r.pipeline([("EXISTS", key)])[0], RespError):
+                raise OSError("not its leader")
+            return r
+
+        def replaced(node, via):
+            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), 20)
+
+        def kill(node, via, key):
+            node.kill()
+            replaced(node, via)
+            node.start()
+            node.wait_ready()
+
+        def pause(node, via, key):
+            node.pause()
+            replaced(node, via)
+            node.resume()
+
+        def cut(node, via, key):
+            cluster.net.split([node.index], [n.index for n in nodes if n is not node])
+            replaced(node, via)
+            cluster.net.heal()
+
+        def hand_over(node, via, key):
+            eventually(lambda: via.ctl("cluster", "transfer-leader", partition_of(key), ids[via]) is not None)
+            eventually(lambda: leader_id(via, key) == ids[via], 20)
+
+        def records(partition):
+            for n in nodes:
+                if n.kafka(20).fetch("t", partition, 0)[0] == 0:
+                    return values(n.kafka(20), "t", partition) or [b""]
+            return None
+
+        w = Writers(connect, nodes[0].kafka(20), amqp(nodes[0]), 3)
+        faults = [hand_over, kill] + [pause] * LONG + [cut] * (not cluster.loopback)
+        for fault, key in zip(faults * (5 if LONG else 1), itertools.cycle(["key0", "key1", "key2"])):
+            w.go_on()
+            node = next(n for n in nodes if ids[n] == leader_id(nodes[0], key))
+            fault(node, next(n for n in nodes if n is not node), key)
+            eventually(lambda: healthy(cluster), 30)
+        w.go_on()
+        w.stop()
+        eventually(lambda: not any(n.ctl("outbox") for n in nodes), 30)
+        arrived = [v for p in range(3) for v in eventually(lambda p=p: records(p))]
+        assert w.check(arrived, amqp(nodes[1])), "an acknowledged one is lost"
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            alone_in_transactions_and_in_scripts,
+            what_is_refused_changes_nothing,
+            a_full_target_holds_up_only_what_goes_there,
+            kills_and_power_cuts_part_nothing,
+            a_cluster_loses_and_repeats_nothing,
+        ]
+    )
