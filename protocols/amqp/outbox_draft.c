@@ -245,7 +245,8 @@ static int check_sender(const struct sending *s)
     struct access_question q = {.kind = RULE_VHOST, .operations = MAY_USE, .name = m->vhost};
 
     if (!may(&m->sender, q))
-        return refuse(s->d, ERR_ACCESS, "access to vhost '%.*s' refused", NAME_FMT(m->vhost));
+        return refuse(s->d, ERR_ACCESS, "access to vhost '%.*s' refused for user '%.*s'", NAME_FMT(m->vhost),
+                      NAME_FMT(m->sender.user));
     q = (struct access_question){.kind = RULE_EXCHANGE,
                                  .operations = MAY_WRITE,
                                  .name = m->exchange.len == 0 ? SLICE_LIT("amq.default") : m->exchange,

@@ -11,6 +11,7 @@ import time
 import types
 
 from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
+from backup_test import SMALL, back_up, restored
 from cluster_damage_test import cut_power
 from dead_letter_test import bind, count, exchange, table
 from node import Node, eventually, run_tests
@@ -111,7 +112,8 @@ def alone_in_transactions_and_in_scripts():
         properties = struct.pack(">H", 0xB800) + shortstr("text/plain") + longstr(table(h="1")) + b"\2\3"
         assert c.read_frame()[2][12:] == properties and c.read_frame()[2] == b"x"
 
-        post = "redis.call('gomsg', 'produce', 't', 'k', ARGV[1]) return redis.call('gomsg', 'publish', 'all', '', ARGV[1])"
+        post = "redis.call('gomsg', 'produce', 't', 'k', ARGV[1]) "
+        post += "return redis.call('gomsg', 'publish', 'all', '', ARGV[1])"
         library = f"#!lua name=l\nredis.register_function('post', function(KEYS, ARGV) {post} end)"
         r.call("FUNCTION", "LOAD", library)
         both = [("GOMSG", "PRODUCE", "t", "k", 0), ("GOMSG", "PUBLISH", "all", "", 0)]
@@ -329,6 +331,21 @@ def kills_and_power_cuts_part_nothing():
         assert w.check([v for p in range(3) for v in values(k, "t", p)], c), "an acknowledged one is lost"
 
 
+def a_backup_under_load_parts_nothing():
+    with Node(*SMALL) as node:
+        node.start()
+        w = Writers(lambda _: Resp(node.ports["resp"]), *clients(node)[1:], 1)
+        w.go_on()
+        back_up(node, node.root + "/backup")
+        w.stop()
+        with restored(node.root + "/backup") as new:
+            w.connect = lambda _: Resp(new.ports["resp"])
+            r, k, c = clients(new)
+            r.pipeline([command for key in w.acked for command in w.commands(key, 10**9)])
+            settled(new)
+            w.check([v for p in range(3) for v in values(k, "t", p)], c)
+
+
 def partition_of(key):
     return binascii.crc_hqx(key.encode(), 0) % 16384 * PARTITIONS // 16384
 
@@ -338,6 +355,7 @@ def nothing_leaves_before_it_is_committed(cluster):
     leader = cluster.controller()
     follower = next(n for n in cluster.living() if n is not leader)
     c, r, queue = amqp(leader), leader.resp(20), queue_led_by(cluster, leader)
+    r.call("AUTH", "rig", "rig")
     c.declare(queue, exclusive=True)
     assert r.call("GOMSG", "PUBLISH", "", queue, "first") == 1
     eventually(lambda: count(c, queue) == 1 and not leader.ctl("outbox"))
@@ -363,7 +381,7 @@ def a_cluster_loses_and_repeats_nothing():
 
         def connect(key):
             r = next(turns).resp(1)
-            if isinstance(r.pipeline([("EXISTS", key)])[0], RespError):
+            if any(isinstance(a, RespError) for a in r.pipeline([("AUTH", "rig", "rig"), ("EXISTS", key)])):
                 raise OSError("not its leader")
             return r
 
@@ -417,6 +435,7 @@ if __name__ == "__main__":
             what_is_refused_changes_nothing,
             a_full_target_holds_up_only_what_goes_there,
             kills_and_power_cuts_part_nothing,
+            a_backup_under_load_parts_nothing,
             a_cluster_loses_and_repeats_nothing,
         ]
     )
