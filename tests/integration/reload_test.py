@@ -40,6 +40,15 @@ def uses_are_counted(node):
     return not isinstance(c.pipeline([("OBJECT", "FREQ", "used")])[0], RespError)
 
 
+def outbox_is_full_soon(node):
+    c, queue = Amqp(node.ports["amqp"]), next(names)
+    full = shortstr("x-max-length") + b"b\0" + shortstr("x-overflow") + b"S" + longstr("reject-publish")
+    c.declare(queue, exclusive=True, arguments=full)
+    answers = Resp(node.ports["resp"]).pipeline([("GOMSG", "PUBLISH", "", queue, "x" * 2000)] * 2)
+    c.close()
+    return "OUTBOXFULL" in str(answers[1])
+
+
 def closes(stream):
     """Within a time that is shorter than any default."""
     return stream.at_end()
@@ -222,6 +231,7 @@ ROWS = {
     "amqp.max_queues": ("1", lambda n: amqp_refuses(n, Amqp.declare, "queue limit in cluster (1) is reached")),
     "amqp.max_exchanges": ("1", lambda n: amqp_refuses(n, declare_exchange, "exchange limit of 1 is reached")),
     "kv.ack": ("quorum", write_waits_for_a_sync),
+    "kv.outbox_max_bytes": ("1KiB", outbox_is_full_soon),
     "kv.snapshot_log_bytes": ("1MiB", snapshot_is_written),
     "log.fsync": ("always", write_waits_for_a_sync),
     "log.fsync_interval": ("50ms", written_is_synced_soon),
