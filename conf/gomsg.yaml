@@ -158,6 +158,8 @@ kv:
   maxmemory: 0
   # What goes when there is no room for more, as Redis' maxmemory-policy; noeviction: writes are refused. Reloadable, the same on all nodes
   maxmemory_policy: noeviction
+  # What may wait in a partition's outbox for one queue or topic partition: then more is refused. Reloadable
+  outbox_max_bytes: 16MiB
   # A partition writes a snapshot after so many bytes of log, and earlier when the disk has little left. Reloadable
   snapshot_log_bytes: 64MiB
   # Log that stays behind a snapshot, so that a replica that was away for a moment needs none; a node alone keeps none, nor does one whose disk has little left

@@ -7,7 +7,7 @@ libamqp_a_SOURCES = \
 	%D%/channels.c %D%/claims.c %D%/claims.h %D%/codec.c %D%/codec.h %D%/commit.c %D%/connection.c \
 	%D%/consume.c %D%/consumer.c %D%/consumer.h %D%/content.c %D%/content.h %D%/deliver.c \
 	%D%/courier.c %D%/death.c %D%/death.h %D%/letter_route.c %D%/letter_take.c %D%/letters.h \
-	%D%/stream_letters.c \
+	%D%/stream_letters.c %D%/outbox.h %D%/outbox_draft.c \
 	%D%/deliver.h %D%/ending.c %D%/ending.h %D%/enter.c %D%/exchange.c %D%/exclusive.c %D%/fail.c \
 	%D%/forward.c %D%/forward.h %D%/front.c %D%/get.c %D%/hint.c %D%/ids.c %D%/ids.h \
 	%D%/limits.c %D%/limits.h %D%/overdue.c %D%/policy.c %D%/policy.h %D%/queue_type.c %D%/queue_type.h \

@@ -22,6 +22,7 @@ libresp_a_SOURCES = \
 	%D%/cluster.h \
 	%D%/cmd_acl.c \
 	%D%/cmd_admin.c \
+	%D%/cmd_outbox.c %D%/cmd_outbox.h \
 	%D%/cmd_bitmap.c \
 	%D%/cmd_client.c \
 	%D%/cmd_cluster.c \

@@ -10,6 +10,7 @@
 #include "base/mutex.h"
 #include "server/admin_backup.h"
 #include "server/admin_moves.h"
+#include "server/admin_outbox.h"
 #include "server/api/api.h"
 #include "server/groups.h"
 #include "server/internal.h"
@@ -54,6 +55,7 @@ static const struct verb {
     {{"groups", "delete"}, 1, 1, true, false, admin_groups_delete},
     {{"groups"}, 0, 0, false, false, admin_groups},
     {{"queues"}, 0, 1, false, false, admin_queues},
+    {{"outbox"}, 0, 0, false, false, admin_outbox},
     {{"connections"}, 0, 0, false, true, admin_connections},
     {{"consumers"}, 0, 1, false, false, admin_consumers},
     {{"definitions", "export"}, 0, 1, true, false, admin_definitions_export},

@@ -30,6 +30,7 @@
 #include "metrics/metrics.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/census.h"
+#include "protocols/amqp/outbox.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
@@ -558,6 +559,12 @@ static struct amqp_limits amqp_limits_of(const struct server *s, const struct co
     };
 }
 
+static void set_outbox_limits(struct server *s)
+{
+    outbox_set_bound(s->partitions, (uint64_t)CONFIG_GET(s->config, kv_outbox_max_bytes));
+    amqp_outbox_set_record_max(s->amqp, (uint64_t)CONFIG_GET(s->config, kafka_message_max_bytes));
+}
+
 static int open_fronts(struct server *s)
 {
     struct resp_options resp = {
@@ -617,6 +624,10 @@ static int open_fronts(struct server *s)
     kafka_front_start(s->kafka);
     if (err == 0)
         err = amqp_front_new(&amqp, &s->amqp);
+    if (err == 0) {
+        set_outbox_limits(s);
+        amqp_outbox_open(s->amqp);
+    }
     return err;
 }
 
@@ -636,6 +647,8 @@ static void apply_config(void *arg)
     if (s->partitions != NULL)
         partitions_set_snapshot_log_bytes(s->partitions, (uint64_t)CONFIG_GET(s->config, kv_snapshot_log_bytes));
     amqp_front_set_limits(s->amqp, &amqp);
+    if (s->amqp != NULL)
+        set_outbox_limits(s);
     server_set_logins(s);
     server_set_timing(s);
 }
@@ -704,6 +717,7 @@ static int become_ready(struct server *s)
         err = on_first_worker(s, open_kafka_and_amqp);
     if (err < 0)
         return err;
+    amqp_outbox_start(s->amqp);
     server_events_start(s);
     if (server_is_clustered(s)) {
         resp_front_settings_changed(s->resp); /* what came in a snapshot, or before this node was in a cluster */

@@ -29,6 +29,7 @@ integration_tests = \
 	%D%/crash_test.py \
 	%D%/amqp_crash_test.py \
 	%D%/dead_letter_test.py \
+	%D%/outbox_test.py \
 	%D%/amqp_routing_test.py \
 	%D%/amqp_limits_test.py \
 	%D%/alone_damage_test.py \
