@@ -73,6 +73,7 @@ struct partition {
     int64_t stale_from;         /* atomic: below, memory is a fuzzy snapshot that its log has not made whole yet */
     int64_t pinned;             /* atomic: the log stays from here on for a replica that gets a snapshot; INT64_MAX: no pin */
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */
+    bool outbox_idle;           /* atomic: outbox_is_idle */
     uint64_t transit_until_us;  /* atomic: partition_in_transit */
 };
 
@@ -122,6 +123,10 @@ struct partitions {
     bool disk_short; /* atomic: no log is kept for who lags */
     uint32_t jobs; /* background jobs under way */
     struct freeing *freeing; /* counted: what is freed in the background may outlive this */
+
+    /* outbox.c; both atomic */
+    const struct outbox_host *outbox_host; /* borrowed; NULL: none */
+    uint64_t outbox_bound;
 
     /* evict.c; all atomic */
     uint32_t evict_policy; /* enum kv_policy */
@@ -230,6 +235,10 @@ void partition_expire_along(struct partition_guard *g);
 void maintenance_start(struct partitions *ps);
 /* A timer ends then: the thread must not rest beyond it. Any thread, also under a partition's lock. */
 void maintenance_due(struct partitions *ps, int64_t at_ms);
+
+/* outbox.c: as outbox_host.wake */
+struct outbox_lane;
+void partition_wake_outbox(struct partition *p, const struct outbox_lane *lane);
 
 /* evict.c */
 /* Before a writer's batch is appended, while the node has too much in memory. */

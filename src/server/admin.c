@@ -10,6 +10,7 @@
 #include "base/mutex.h"
 #include "server/admin_backup.h"
 #include "server/admin_moves.h"
+#include "server/admin_outbox.h"
 #include "server/api/api.h"
 #include "server/groups.h"
 #include "server/internal.h"
@@ -59,6 +60,7 @@ static const struct verb {
     {{"keys", "sinks"}, 0, 0, false, false, admin_keys_sinks},
     {{"keys", "lag"}, 1, 1, false, false, admin_keys_lag},
     {{"queues"}, 0, 1, false, false, admin_queues},
+    {{"outbox"}, 0, 0, false, false, admin_outbox},
     {{"connections"}, 0, 0, false, true, admin_connections},
     {{"consumers"}, 0, 1, false, false, admin_consumers},
     {{"definitions", "export"}, 0, 1, true, false, admin_definitions_export},
