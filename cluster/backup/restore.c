@@ -18,6 +18,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "cluster/topology/redis_stream.h"
 #include "cluster/topology/refound.h"
 #include "kv/snapshot_adopt.h"
 #include "log/clean.h"
@@ -235,7 +236,7 @@ static bool visit_topic(const struct topo_topic *t, void *arg)
     }
     for (uint32_t i = 0; i < t->partitions && r->err == 0; i++)
         visit(r, LOG_TOPIC, backup_topic_log_id(t->id, i),
-              placement_of_topic(t->name, i, r->state.v.total_partitions), t->name);
+              topo_topic_home(t, i, r->state.v.total_partitions), t->name);
     return r->err == 0;
 }
 

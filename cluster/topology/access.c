@@ -5,6 +5,7 @@
 #include "cluster/topology/audit.h"
 #include "cluster/topology/events.h"
 #include "cluster/topology/object.h"
+#include "cluster/topology/redis_stream.h"
 #include "cluster/topology/stream_queue.h"
 
 enum { CACHED_USERS_MAX = 4096 };
@@ -380,7 +381,7 @@ static bool stream_queue_allows(const struct access_rights *r, const struct topo
     uint32_t looking = MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS;
 
     if (queue == NULL || !queue->owns_topic || r->tagged == TOPO_ADMINISTERS ||
-        (q->local && slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA)))
+        (q->local && (slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) || slice_eq(r->user, ACCESS_NOBODY_OF_REDIS))))
         return true;
     if ((q->operations & ~looking) == 0)
         return queue_allows(r, queue, MAY_READ, q->host) || queue_allows(r, queue, MAY_WRITE, q->host) ||
@@ -422,6 +423,20 @@ struct access_verdict access_decide(const struct access_rights *r, const struct 
     if (q->kind == RULE_TOPIC && d.allowed && !q->by_queue && !stream_queue_allows(r, v, q))
         return because(false, "the topic is a stream queue's, whose rules do not allow this");
     return d;
+}
+
+bool access_allows_redis_stream(const struct access_rights *r, const struct topology *v, struct slice name,
+                                const uint8_t *host, bool local)
+{
+    struct access_question key = {
+        .kind = RULE_KEY, .operations = MAY_READ | MAY_WRITE, .name = name, .host = host, .local = local};
+    struct access_question cluster = {
+        .kind = RULE_CLUSTER, .operations = MAY_ALTER, .name = RULE_CLUSTER_NAME, .host = host, .local = local};
+    const struct topo_user *u = topo_user_find(v, r->user);
+    struct access_verdict of_key = decide(r, v, &key);
+
+    return decide(r, v, &cluster).allowed ||
+           (u != NULL && u->rules.len == 0 && !u->confined && (of_key.allowed || of_key.rule == NULL));
 }
 
 void access_digest_of_keys(const struct access_rights *r, uint32_t selector, struct access_digest *ret)

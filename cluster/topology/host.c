@@ -13,6 +13,7 @@
 #include "base/rand.h"
 #include "cluster/topology/events.h"
 #include "cluster/topology/private.h"
+#include "cluster/topology/redis_stream.h"
 #include "cluster/topology/state_private.h"
 
 enum { OUTCOMES_LEVEL = 3 };
@@ -276,6 +277,7 @@ static bool find_topic(const struct topo_topic *x, void *arg)
 
         c->id = x->id;
         c->partitions = x->partitions;
+        c->partition = topo_topic_home(x, 0, now->total_partitions);
     }
     return true;
 }

@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/state_private.h"
+#include "cluster/topology/redis_stream.h"
 #include "log/effect.h"
 
 /* ---- retiring and changes ----------------------------------------------------------------------------------------- */
@@ -151,6 +152,7 @@ void topo_insert_topic(struct topo_state *s, const struct topo_topic *from)
     topo_retire_object(s, pmap_put(&s->v.topics, o->name, o, &s->retired.nodes));
     map_put(s, &s->v.topics_by_id, slice_of(o->uuid, 16), o);
     s->v.topic_changes++;
+    topo_note_redis_stream(o);
 }
 
 void topo_insert_node(struct topo_state *s, const struct topo_node *from)

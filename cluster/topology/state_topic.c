@@ -1,5 +1,6 @@
 /* Topics, blocks of producer ids, and the cluster's settings by name. */
 #include "base/err.h"
+#include "cluster/topology/redis_stream.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/stream_queue.h"
 
@@ -12,6 +13,7 @@ static void tell(struct topo_state *s, enum topology_change_kind kind, const str
 
     c->id = o->id;
     c->partitions = o->partitions;
+    c->partition = topo_topic_home(o, 0, s->v.total_partitions);
 }
 
 void topo_add_topic(struct topo_state *s, struct topo_topic *o)
@@ -50,6 +52,8 @@ int topo_apply_topic_create(struct topo_state *s, struct reader *r, struct topo_
         ret->id = old->id;
         return ERR_EXISTS;
     }
+    if (topo_redis_stream_refusal(s->v.level, &o, NULL) != NULL)
+        return ERR_INVALID;
     memcpy(o.uuid, uuid, sizeof(o.uuid));
     topo_add_topic(s, &o);
     ret->id = o.id;
@@ -94,7 +98,7 @@ int topo_apply_topic_partitions(struct topo_state *s, struct reader *r, struct t
     old = topo_topic_find(&s->v, name);
     if (old == NULL)
         return ERR_NOT_FOUND;
-    if (count <= old->partitions || count > TOPIC_PARTITIONS_MAX)
+    if (count <= old->partitions || count > TOPIC_PARTITIONS_MAX || topo_is_redis_stream(old))
         return ERR_INVALID;
     o = *old;
     o.partitions = count;
@@ -116,6 +120,8 @@ int topo_apply_topic_configs(struct topo_state *s, struct reader *r, struct topo
         return ERR_NOT_FOUND;
     o = *old;
     o.configs = configs;
+    if (topo_redis_stream_refusal(s->v.level, &o, old) != NULL)
+        return ERR_INVALID;
     change(s, &o);
     return 0;
 }

@@ -1,8 +1,8 @@
 #include "cluster/topology/stream_queue.h"
 
 #include "base/err.h"
-#include "base/hash.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/redis_stream.h"
 #include "cluster/topology/state_private.h"
 
 #define PREFIX "amq."
@@ -169,7 +169,7 @@ int topo_apply_stream_declare(struct topo_state *s, struct reader *r, struct top
     }
     ret->id = q.id = s->v.next_id++;
     q.vhost_id = vhost->id;
-    q.partition = fnv1a32(t.name.data, t.name.len) % s->v.total_partitions; /* of the topic's first */
+    q.partition = topo_topic_home(topo_topic_find(&s->v, t.name), 0, s->v.total_partitions);
     topo_insert_queue(s, &q);
     return 0;
 }

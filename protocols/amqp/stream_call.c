@@ -1,5 +1,6 @@
 /* Asks whoever leads a topic partition, again and again until it is answered: each request may be
  * repeated. When the topology names another leader, that one is asked without waiting for the last. */
+#include "cluster/topology/redis_stream.h"
 #include "protocols/amqp/stream_private.h"
 
 enum { RETRY_MS = 20, WATCH_MS = 100 /* for another leader */, ALONE_MS = 1000 };
@@ -68,7 +69,7 @@ static void ask(struct stream_call *c)
 
     if (t == NULL)
         return;
-    c->partition = placement_of_topic(t->name, be32_get(c->request.data + 8), v->total_partitions);
+    c->partition = topo_topic_home(t, be32_get(c->request.data + 8), v->total_partitions);
     p = topo_partition_at(v, c->partition);
     if (o->bus == NULL || p == NULL || p->leader == topology_node_id(o->topology)) {
         c->job = stream_job_start(c->aw, c->type, buf_slice(&c->request), answered, c);

@@ -4,6 +4,7 @@
  *   mail -> its stream is found, or opened in the background -> its work, in the background when that takes
  *   the disk or long -> an append waits for its commit, a read for records (then mail again) -> answered */
 #include "base/clock.h"
+#include "cluster/topology/redis_stream.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/stream_private.h"
 
@@ -58,7 +59,7 @@ int64_t stream_topic_number(const struct topo_topic *t, const char *config, int6
 
 struct stream_place stream_place_of(const struct amqp_front *f, const struct topo_topic *t, uint32_t index)
 {
-    uint32_t partition = placement_of_topic(t->name, index, partitions_count(f->o.partitions));
+    uint32_t partition = topo_topic_home(t, index, partitions_count(f->o.partitions));
 
     return (struct stream_place){.topic_id = t->id,
                                  .topic = t->name,

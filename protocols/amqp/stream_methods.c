@@ -3,11 +3,13 @@
 
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/redis_stream.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/stream_private.h"
 
 #define SEGMENT "x-stream-max-segment-size-bytes"
+#define REDIS "x-redis-stream"
 #define SEGMENT_MAX 3000000000
 enum { SEGMENT_MIN = 1 << 20, WHY_MAX = 1000 };
 
@@ -33,7 +35,10 @@ static const char *const of_retention[] = {"x-max-age", "x-max-length-bytes", SE
 
 bool amqp_stream_equivalent(struct amqp_channel *ch, const struct topo_queue *q, struct slice args)
 {
-    return amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, args, of_retention);
+    static const char *const of_redis[] = {REDIS, NULL};
+
+    return amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, args, of_retention) &&
+           amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, args, of_redis);
 }
 
 static const char *first_given(struct slice args, const char *const *names)
@@ -111,6 +116,35 @@ static bool check_args(struct slice args, const char *queue, struct buf *why)
     return true;
 }
 
+static bool is_for_redis(struct slice args)
+{
+    struct amqp_value v;
+
+    return amqp_table_find(args, REDIS, &v) && v.type == 't' && v.i != 0;
+}
+
+/* The key has the topic's name, so that has to be the queue's. */
+static bool check_redis(const struct topology *v, const struct topo_queue *q, struct slice topic,
+                        const char *queue, struct buf *why)
+{
+    const struct topo_topic *t = topo_topic_find(v, topic);
+    struct amqp_value given;
+
+    if (amqp_table_find(q->args, REDIS, &given) && given.type != 't')
+        return refuse(why, "invalid arg '" REDIS "' for %s: {unacceptable_type,%s}", queue,
+                      amqp_value_type_name(&given));
+    if (!is_for_redis(q->args))
+        return true;
+    if (v->level < TOPO_REDIS_STREAM_LEVEL)
+        return refuse(why, REDIS " needs feature level %d, which some node does not have yet",
+                      TOPO_REDIS_STREAM_LEVEL);
+    if (!slice_eq(topic, q->name))
+        return refuse(why, "invalid arg '" REDIS "' for %s: it takes vhost '/' and a name that Kafka allows",
+                      queue);
+    return t == NULL || topo_is_redis_stream(t) ||
+           refuse(why, "invalid arg '" REDIS "' for %s: the topic exists, and is no Redis stream", queue);
+}
+
 /* A topic that is there stays as Kafka's clients made it. Those with a vhost in their name are never
  * taken over: whoever made one beforehand would read that vhost's messages. */
 static bool check_topic(const struct topology *v, const struct topo_queue *q, struct slice topic,
@@ -148,6 +182,10 @@ static void put_configs(struct buf *out, const struct topology *view, const stru
     struct buf space = {0};
     struct amqp_value v;
 
+    if (is_for_redis(args)) {
+        buf_put_lslice(out, SLICE_LIT(TOPO_REDIS_STREAM));
+        buf_put_lslice(out, SLICE_LIT("true"));
+    }
     put_config(out, "retention.bytes", amqp_table_find(args, "x-max-length-bytes", &v) ? v.i : -1);
     put_config(out, "retention.ms",
                amqp_table_find(args, "x-max-age", &v) ? amqp_stream_age_ms(v.bytes) : -1);
@@ -174,7 +212,7 @@ bool amqp_stream_command(const struct topology *v, const struct topo_queue *aske
         return false;
     if (property != NULL)
         return refuse(why, "invalid property '%s' for %s", property, queue);
-    if (!check_topic(v, &q, topic, queue, why))
+    if (!check_topic(v, &q, topic, queue, why) || !check_redis(v, &q, topic, queue, why))
         return false;
     q.owns_topic = topo_topic_find(v, topic) == NULL;
     put_configs(&configs, v, &q);
@@ -204,6 +242,9 @@ int amqp_stream_declare(struct amqp_channel *ch, const struct amqp_queue_declare
                          "Cannot declare a server-named queue for type rabbit_stream_queue");
     if (!amqp_stream_permitted(ch, topo_topic_find(v, topic) == NULL ? MAY_CREATE : MAY_DESCRIBE, &q))
         return 0;
+    if (is_for_redis(q.args) && topo_topic_find(v, topic) == NULL &&
+        !access_allows_redis_stream(access_cache_get(&s->aw->rights, v, s->user), v, topic, s->host, false))
+        return amqp_fail(ch, AMQP_ACCESS_REFUSED, TOPO_REDIS_STREAM_DENIED);
     buf_clear(command);
     if (amqp_stream_command(v, &q, command, &why))
         return amqp_propose(s);

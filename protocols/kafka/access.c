@@ -5,6 +5,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/topology/events.h"
+#include "cluster/topology/redis_stream.h"
 
 enum { CACHED_TOPICS = 256, SAME_REFUSAL_US = 1000000 };
 
@@ -75,6 +76,14 @@ bool kafka_allows(struct kafka_session *s, enum rule_kind kind, uint32_t operati
         return true;
     q = question(s, host, kind, operation, name);
     return access_decide(rights_of(s), v, &q).allowed;
+}
+
+bool kafka_may_take_key(struct kafka_session *s, struct slice name)
+{
+    uint8_t host[16];
+
+    conn_peer_ip(s->conn, host);
+    return access_allows_redis_stream(rights_of(s), kafka_view(s), name, host, login_is_local(&s->login));
 }
 
 bool kafka_cluster_grants(struct kafka_session *s, uint32_t operation)

@@ -39,5 +39,7 @@ int kafka_enter_group(struct kafka_session *s, uint32_t operation, struct slice 
                       struct partition_guard *g);
 
 void kafka_access_free(struct kafka_access *a); /* NULL is fine */
+/* Whether it may make a topic that is the Redis stream of this name. */
+bool kafka_may_take_key(struct kafka_session *s, struct slice name);
 
 #endif

@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/redis_stream.h"
 
 enum { RESOURCE_TOPIC = 2, RESOURCE_BROKER = 4, RESOURCE_GROUP = 32 };
 enum { OP_SET, OP_DELETE, OP_APPEND, OP_SUBTRACT };
@@ -328,6 +329,13 @@ static int alter(struct kafka_session *s, struct kafka_request *rq, bool increme
 
             if (item->code == 0)
                 apply_one(s->front->options.config, kafka_view(s)->level, item, &pairs, key, op, kin_string(&in, "Value"));
+        }
+        if (item->code == 0) {
+            struct topo_topic next = {.partitions = t->partitions, .configs = buf_slice(&pairs)};
+
+            why = topo_redis_stream_refusal(kafka_view(s)->level, &next, t);
+            if (why != NULL)
+                kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s", why);
         }
         if (item->code == 0 && !validate_only) {
             topo_cmd_topic_configs(&item->proposal.command, name, buf_slice(&pairs));

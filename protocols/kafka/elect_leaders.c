@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/redis_stream.h"
 
 enum { ELECT_PREFERRED, ELECT_UNCLEAN };
 enum { LOOK_MS = 50, ASK_EVERY_LOOKS = 10, WAIT_MAX_MS = 60000 };
@@ -52,7 +53,7 @@ static int16_t *code_of(const struct kafka_session *s, struct elections *e, cons
 {
     return t == NULL || index >= t->partitions
                ? NULL
-               : &e->codes[placement_of_topic(t->name, index, s->front->partition_count)];
+               : &e->codes[topo_topic_home(t, index, s->front->partition_count)];
 }
 
 static void put_result(struct kout *o, uint32_t index, int16_t code)

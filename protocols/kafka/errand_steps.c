@@ -4,6 +4,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/redis_stream.h"
 #include "metrics/metrics.h"
 #include "protocols/kafka/share.h"
 #include "stream/txn_offsets.h"
@@ -16,12 +17,12 @@ uint32_t errand_partition(const struct kafka_front *f, const struct errand_order
         return target->index % f->partition_count;
     if (order->kind == ERRAND_SHARE_READ || order->kind == ERRAND_SHARE_SET ||
         order->kind == ERRAND_START_SEEN)
-        return placement_of_topic(target->name, target->index, f->partition_count);
+        return topo_topic_home_by_name(f->options.topology, target->name, target->index, f->partition_count);
     if (order->kind != ERRAND_MARK)
         return placement_of_group(order->id, f->partition_count);
     if (target->topic_id == 0)
         return placement_of_group(target->name, f->partition_count);
-    return placement_of_topic(target->name, target->index, f->partition_count);
+    return topo_topic_home_by_name(f->options.topology, target->name, target->index, f->partition_count);
 }
 
 static int16_t code_of(int err)

@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/redis_stream.h"
 #include "log/clean.h"
 #include "log/message_set.h"
 #include "protocols/kafka/access.h"
@@ -828,7 +829,7 @@ static void part_resolve(struct kafka_session *s, struct fetch_part *p)
     p->topic_id = t == NULL ? 0 : t->id;
     p->partition_known = t != NULL && p->index >= 0;
     if (p->partition_known)
-        p->partition = placement_of_topic(t->name, (uint32_t)p->index, s->front->partition_count);
+        p->partition = topo_topic_home(t, (uint32_t)p->index, s->front->partition_count);
     p->stream = kafka_stream_to_read(s, t, p->index, &none, &p->code);
     if (p->stream == NULL && p->code == 0)
         p->code = KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;

@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/err.h"
+#include "cluster/topology/redis_stream.h"
 #include "protocols/kafka/share.h"
 #include "stream/group_consumer.h"
 
@@ -167,7 +168,7 @@ void kafka_group_census(struct kafka_front *f, struct slice only, struct buf *ou
 /* NULL: it is not led here, or is not there. */
 static struct stream *open_stream(struct kafka_front *f, const struct share_key *k)
 {
-    uint32_t partition = placement_of_topic(k->topic, k->index, f->partition_count);
+    uint32_t partition = topo_topic_home_by_name(f->options.topology, k->topic, k->index, f->partition_count);
     const struct topo_topic *t;
     struct stream_place place;
     struct stream *st = NULL;

@@ -8,6 +8,7 @@
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/events.h"
+#include "cluster/topology/redis_stream.h"
 
 /* Topics made because somebody asked for them; the request runs again when all are there, or have failed. */
 struct auto_create {
@@ -133,7 +134,7 @@ static void put_brokers(struct metadata *m)
 /* Leader, epoch and sets of the partition that owns it. */
 static void put_partition(struct metadata *m, const struct topo_topic *t, uint32_t index)
 {
-    uint32_t partition = placement_of_topic(t->name, index, m->s->front->partition_count);
+    uint32_t partition = topo_topic_home(t, index, m->s->front->partition_count);
     struct kafka_leadership l = kafka_leadership_of(m->s, partition);
     struct kafka_replicas sets = kafka_replicas_of(m->s, &l);
     struct kout *o = m->o;
@@ -250,7 +251,7 @@ static bool next_topic(struct metadata *m)
 static bool topic_waits(const struct kafka_session *s, const struct topo_topic *t)
 {
     for (uint32_t i = 0; t != NULL && i < t->partitions; i++)
-        if (kafka_election_is_due(s, placement_of_topic(t->name, i, s->front->partition_count)))
+        if (kafka_election_is_due(s, topo_topic_home(t, i, s->front->partition_count)))
             return true;
     return false;
 }

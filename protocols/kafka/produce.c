@@ -14,6 +14,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/redis_stream.h"
 
 #define LONG_REQUEST (1u << 20) /* from here on a background thread writes it */
 #define HANDOVER_LOOK_MS 5
@@ -156,7 +157,7 @@ static int resolve(struct kafka_session *s, struct produce *p, struct kafka_open
             part->code = KAFKA_ERR_INVALID_TOPIC_EXCEPTION;
         else
             part->stream = kafka_stream_of(s, t, part->index, open, &part->code);
-        if (part->code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER && kafka_wait_handover(s, placement_of_topic(t->name, (uint32_t)part->index, s->front->partition_count)) != 0)
+        if (part->code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER && kafka_wait_handover(s, topo_topic_home(t, (uint32_t)part->index, s->front->partition_count)) != 0)
             return KAFKA_RETRY;
     }
     return 0;
@@ -359,7 +360,7 @@ static void put_part(struct kafka_session *s, struct buf *b, const struct kafka_
     }
     if (rq->version >= 10 && part->code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER && part->t != NULL) { /* KIP-951 */
         buf_put_u8(b, 1);
-        kafka_put_current_leader(s, b, 0, placement_of_topic(part->t->name, (uint32_t)part->index, s->front->partition_count), hints);
+        kafka_put_current_leader(s, b, 0, topo_topic_home(part->t, (uint32_t)part->index, s->front->partition_count), hints);
     } else if (rq->flexible) {
         buf_put_u8(b, 0);
     }

@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/redis_stream.h"
 #include "cluster/topology/wish.h"
 
 unsigned kafka_replication_factor(const struct kafka_session *s)
@@ -60,7 +61,7 @@ static struct kafka_admin_item *item_of(const struct kafka_session *s, struct ka
 {
     if (w->topic == NULL || (uint32_t)w->index >= w->topic->partitions)
         return NULL;
-    return &a->items[placement_of_topic(w->topic->name, (uint32_t)w->index, s->front->partition_count)];
+    return &a->items[topo_topic_home(w->topic, (uint32_t)w->index, s->front->partition_count)];
 }
 
 static void answer_alter(struct kafka_session *s, const struct kafka_request *rq, struct kafka_admin *a)
@@ -218,7 +219,7 @@ static void put_moves(struct listing *l, const struct topo_topic *t, struct kin 
     for (int64_t i = 0; i < count; i++) {
         uint32_t index = in == NULL ? (uint32_t)i : (uint32_t)kin_elem_i32(in);
         const struct move *m =
-            &l->moves[placement_of_topic(t->name, index, l->turns.session->front->partition_count)];
+            &l->moves[topo_topic_home(t, index, l->turns.session->front->partition_count)];
 
         if (index >= t->partitions || m->all.count == 0)
             continue;

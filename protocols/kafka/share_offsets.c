@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/redis_stream.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 #include "stream/group_consumer.h"
@@ -438,7 +439,7 @@ static int ask_to_erase(struct kafka_session *s, const struct kafka_request *rq)
             code = KAFKA_ERR_INVALID_REQUEST;
         order.nth = note(s, code);
         for (uint32_t i = 0; code == 0 && i < owner_count(s, t); i++)
-            ask(s, order, t, placement_of_topic(name, i, s->front->partition_count));
+            ask(s, order, t, topo_topic_home(t, i, s->front->partition_count));
     }
     return leave_and_ask(s, &e);
 }
@@ -509,7 +510,7 @@ static bool mark_owners(uint64_t topic_id, struct slice name, void *arg)
 
     x->steps += t == NULL ? 1 : owner_count(x->s, t);
     for (uint32_t i = 0; t != NULL && t->id == topic_id && i < owner_count(x->s, t); i++) {
-        bool *has = &x->has_state[placement_of_topic(name, i, x->s->front->partition_count)];
+        bool *has = &x->has_state[topo_topic_home(t, i, x->s->front->partition_count)];
 
         x->count += !*has;
         *has = true;

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "cluster/topology/redis_stream.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/quotas.h"
 
@@ -316,7 +317,7 @@ static void resolve_part(struct share_session *ss, struct share_part *p)
     p->w.look_ms = UINT64_MAX;
     if (t != NULL) {
         p->w.topic_id = t->id;
-        p->w.partition = placement_of_topic(t->name, (uint32_t)p->index, s->front->partition_count);
+        p->w.partition = topo_topic_home(t, (uint32_t)p->index, s->front->partition_count);
     }
     if (!p->w.named && !(p->wanted && ss->fetches))
         return;

@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/redis_stream.h"
 
 #define PARTITIONS_MAX 100000
 
@@ -48,7 +49,7 @@ static bool named_twice(const struct slice *names, size_t n, struct slice name)
 /* Placement is the owning partition's (rule 23): an assignment is valid when it says what is so. */
 static bool names_the_replicas(const struct kafka_session *s, struct slice topic, uint32_t index, struct kin *in, int64_t nodes)
 {
-    struct kafka_leadership l = kafka_leadership_of(s, placement_of_topic(topic, index, s->front->partition_count));
+    struct kafka_leadership l = kafka_leadership_of(s, topo_topic_home_by_name(s->front->options.topology, topic, index, s->front->partition_count));
     struct topo_replica_set are = {0}, told = {0};
     bool ok = nodes > 0;
 
@@ -101,7 +102,7 @@ static int node_count(const struct kafka_session *s)
 /* What a topic has in truth, whatever was asked for: the replicas of the partition that owns its first. */
 static int16_t real_factor(const struct kafka_session *s, struct slice topic)
 {
-    struct kafka_leadership l = kafka_leadership_of(s, placement_of_topic(topic, 0, s->front->partition_count));
+    struct kafka_leadership l = kafka_leadership_of(s, topo_topic_home_by_name(s->front->options.topology, topic, 0, s->front->partition_count));
 
     return l.record == NULL ? 1 : (int16_t)topo_replicas(l.record).count;
 }
@@ -237,9 +238,17 @@ int kafka_handle_create_topics(struct kafka_session *s, struct kafka_request *rq
             item->partitions = assigned > 0       ? assigned
                                : partitions == -1 ? (int32_t)KAFKA_CONFIG(s, kafka_num_partitions)
                                                   : partitions;
-            if (!validate_only) {
-                struct topo_topic t = {.name = name, .partitions = (uint32_t)item->partitions, .replication_factor = factor, .configs = buf_slice(&pairs)};
+            struct topo_topic t = {.name = name, .partitions = (uint32_t)item->partitions, .replication_factor = factor, .configs = buf_slice(&pairs)};
+            const char *why;
 
+            if (assigned < 0 && partitions == -1 && topo_is_redis_stream(&t))
+                t.partitions = (uint32_t)(item->partitions = 1);
+            why = topo_redis_stream_refusal(kafka_view(s)->level, &t, NULL);
+            if (why != NULL) {
+                kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s", why);
+            } else if (topo_is_redis_stream(&t) && !kafka_may_take_key(s, name)) {
+                kafka_admin_fail(item, kafka_refuse(s, RULE_TOPIC, MAY_CREATE, name), "%s", TOPO_REDIS_STREAM_DENIED);
+            } else if (!validate_only) {
                 rand_secure(t.uuid, sizeof(t.uuid));
                 memcpy(item->uuid, t.uuid, sizeof(t.uuid));
                 topo_cmd_topic_create(&item->proposal.command, &t);
@@ -393,6 +402,8 @@ int kafka_handle_create_partitions(struct kafka_session *s, struct kafka_request
         if (t == NULL)
             kafka_admin_fail(item, KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION, "%s",
                              kafka_error_text(KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION));
+        else if (topo_is_redis_stream(t))
+            kafka_admin_fail(item, KAFKA_ERR_INVALID_PARTITIONS, "a topic with " TOPO_REDIS_STREAM " has one partition");
         else if (count <= 0 || (uint32_t)count <= t->partitions || count > PARTITIONS_MAX)
             kafka_admin_fail(item, KAFKA_ERR_INVALID_PARTITIONS,
                              "Topic currently has %u partitions, %s than the requested %d.", t->partitions,

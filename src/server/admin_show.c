@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "cluster/topology/identity.h"
+#include "cluster/topology/redis_stream.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
 #include "server/internal.h"
@@ -226,7 +227,7 @@ json_t *admin_topics(struct server *s, unsigned argc, const struct slice *argv, 
             struct stream *stream;
 
             place.index = p;
-            place.partition = placement_of_topic(place.topic, p, partitions_count(s->partitions));
+            place.partition = topo_topic_home_by_name(s->topology, place.topic, p, partitions_count(s->partitions));
             stream = stream_find(s->streams, place.topic_id, p);
             if (stream == NULL && stream_open(s->streams, &place, &stream) < 0)
                 continue;

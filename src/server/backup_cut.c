@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/backup/manifest.h"
+#include "cluster/topology/redis_stream.h"
 #include "cluster/topology/state.h"
 #include "partition/still.h"
 
@@ -77,7 +78,7 @@ static bool add_topic(const struct topo_topic *t, void *arg)
     struct backup_cut *c = arg;
 
     for (uint32_t i = 0; i < t->partitions; i++) {
-        uint32_t partition = placement_of_topic(t->name, i, c->manifest.partitions);
+        uint32_t partition = topo_topic_home(t, i, c->manifest.partitions);
 
         add(c,
             (struct backup_log){

@@ -4,6 +4,7 @@
  *   CONSOLE_SIZES     names (lslices); each node sums the partitions that it leads
  *   CONSOLE_MESSAGES  name (lslice), index (uvarint), offset (varint; -1: the last ones) */
 #include "base/clock.h"
+#include "cluster/topology/redis_stream.h"
 #include "protocols/amqp/stream_record.h"
 #include "protocols/amqp/stream_scan.h"
 #include "server/api/console.h"
@@ -307,7 +308,7 @@ void api_console_messages(struct api_request *r)
     buf_put_uvarint(&question, (uint64_t)index);
     buf_put_varint(&question, offset);
     answer = console_ask_leader(
-        r->server, placement_of_topic(name, (uint32_t)index, partitions_count(r->server->partitions)),
+        r->server, topo_topic_home_by_name(r->server->topology, name, (uint32_t)index, partitions_count(r->server->partitions)),
         &question);
     json_object_set_new(answer, "partitions", json_integer(partitions));
     console_pass_on(r, answer);

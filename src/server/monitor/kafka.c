@@ -1,5 +1,6 @@
 /* kafka_*: the names of kafka_exporter, and some that the JMX exporter gives to a broker's figures.
  * A leader tells of its topic partitions; the controller of the nodes, the topics, and what has no leader. */
+#include "cluster/topology/redis_stream.h"
 #include "metrics/metrics.h"
 #include "metrics/text.h"
 #include "server/monitor/monitor.h"
@@ -94,7 +95,7 @@ static void read_offsets(struct server *s, const struct topo_topic *t, struct st
 static void add_partition(struct topics *all, const struct topo_topic *t, uint32_t index)
 {
     struct stream_place place = {
-        t->id, t->name, index, .partition = placement_of_topic(t->name, index, all->view->total_partitions)};
+        t->id, t->name, index, .partition = topo_topic_home(t, index, all->view->total_partitions)};
     struct topo_partition p = record_of(all, place.partition);
     int64_t replicas = p.replica_count, in_sync = topo_insync(&p).count;
     int64_t row[COLUMNS] = {[CURRENT] = METRICS_NO_VALUE,

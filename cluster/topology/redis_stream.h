@@ -1,0 +1,53 @@
+/* Topics that are Redis streams too: those created with redis.stream=true (docs/streams.md).
+ *
+ * Such a topic has one partition, which lies with the key of its name, so that the node to which Redis'
+ * clients send that key has the log. The setting therefore never changes. Any thread. */
+#ifndef GM_CLUSTER_TOPOLOGY_REDIS_STREAM_H
+#define GM_CLUSTER_TOPOLOGY_REDIS_STREAM_H
+
+#include "cluster/topology/topology.h"
+
+#define TOPO_REDIS_STREAM "redis.stream"
+enum { TOPO_REDIS_STREAM_LEVEL = 6 };
+
+bool topo_is_redis_stream(const struct topo_topic *t); /* NULL is fine */
+/* Why a topic cannot be so, or (`was`, else NULL) become so; NULL: it can. */
+const char *topo_redis_stream_refusal(uint32_t level, const struct topo_topic *t,
+                                      const struct topo_topic *was);
+
+/* Such a topic takes a key's name from all of Redis' users, and gets what they add there. Its maker may alter
+ * the cluster, or use all keys as a user does whose line nobody has changed (access.c). */
+struct access_rights;
+bool access_allows_redis_stream(const struct access_rights *r, const struct topology *v, struct slice name,
+                                const uint8_t *host, bool local);
+#define TOPO_REDIS_STREAM_DENIED "a Redis stream is made by an administrator, or a user who may use all keys"
+
+/* The partition that owns a topic partition. placement_of_topic is right for other topics only. */
+uint32_t topo_topic_home(const struct topo_topic *t, uint32_t index, uint32_t partitions);
+
+/* Every Redis command asks whether its keys are topics, so the process keeps a filter of all such names that
+ * it has seen. A name enters before the view with its topic is published, and never leaves. */
+extern bool topo_redis_streams_seen; /* atomic */
+static inline bool topo_has_redis_streams(void)
+{
+    return __atomic_load_n(&topo_redis_streams_seen, __ATOMIC_RELAXED);
+}
+bool topo_may_be_redis_stream(struct slice name);
+void topo_note_redis_stream(const struct topo_topic *t);
+
+/* topo_topic_home by the latest view, for callers that have only the name. */
+static inline uint32_t topo_topic_home_by_name(struct topology_store *store, struct slice name,
+                                               uint32_t index, uint32_t partitions)
+{
+    const struct topo_topic plain = {.name = name}, *t;
+    uint32_t home;
+
+    if (!topo_may_be_redis_stream(name))
+        return topo_topic_home(&plain, index, partitions);
+    t = topo_topic_find(topology_pin(store), name);
+    home = topo_topic_home(t != NULL ? t : &plain, index, partitions);
+    topology_unpin(store);
+    return home;
+}
+
+#endif
