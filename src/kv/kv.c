@@ -316,7 +316,9 @@ enum kv_type kv_key_type(struct kv_ctx *c, struct slice key)
 {
     struct kv_ref r;
 
-    return kv_ref_read(c, key, &r) ? entry_type(r.e) : KV_NONE;
+    if (kv_ref_read(c, key, &r))
+        return entry_type(r.e);
+    return GM_UNLIKELY(c->kv->lent != NULL) && kv_lent_stream(c->kv, key) != NULL ? KV_STREAM : KV_NONE;
 }
 
 bool kv_key_del(struct kv_ctx *c, struct slice key)

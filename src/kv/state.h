@@ -45,6 +45,7 @@ struct kv {
     const void **pins; /* owned array of elements */
     uint32_t pins_count, pins_cap;
     struct let_go *let_go; /* owned */
+    struct kv_lent *lent;  /* borrowed list, during one command (stream_lent.h); NULL mostly */
     /* watch.c */
     struct table watched; /* struct kv_name, owned */
     /* blocked.c */
@@ -53,6 +54,9 @@ struct kv {
 };
 
 _Static_assert(offsetof(struct kv, dbs[0].keys.level) < 64, "a look-up begins in one cache line");
+
+/* What a key stands for while entries are lent to it; NULL: none are. */
+struct kv_stream *kv_lent_stream(const struct kv *kv, struct slice key);
 
 /* A key that somebody waits for or watches. */
 struct kv_name {

@@ -189,6 +189,7 @@ struct kv_claim {
 int kv_stream_claim(struct kv_ctx *c, struct slice key, const struct kv_claim *how,
                     const struct kv_stream_id *ids, size_t n, kv_stream_fn *fn, void *arg,
                     uint64_t *ret_count, bool *ret_made);
+enum { KV_CLAIM_LOOKS = 10 }; /* for each of `count`, as Redis: a long list of what is not idle ends */
 /* Of whatever is pending from *from on, up to `count`: *from becomes where to go on, 0-0 at the end. `gone`
  * is told of what is no longer pending since its entry has gone; it counts, too. */
 int kv_stream_claim_any(struct kv_ctx *c, struct slice key, const struct kv_claim *how,

@@ -522,6 +522,8 @@ bool stream_get(const struct kv_stream *s, struct kv_stream_id id, struct kv_str
     struct kv_stream_id before;
     uint32_t next;
 
+    if (s->lent != NULL)
+        return lent_get(s->lent, id, ret);
     if (i == NULL || kv_stream_id_cmp(i->first, id) != 0) {
         if (!ids_prev(&s->blocks, &at))
             return false;
@@ -581,6 +583,10 @@ void stream_walk(const struct kv_stream *s, struct kv_stream_id from, struct kv_
     struct ids_place at = ids_find(&s->blocks, back ? to : from);
     const struct block_item *i = block_at(s, at);
 
+    if (s->lent != NULL) {
+        lent_walk(s->lent, from, to, back, fn, arg);
+        return;
+    }
     if (i == NULL || kv_stream_id_cmp(i->first, back ? to : from) != 0)
         if (!ids_prev(&s->blocks, &at) && back)
             return;
@@ -596,7 +602,7 @@ struct kv_stream_id stream_first(const struct kv_stream *s)
     bool same;
 
     if (i == NULL)
-        return KV_STREAM_ID_MIN;
+        return s->lent != NULL ? s->lent->first : KV_STREAM_ID_MIN;
     p = i->block->data + i->block->names;
     return id_read(i, &p, &same);
 }
@@ -605,6 +611,8 @@ struct kv_stream_id stream_last(const struct kv_stream *s)
 {
     struct ids_place at = {s->blocks.n, 0};
 
+    if (s->lent != NULL)
+        return lent_last(s->lent);
     return ids_prev(&s->blocks, &at) ? block_at(s, at)->block->last : KV_STREAM_ID_MIN;
 }
 

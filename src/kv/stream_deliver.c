@@ -251,7 +251,7 @@ int kv_stream_claim_any(struct kv_ctx *c, struct slice key, const struct kv_clai
                         bool *ret_made)
 {
     struct delivery d = {.fn = fn, .arg = arg};
-    uint64_t looks = count * 10, told = 0; /* as Redis, so that a long list of what is not idle ends */
+    uint64_t looks = count * KV_CLAIM_LOOKS, told = 0;
     const struct kv_stream_id *next;
     int err = begin(&d, c, key, how->group, how->consumer);
 

@@ -39,6 +39,8 @@ int stream_read(struct kv_ctx *c, struct slice key, struct kv_stream **ret)
 {
     struct kv_ref r;
 
+    if (GM_UNLIKELY(c->kv->lent != NULL) && (*ret = kv_lent_stream(c->kv, key)) != NULL)
+        return 0;
     return stream_of(kv_ref_read(c, key, &r), &r, ret);
 }
 

@@ -236,7 +236,9 @@ int64_t stream_added_up_to(const struct kv_stream *s, struct kv_stream_id id)
 
 void stream_group_advance(const struct kv_stream *s, struct kv_group *g, struct kv_stream_id id)
 {
-    if (g->entries_read != KV_ENTRIES_UNKNOWN && kv_stream_id_cmp(g->last_id, stream_first(s)) >= 0 &&
+    if (s->lent != NULL)
+        g->entries_read = (int64_t)id.seq + 1;
+    else if (g->entries_read != KV_ENTRIES_UNKNOWN && kv_stream_id_cmp(g->last_id, stream_first(s)) >= 0 &&
         !has_holes_behind(s, g->last_id))
         g->entries_read = (int64_t)((uint64_t)g->entries_read + 1);
     else if (s->entries_added != 0)
@@ -250,6 +252,8 @@ static int64_t group_lag(const struct kv_stream *s, const struct kv_group *g)
 
     if (s->length == 0)
         return 0;
+    if (s->lent != NULL)
+        return lent_lag(s->lent, g->last_id);
     if (kv_stream_id_cmp(g->last_id, stream_first(s)) < 0 &&
         kv_stream_id_cmp(s->max_deleted, stream_first(s)) < 0)
         return (int64_t)s->length; /* all that there is, whatever SETID said */

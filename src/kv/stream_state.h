@@ -9,6 +9,7 @@
 
 #include "kv/ids.h"
 #include "kv/state.h"
+#include "kv/stream_lent.h"
 
 /* Things with a name, sorted by it: groups, consumers. Each begins with its name. */
 struct names {
@@ -23,6 +24,7 @@ struct kv_stream {
     uint64_t entries_added;
     struct names groups; /* struct kv_group */
     uint64_t bytes;      /* of all this */
+    const struct kv_lent *lent; /* borrowed, for one command: its entries are these (stream_lent.h); NULL mostly */
 };
 
 #define STREAM_BYTES size_class(sizeof(struct kv_stream)) /* of an empty one */
@@ -85,6 +87,13 @@ bool pending_drop(struct kv_group *g, struct kv_stream_id id);
 int64_t stream_added_up_to(const struct kv_stream *s, struct kv_stream_id id);
 /* An entry behind the group's last one was delivered. */
 void stream_group_advance(const struct kv_stream *s, struct kv_group *g, struct kv_stream_id id);
+
+/* ---- stream_lent.c: in place of those above, while s->lent is set ---- */
+bool lent_get(const struct kv_lent *l, struct kv_stream_id id, struct kv_stream_entry *ret);
+void lent_walk(const struct kv_lent *l, struct kv_stream_id from, struct kv_stream_id to, bool back,
+               bool (*fn)(struct kv_stream_entry *e, void *arg), void *arg);
+struct kv_stream_id lent_last(const struct kv_lent *l);
+int64_t lent_lag(const struct kv_lent *l, struct kv_stream_id read);
 
 /* ---- stream_ages.c ---- */
 void pending_deliver(struct kv_group *g, struct pending *p, int64_t delivered_ms);

@@ -117,6 +117,10 @@ static int append_locked(struct stream *s, uint8_t *data, const struct batch_hea
     } else if (err != 0) {
         return err;
     } else {
+        if (s->has_ids) {
+            stream_keep_time(s, data, &appended, now_ms);
+            ret->append_time = ret->append_time < 0 ? -1 : appended.max_timestamp;
+        }
         if (GM_UNLIKELY(h->attributes & BATCH_ATTR_TRANSACTIONAL))
             err = stream_append_txn_batch(s, data, h, voucher, &ret->base);
         else

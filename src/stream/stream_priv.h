@@ -20,6 +20,7 @@ struct stream {
     uint32_t index, partition;
     char *topic;
     struct log *log; /* owned */
+    bool has_ids;    /* it is a Redis stream too: entries.h */
     _Atomic bool deleted, closed;
     struct log_watch hw_watch;
     struct mutex mu;
@@ -38,6 +39,8 @@ struct stream {
 
 bool stream_table_admits(const struct stream_table *t, uint32_t partition); /* appends; under the mutex of one of its streams */
 const char *stream_table_data_dir(const struct stream_table *t);
+/* Raises the maximum timestamp of a batch that is about to be appended, in both places, so that ids ascend. */
+void stream_keep_time(struct stream *s, uint8_t *data, struct batch_header *h, int64_t now_ms);
 /* Reads the snapshot and the batch headers behind it. */
 int stream_load_producers(struct stream *s);
 /* A transactional batch that is read from the log, behind producers_note. */

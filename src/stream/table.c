@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "stream/entries.h"
 
 #define STRIPES 64
 #define GONE_MAX 1024
@@ -23,6 +24,8 @@ struct stripe {
 };
 
 struct stream_table {
+    int (*judge)(void *arg, const struct stream_place *place); /* NULL: no stream has ids */
+    void *judge_arg;
     struct log_store *store;
     struct workers *workers;
     char *data_dir;
@@ -216,6 +219,12 @@ static int open_log(struct stream_table *t, const struct stream_place *place, bo
     return err;
 }
 
+void stream_table_set_judge(struct stream_table *t, int (*judge)(void *arg, const struct stream_place *place), void *arg)
+{
+    t->judge = judge;
+    t->judge_arg = arg;
+}
+
 static int make_stream(struct stream_table *t, const struct stream_place *place, struct stream **ret)
 {
     struct stream *s = mem_zalloc(sizeof(*s));
@@ -232,7 +241,10 @@ static int make_stream(struct stream_table *t, const struct stream_place *place,
     s->partition = place->partition;
     s->topic = mem_strdup_slice(place->topic);
     list_init(&s->waiters);
-    err = open_log(t, place, false, &s->log);
+    err = t->judge == NULL ? 0 : t->judge(t->judge_arg, place);
+    s->has_ids = err > 0;
+    if (err >= 0)
+        err = open_log(t, place, false, &s->log);
     if (err == 0)
         err = log_recover(s->log);
     if (err == 0) {
