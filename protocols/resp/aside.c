@@ -10,6 +10,7 @@
 #include "protocols/resp/databases.h"
 #include "protocols/resp/pause.h"
 #include "protocols/resp/retell.h"
+#include "protocols/resp/topic_key.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
 
@@ -65,6 +66,8 @@ bool aside_takes(const struct exec *x)
     const uint32_t adds = CMD_WRITE | CMD_DENYOOM;
 
     if (!aside_may(x))
+        return false;
+    if (topic_key_is_named(x))
         return false;
     switch (x->cmd->id) {
     case COMMAND_GET:

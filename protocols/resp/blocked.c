@@ -235,8 +235,10 @@ static void end_unserved(struct blocked *b, bool with_error)
     struct reply r = session_reply(s);
 
     __atomic_store_n(&b->state, ENDED, __ATOMIC_RELEASE);
-    if (with_error)
-        reply_error(&r, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
+    if (with_error && b->condition != NULL && b->condition->interrupt != NULL)
+        b->condition->interrupt(b->condition);
+    else if (with_error)
+        reply_error(&r, BLOCKED_INTERRUPTED);
     else if (b->condition != NULL)
         b->condition->reply(b->condition, &r);
     else

@@ -58,6 +58,7 @@ struct blocked_condition {
     struct session *session; /* NULL: the wait is over */
     void (*reply)(struct blocked_condition *c, struct reply *r);
     void (*release)(struct blocked_condition *c);
+    void (*interrupt)(struct blocked_condition *c); /* in place of the error UNBLOCKED; may be NULL */
 };
 void blocked_on_condition(struct exec *x, uint64_t timeout_ms, struct blocked_condition *c);
 /* It has what it waited for, and its reply is still to be written. */
@@ -67,6 +68,7 @@ struct slow;
 void blocked_was_slow(struct session *s, struct slow *slow);
 /* The session goes away or is reset. */
 void blocked_abandon(struct session *s);
+#define BLOCKED_INTERRUPTED "UNBLOCKED client unblocked via CLIENT UNBLOCK"
 /* CLIENT UNBLOCK: as if timed out, or with the error UNBLOCKED. False: it does not wait, or was served just
  * now. */
 bool blocked_end(struct session *s, bool with_error);

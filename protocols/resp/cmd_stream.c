@@ -6,6 +6,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
 #include "protocols/resp/streams.h"
+#include "protocols/resp/topic_key.h"
 
 /* ---- XADD, XTRIM ---- */
 
@@ -164,6 +165,10 @@ void cmd_xadd(struct exec *x)
         return;
     if (o.add.trim.about && !o.limited)
         o.add.trim.limit = default_limit(x);
+    if (topic_key_used(x)) {
+        topic_key_add(x, &o.add, o.next);
+        return;
+    }
     kv = exec_kv(x, x->argv[1]);
     err = kv_stream_add(kv, x->argv[1], &o.add, x->argv + o.next, (x->argc - o.next) / 2, &id, &trimmed);
     if (err != 0) {
@@ -198,6 +203,10 @@ void cmd_xtrim(struct exec *x)
         return;
     if (o.add.trim.about && !o.limited)
         o.add.trim.limit = default_limit(x);
+    if (topic_key_used(x)) {
+        topic_key_trim(x, &o.add.trim);
+        return;
+    }
     err = kv_stream_trim(kv, x->argv[1], &o.add.trim, &n);
     reply_removed(x, kv, err, n, "xtrim");
 }
@@ -253,6 +262,8 @@ static void range(struct exec *x, bool back)
             return;
         count = MAX_OF(count, 0);
     }
+    if (topic_key_used(x) && !topic_key_for_range(x, x->argv[1], from, to, (uint64_t)count, back))
+        return;
     at = reply_deferred_begin(&x->r);
     err = kv_stream_range(kv, x->argv[1], from, to, (uint64_t)count, back, reply_stream_entry, &x->r, &n);
     if (err != 0 && err != ERR_NOT_FOUND)

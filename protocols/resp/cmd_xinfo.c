@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/streams.h"
+#include "protocols/resp/topic_key.h"
 
 struct full {
     struct exec *x;
@@ -146,6 +147,11 @@ void cmd_xinfo_stream(struct exec *x)
 
     if (!is_stream(x, kv, &i) || !parse_full(x, &count))
         return;
+    f.count = count != 0 ? (uint64_t)count : UINT64_MAX;
+    if (topic_key_used(x) &&
+        !(x->argc == 3 ? topic_key_for_ends(x, x->argv[2])
+                       : topic_key_for_range(x, x->argv[2], KV_STREAM_ID_MIN, KV_STREAM_ID_MAX, f.count, false)))
+        return;
     reply_map(r, x->argc == 3 ? 10 : 9);
     put_int(r, "length", (int64_t)i.length);
     put_int(r, "radix-tree-keys", (int64_t)i.nodes);
@@ -160,7 +166,6 @@ void cmd_xinfo_stream(struct exec *x)
         put_edge(x, kv, "last-entry", true);
         return;
     }
-    f.count = count != 0 ? (uint64_t)count : UINT64_MAX;
     reply_bulk_str(r, "entries");
     at = reply_deferred_begin(r);
     kv_stream_range(kv, x->argv[2], KV_STREAM_ID_MIN, KV_STREAM_ID_MAX, f.count, false, reply_stream_entry, r,

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/streams.h"
+#include "protocols/resp/topic_key.h"
 
 /* ---- XPENDING ---- */
 
@@ -204,7 +205,8 @@ void cmd_xclaim(struct exec *x)
     ids = mem_alloc(sizeof(ids[0]) * (x->argc - 5));
     while (options < x->argc && stream_id_parse(x->argv[options], 0, &ids[options - 5]))
         options++;
-    if (parse_claim(x, options, kv->now_ms, &c) && may_claim(x, kv, options - 5, c.just_ids)) {
+    if (parse_claim(x, options, kv->now_ms, &c) && may_claim(x, kv, options - 5, c.just_ids) &&
+        (!topic_key_used(x) || topic_key_for_claim(x, x->argv[1], ids, options - 5))) {
         at = reply_deferred_begin(&x->r);
         err = kv_stream_claim(kv, x->argv[1], &c, ids, options - 5,
                               c.just_ids ? reply_stream_entry_id : reply_stream_entry, &x->r, &n, &made);
@@ -275,6 +277,8 @@ void cmd_xautoclaim(struct exec *x)
     }
     if (!has_group(x, kv) || kv_group_info(kv, x->argv[1], c.group, &group) != 0 ||
         !may_claim(x, kv, MIN_OF((uint64_t)count, group.pending), c.just_ids))
+        return;
+    if (topic_key_used(x) && !topic_key_for_claim_any(x, x->argv[1], &c, from, (uint64_t)count))
         return;
     out.just_ids = c.just_ids;
     x->r.out = &entries; /* the id to go on from stands in front of them */

@@ -11,6 +11,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
 #include "protocols/resp/streams.h"
+#include "protocols/resp/topic_key.h"
 
 struct source {
     struct slice key;
@@ -384,6 +385,8 @@ static bool parse_sources(struct exec *x, const struct options *o, struct readin
         kv = exec_kv(x, s->key);
         if (refuse(g, s, kv, &x->r) || !parse_id(x, o->streams + g->n + i, o->group != 0, kv, s))
             return false;
+        if (topic_key_used(x))
+            topic_key_keep_id(x, i, &s->after);
         claims = claims && !s->again; /* nor do those behind it claim in Redis */
         s->claims = claims;
     }
@@ -427,11 +430,30 @@ static bool has_memory_for_pending(struct exec *x, const struct reading *g)
     return exec_claim(x, COPIES * bytes);
 }
 
+/* False: an error was written, or the command is parked. */
+static bool has_entries_of_topics(struct exec *x, const struct reading *g)
+{
+    for (const struct source *s = g->from; s < g->from + g->n; s++) {
+        struct kv_deliver how = {.group = g->group,
+                                 .consumer = g->consumer,
+                                 .again = s->again,
+                                 .after = s->after,
+                                 .count = g->count,
+                                 .claim = s->claims};
+
+        if (!topic_key_for_read(x, s->key, &how))
+            return false;
+    }
+    return true;
+}
+
 static void read_or_wait(struct exec *x, const struct options *o, struct reading *g)
 {
     struct command_keys keys;
     size_t at, n = 0;
 
+    if (topic_key_used(x) && !has_entries_of_topics(x, g))
+        return;
     for (uint32_t i = 0; i < g->n && g->group.data != NULL; i++)
         if (!has_memory(x, g, &g->from[i]))
             return;
@@ -446,6 +468,8 @@ static void read_or_wait(struct exec *x, const struct options *o, struct reading
         reply_deferred_map(&x->r, at, n);
     } else if (!o->waits || x->in_exec) {
         reply_null_array(&x->r);
+    } else if (topic_key_used(x)) {
+        topic_key_wait(x, o->timeout_ms);
     } else {
         struct blocked_pop pop = {.type = KV_STREAM,
                                   .take = take,

@@ -22,6 +22,7 @@
 #include "protocols/resp/retell.h"
 #include "protocols/resp/run.h"
 #include "protocols/resp/slowlog.h"
+#include "protocols/resp/topic_key.h"
 #include "protocols/resp/tracking.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
@@ -479,6 +480,8 @@ static bool exec_refuse(struct exec *x)
         reply_error(&x->r, "ERR Replica can't interact with the keyspace");
         return true;
     }
+    if (GM_UNLIKELY(s->in_multi) && topic_key_refuse_queued(x))
+        return true;
     return ((c->flags & CMD_DENYOOM) || GM_UNLIKELY(s->in_multi)) && refuse_growth(x);
 }
 
@@ -633,7 +636,10 @@ uint64_t exec_call(struct exec *x, uint64_t began)
 
     x->r.refusable = !(x->cmd->flags & CMD_WRITE);
     exec_note_reads(x);
-    x->cmd->handler(x);
+    if (GM_UNLIKELY(topo_has_redis_streams()) && !x->joined)
+        topic_key_call(x);
+    else
+        x->cmd->handler(x);
     ended = clock_ticks();
     if (GM_UNLIKELY(x->r.starved)) {
         x->r.starved = false;
@@ -874,6 +880,8 @@ enum exec_outcome run_one(struct session *s, const struct request *q, const stru
             take_back(&x, mark, err);
     }
 suppress:
+    if (GM_UNLIKELY(s->topic_keys != NULL))
+        topic_key_done(s);
     if (GM_UNLIKELY(s->reply_off || s->reply_skip)) {
         if (cmd == NULL || cmd->id != COMMAND_CLIENT_REPLY)
             s->reply_skip = false;
@@ -980,7 +988,7 @@ static void plan_batch(struct session *s, const struct request *q, uint32_t n, s
         const struct command *c = plan->cmds[k] = resolve(s, &q[k]);
 
         plan->index[k] = UINT32_MAX;
-        if (c == NULL || !c->one_key || q[k].argc < 2)
+        if (c == NULL || !c->one_key || q[k].argc < 2 || (GM_UNLIKELY(topo_has_redis_streams()) && topo_may_be_redis_stream(q[k].argv[1])))
             continue;
         if (q[k].argv[1].data == s->foreseen.data) {
             plan->index[k] = s->foreseen_index;
@@ -1028,6 +1036,7 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
         session_count_error(x->w, x->r.out->data + mark + 1, x->r.out->len - mark - 1);
         return i + 1;
     }
+    x->joined = true;
     x->guards = &g;
     x->guards_count = 1;
     for (;;) {
@@ -1126,7 +1135,7 @@ uint32_t run_batch(struct session *s, const struct request *q, uint32_t n, enum 
         /* Looked at before the batch, too; a command that joins others ends no connection, and many small replies fill no output. */
         if (GM_UNLIKELY(i > 0 && admitted == NULL) && (conn_closing(s->c) || conn_output_full(s->c)))
             return i;
-        if (!may_join(s, &q[i], plan.cmds[i])) {
+        if (plan.index[i] == UINT32_MAX || !may_join(s, &q[i], plan.cmds[i])) {
             admitted = NULL;
             end = singly ? i : end_of_msets(s, q, i, n, &plan);
             if (end > i + 1) {
@@ -1135,7 +1144,10 @@ uint32_t run_batch(struct session *s, const struct request *q, uint32_t n, enum 
                 ticks = clock_ticks();
                 continue;
             }
+            if (GM_UNLIKELY(s->topic_keys != NULL))
+                topic_key_offer(s, q + i + 1, n - i - 1);
             *ret_outcome = run_one(s, &q[i], plan.cmds[i]);
+            i += GM_UNLIKELY(s->topic_keys != NULL) ? topic_key_taken(s) : 0;
             if (*ret_outcome == EXEC_PARKED)
                 return i;
             i++;

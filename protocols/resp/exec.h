@@ -28,6 +28,7 @@ struct exec {
     uint32_t guards_count;
     bool in_exec; /* one of EXEC's commands: may neither park nor block */
     bool in_script;
+    bool joined;  /* with others under one acquisition: it may not park, and its key is no topic */
     bool pushed;  /* what it answers are pushes, as those of SUBSCRIBE: CLIENT REPLY holds none of them back */
     bool unknown; /* set by leaving: something is in the log that cannot be answered for */
     bool error_counted; /* a script answers the error of one of its commands, which errorstats has already */

@@ -24,6 +24,7 @@
 #include "protocols/resp/script.h"
 #include "protocols/resp/session.h"
 #include "protocols/resp/slowlog.h"
+#include "protocols/resp/topic_key.h"
 #include "protocols/resp/tracking.h"
 
 enum { MEMORY_CHECK_MS = 100 };
@@ -202,6 +203,7 @@ void resp_front_free(struct resp_front *f)
         request_parser_free(w->parser);
         pubsub_worker_free(w->pubsub);
         acl_free(w->acl);
+        topic_key_free_windows(w);
         lua_home_free(w->lua);
         functions_free(w->functions);
         mem_free(w->guards);

@@ -23,6 +23,7 @@
 #include "protocols/resp/pause.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/run.h"
+#include "protocols/resp/topic_key.h"
 #include "protocols/resp/tracking.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
@@ -118,6 +119,8 @@ static void session_closed(struct conn *c, int reason)
     cluster_retry_free(s);
     wait_forget(s);
     blocked_abandon(s);
+    if (s->topic_keys != NULL)
+        topic_key_close(s);
     keys_abandon(s);
     aside_abandon(s);
     sync_abandon(s);
@@ -169,6 +172,8 @@ static void session_tick(struct conn *c, uint64_t now_us)
     login_tick(&s->login, now_us);
     if (s->login.expires_ms != 0 && worker_wall_ms(c->worker) >= s->login.expires_ms)
         conn_abort(c, ERR_AUTH);
+    if (s->topic_keys != NULL && topic_key_tick(s))
+        timeout_ms = 0;
     if (s->follower != NULL)
         feed_tick(s, now_us);
     if (timeout_ms > 0 && !s->waiting && !s->ctl && !session_is_subscribed(s) &&

@@ -81,6 +81,7 @@ struct session {
     struct follower *follower;   /* counted: it said SYNC and gets all changes (feed.h); NULL mostly */
     struct cluster_retry *retry; /* owned: waits for a partition that is being opened; NULL mostly */
     struct writes *writes;       /* owned: what WAIT covers; NULL until something was written in a cluster */
+    struct topic_keys *topic_keys; /* owned: it has used a topic as a stream (topic_key.h); NULL mostly */
     struct list subscriptions;   /* pubsub.c */
     struct track *track;         /* owned: CLIENT TRACKING; NULL: off */
     struct list monitoring;      /* linked in the worker's: MONITOR */
@@ -142,6 +143,7 @@ struct resp_worker {
     uint32_t first_db; /* what sessions have that are opened here; databases.c */
     struct lua_home *lua;  /* owned: the interpreter of scripts; NULL until one runs */
     struct functions *functions; /* owned: FCALL's; the same */
+    struct group_window *group_windows; /* owned array: topic_key_read.c; NULL mostly */
     uint32_t script_phase; /* atomic: enum lua_phase */
     int64_t script_time_us; /* what TIME says while it runs; 0: nobody has asked */
     /* scratch for several-partition commands */
@@ -176,6 +178,7 @@ struct resp_front {
     uint64_t *reset_base; /* owned: what CONFIG RESETSTAT subtracts; info.c */
     struct hist **reset_hists; /* owned, and each: the same by command, NULL until then */
     struct replication *replication; /* borrowed; NULL without cluster mode */
+    struct stream_table *streams;    /* borrowed: topic_keys_set_streams; NULL: no key is a topic */
     char run_id[41];
     uint64_t started_us;
     struct parameters *parameters;     /* owned */

@@ -13,6 +13,7 @@
 #include "queue/letters.h"
 #include "server/internal.h"
 #include "server/monitor/monitor.h"
+#include "server/redis_streams.h"
 
 #define LETTERS_WAIT_US 1000000
 
@@ -54,9 +55,10 @@ void server_topology_changed(void *arg, const struct topology_change *c)
         for (uint32_t i = 0; i < c->partitions; i++) {
             struct stream_place place = {.topic_id = c->id, .topic = c->name, .index = i};
 
-            place.partition = placement_of_topic(c->name, i, partitions_count(s->partitions));
+            place.partition = (c->partition + i) % partitions_count(s->partitions);
             stream_delete(s->streams, &place);
         }
+        server_forget_stream_groups(s, c);
         break;
     case TOPO_VHOST_DELETED:
         diag_info("virtual host deleted", "name=\"%.*s\"", (int)c->name.len, (const char *)c->name.data);

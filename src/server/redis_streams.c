@@ -1,0 +1,108 @@
+#include "server/redis_streams.h"
+
+#include "base/rand.h"
+#include "cluster/topology/commands.h"
+#include "cluster/topology/redis_stream.h"
+#include "protocols/kafka/session.h"
+#include "stream/entries.h"
+
+/* A log in another partition than the key's would be a second one, which no reader finds. */
+static int judge(void *arg, const struct stream_place *place)
+{
+    struct server *s = arg;
+    const struct topo_topic *t;
+    bool has_ids;
+
+    if (!topo_may_be_redis_stream(place->topic))
+        return 0;
+    t = topo_topic_find(topology_pin(s->topology), place->topic);
+    has_ids = topo_is_redis_stream(t) && t->id == place->topic_id;
+    topology_unpin(s->topology);
+    if (has_ids && place->partition != placement_of_key(place->topic, partitions_count(s->partitions)))
+        return ERR_MISMATCH;
+    return has_ids;
+}
+
+void server_judge_streams(struct server *s)
+{
+    stream_table_set_judge(s->streams, judge, s);
+}
+
+void server_forget_stream_groups(struct server *s, const struct topology_change *deleted)
+{
+    struct partition *p = partitions_get(s->partitions, deleted->partition);
+    struct partition_guard g;
+
+    if (!topo_may_be_redis_stream(deleted->name) || !partitions_ready(s->partitions) ||
+        partition_state(p) != PARTITION_OPEN)
+        return;
+    partition_enter_background(p, 0, &g);
+    for (uint32_t db = 0; db < KV_DATABASES && partition_role(p) == PARTITION_LEADER; db++) {
+        g.kv.db = db; /* SWAPDB may have taken them anywhere */
+        kv_lent_forget(&g.kv, deleted->name, deleted->id);
+    }
+    (void)partition_leave(&g);
+}
+
+/* ---- topics create NAME [--partitions N] [--redis-stream] ---- */
+
+static const char *parse(unsigned argc, const struct slice *argv, struct topo_topic *t, struct buf *configs)
+{
+    for (unsigned i = 1; i < argc; i++) {
+        int64_t n;
+
+        if (slice_eq(argv[i], SLICE_LIT("--redis-stream")) && configs->len == 0) {
+            buf_put_lslice(configs, SLICE_LIT(TOPO_REDIS_STREAM));
+            buf_put_lslice(configs, SLICE_LIT("true"));
+        } else if (!slice_eq(argv[i], SLICE_LIT("--partitions")) || ++i == argc) {
+            return "behind the name stand --partitions N or --redis-stream";
+        } else if (!slice_to_i64(argv[i], &n) || n < 1 || n > 100000) {
+            return "a topic has 1 to 100000 partitions";
+        } else {
+            t->partitions = (uint32_t)n;
+        }
+    }
+    t->configs = buf_slice(configs);
+    return NULL;
+}
+
+static const char *refusal(struct server *s, const struct topo_topic *t)
+{
+    const struct topology *v;
+    const char *why;
+
+    if (!kafka_topic_name_ok(t->name))
+        return "a topic's name has 1 to 249 letters, digits, dots, underscores and dashes";
+    if (t->name.len >= 2 && memcmp(t->name.data, "__", 2) == 0)
+        return "names that begin with two underscores are the server's own";
+    v = topology_pin(s->topology);
+    why = topo_redis_stream_refusal(v->level, t, NULL);
+    if (why == NULL && topo_topic_find(v, t->name) == NULL && kafka_topic_collision(v, t->name) != NULL)
+        why = "another topic's name differs from it only in dots and underscores";
+    topology_unpin(s->topology);
+    return why;
+}
+
+json_t *admin_topics_create(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    struct topo_topic t = {.name = argv[0], .partitions = 1, .replication_factor = -1};
+    struct topology_proposal p = {0};
+    struct buf configs = {0};
+    const char *wrong = parse(argc, argv, &t, &configs);
+    int err;
+
+    if (wrong == NULL)
+        wrong = refusal(s, &t);
+    if (wrong == NULL) {
+        rand_secure(t.uuid, sizeof(t.uuid));
+        topo_cmd_topic_create(&p.command, &t);
+        err = topology_propose_wait(s->topology, &p);
+        wrong = err == 0 ? NULL : err == ERR_EXISTS ? "the topic exists" : topology_answer_text(err);
+    }
+    buf_fini(&p.command);
+    buf_fini(&configs);
+    if (wrong == NULL)
+        return json_pack("{s:b}", "ok", true);
+    buf_put_str(why, wrong);
+    return NULL;
+}

@@ -1,0 +1,14 @@
+/* Topics that are Redis streams too: what ties topology, stream engine and keyspace together, and the verb
+ * that makes topics. */
+#ifndef GM_SERVER_REDIS_STREAMS_H
+#define GM_SERVER_REDIS_STREAMS_H
+
+#include "server/internal.h"
+
+/* Before the first stream is opened. */
+void server_judge_streams(struct server *s);
+/* Its Redis groups go with a topic. On the thread of changes. */
+void server_forget_stream_groups(struct server *s, const struct topology_change *deleted);
+admin_handler admin_topics_create;
+
+#endif
