@@ -151,6 +151,13 @@ libresp_a_SOURCES = \
 	%D%/streams.h \
 	%D%/strmap.c \
 	%D%/strmap.h \
+	%D%/topic_key.c \
+	%D%/topic_key.h \
+	%D%/topic_key_add.c \
+	%D%/topic_key_private.h \
+	%D%/topic_key_read.c \
+	%D%/topic_key_wait.c \
+	%D%/topic_streams.h \
 	%D%/tracking.c \
 	%D%/tracking.h \
 	%D%/transaction.c \

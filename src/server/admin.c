@@ -13,6 +13,7 @@
 #include "server/api/api.h"
 #include "server/groups.h"
 #include "server/internal.h"
+#include "server/redis_streams.h"
 #include "server/vitals.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
@@ -47,6 +48,7 @@ static const struct verb {
     {{"partitions", "hash"}, 0, 0, false, false, admin_partitions_hash},
     {{"partitions", "recover"}, 1, 2, true, false, admin_partitions_recover},
     {{"partitions"}, 0, 0, false, true, admin_partitions},
+    {{"topics", "create"}, 1, 4, true, false, admin_topics_create},
     {{"topics"}, 0, 0, false, false, admin_topics},
     {{"groups", "members"}, 0, 1, false, false, admin_groups_members},
     {{"groups", "lag"}, 0, 1, false, false, admin_groups_lag},

@@ -6,7 +6,7 @@ libserver_a_SOURCES = \
 	%D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c \
 	%D%/admin_groups.c %D%/groups.c %D%/groups.h %D%/admin_check.c %D%/admin_why.c %D%/vitals.c %D%/vitals.h \
 	%D%/admin_backup.c %D%/admin_backup.h %D%/backup_cut.c %D%/backup_cut.h \
-	%D%/policies.c %D%/queues.c %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
+	%D%/policies.c %D%/queues.c %D%/redis_streams.c %D%/redis_streams.h %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
 libserver_a_SOURCES += \
 	%D%/monitor/kafka.c %D%/monitor/lag.c %D%/monitor/monitor.h %D%/monitor/page.c \
 	%D%/monitor/rabbitmq.c %D%/monitor/redis.c %D%/monitor/survey.c

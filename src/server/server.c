@@ -33,12 +33,14 @@
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
+#include "protocols/resp/topic_streams.h"
 #include "server/api/api.h"
 #include "server/events.h"
 #include "server/internal.h"
 #include "server/limits.h"
 #include "server/monitor/monitor.h"
 #include "server/notify.h"
+#include "server/redis_streams.h"
 
 static const char *state_name(enum server_state state)
 {
@@ -538,6 +540,7 @@ static int open_engines(struct server *s)
         return err;
     }
     s->streams = stream_table_new(&(struct stream_table_options){s->logs, s->workers, s->config->node_data_dir});
+    server_judge_streams(s);
     return 0;
 }
 
@@ -613,6 +616,7 @@ static int open_fronts(struct server *s)
     err = resp_front_new(&resp, &s->resp);
     if (err < 0)
         return err;
+    resp_front_set_streams(s->resp, s->streams);
     s->kafka = kafka_front_new(&kafka);
     kafka_front_start(s->kafka);
     if (err == 0)

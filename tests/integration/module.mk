@@ -8,6 +8,7 @@ integration_tests = \
 	%D%/service_test.py \
 	%D%/recipe_test.py \
 	%D%/login_test.py \
+	%D%/redis_stream_test.py \
 	%D%/reload_test.py \
 	%D%/tls_test.py \
 	%D%/cluster_tls_test.py \
