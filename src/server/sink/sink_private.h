@@ -3,6 +3,7 @@
 #define GM_SERVER_SINK_PRIVATE_H
 
 #include "base/mem.h"
+#include "cluster/topology/redis_stream.h"
 #include "cluster/topology/stream_queue.h"
 #include "protocols/resp/key_write.h"
 #include "server/sink/sink.h"

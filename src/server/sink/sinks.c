@@ -109,16 +109,17 @@ static void sink_free(struct sink *k)
     mem_free(k);
 }
 
-static void follow_leaders(struct sinks *all, struct sink *k, const struct topology *v, uint32_t count)
+static void follow_leaders(struct sinks *all, struct sink *k, const struct topology *v,
+                           const struct topo_topic *t)
 {
-    uint32_t me = topology_node_id(all->server->topology);
+    uint32_t me = topology_node_id(all->server->topology), count = t->partitions;
 
     if (count > k->count)
         k->pumps = mem_realloc(k->pumps, count * sizeof(struct pump *));
     while (k->count < count)
         k->pumps[k->count++] = NULL;
     for (uint32_t i = 0; i < k->count; i++) {
-        bool here = sinks_leader(all, v, placement_of_topic(k->setting.topic, i, v->total_partitions)) == me;
+        bool here = sinks_leader(all, v, topo_topic_home(t, i, v->total_partitions)) == me;
 
         if (k->pumps[i] == NULL) {
             k->pumps[i] = here ? pump_new(all, &k->setting, i) : NULL;
@@ -192,7 +193,7 @@ static void follow(struct sinks *all, const struct topology *v)
         }
         k = take_sink(&before, setting);
         list_push_back(&all->list, &k->node);
-        follow_leaders(all, k, v, t->partitions);
+        follow_leaders(all, k, v, t);
     }
     end_sinks(&before);
     buf_fini(&settings);
