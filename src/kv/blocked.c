@@ -177,6 +177,8 @@ static bool serve_one(struct kv_ctx *c, struct kv_name *n)
         }
         /* Unlinked first: once satisfied, its owner may free it. One that declines has changed nothing and keeps its place. */
         list_remove(p);
+        if (GM_UNLIKELY(c->kv->tap != NULL))
+            c->kv->tap->settle(c->kv->tap);
         how = b->serve(c, b, key);
         if (how != KV_SERVE_NO)
             return how == KV_SERVE_DONE;

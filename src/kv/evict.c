@@ -262,6 +262,8 @@ static void evict(struct kv_ctx *c, struct slice key, const struct kv_entry *e)
     buf_put_lslice(&kv->value, key);
     kv_ref_find(kv, c->db, key, &r);
     CHECK(r.e == e);
+    if (GM_UNLIKELY(kv->tap != NULL))
+        kv_tap_lapsing(kv, c->db, key, KV_LAPSE_EVICTED);
     kv_touched(kv, c->db, key, true);
     if (kv->o.lapsed != NULL)
         kv->o.lapsed(kv->o.lapsed_arg, c->db, key, KV_LAPSE_EVICTED);
@@ -282,6 +284,8 @@ static uint64_t evict_found(struct kv_ctx *c, struct find *f, uint64_t bytes)
         struct slice key = entry_key(e);
 
         if (key.len > NAMES_MAX && (kv->value.len != 0 || !batch_is_empty(c->fx->batch)))
+            continue;
+        if (GM_UNLIKELY(kv->tap != NULL) && kv_tap_holds_back(kv, c->db, key))
             continue;
         f->names += key.len;
         evict(c, key, e);

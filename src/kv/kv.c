@@ -202,6 +202,8 @@ bool kv_ref_write(struct kv_ctx *c, struct slice key, struct kv_ref *ret)
     kv_ref_look_up(c, key, ret);
     if (ret->e != NULL && entry_is_expired(ret->e, c->now_ms))
         kv_ref_expired(c, ret);
+    if (GM_UNLIKELY(c->kv->tap != NULL))
+        kv_tap_writing(c->kv, c->db, key);
     return ret->e != NULL;
 }
 
@@ -303,6 +305,8 @@ void kv_ref_touch(const struct kv_ref *r)
 
 void kv_ref_lapse(struct kv_ref *r)
 {
+    if (GM_UNLIKELY(r->kv->tap != NULL))
+        kv_tap_lapsing(r->kv, r->db_index, r->key, KV_LAPSE_EXPIRED);
     if (GM_UNLIKELY(is_heeded(r->kv)))
         kv_touched(r->kv, r->db_index, r->key, true);
     if (r->kv->o.lapsed != NULL)
@@ -474,6 +478,8 @@ void kv_db_clear(struct kv *kv, uint32_t db)
 
 void kv_db_flush(struct kv_ctx *c)
 {
+    if (c->kv->tap != NULL)
+        c->kv->tap->flushing(c->kv->tap, c->db);
     effect_add(c->fx, EFFECT_KV_FLUSH, c->db, SLICE_NONE, SLICE_NONE);
     kv_blocked_gone_all(c->kv, c->db);
     clear(c->kv, c->db);

@@ -11,6 +11,7 @@
 #include "kv/entry.h"
 #include "kv/kv.h"
 #include "kv/table.h"
+#include "kv/tap.h"
 #include "kv/times.h"
 
 #define KV_DB_COUNT (KV_DATABASES + 1)
@@ -34,6 +35,7 @@ struct kv {
     bool counting;     /* atomic: entries know how often they are used, not when (evict.c) */
     struct kv_db dbs[KV_DB_COUNT];
     struct kv_options o;
+    struct kv_tap *tap; /* borrowed; NULL: none */
     const struct kv_forms *forms;
     struct buf scratch; /* integers rendered, names gathered */
     struct buf value;   /* an effect's, while a command makes it */
@@ -180,6 +182,9 @@ void kv_touched_all(struct kv *kv, uint32_t db);                            /* w
 void kv_blocked_ready(struct kv *kv, uint32_t db, struct slice key); /* blocked.c: it got elements */
 void kv_blocked_gone(struct kv *kv, uint32_t db, struct slice key);  /* blocked.c: a stream or one of its groups has gone */
 void kv_blocked_gone_all(struct kv *kv, uint32_t db);                /* blocked.c: a flush */
+/* tap.c; called while there is a tap */
+void kv_tap_writing(struct kv *kv, uint32_t db, struct slice key);
+void kv_tap_lapsing(struct kv *kv, uint32_t db, struct slice key, enum kv_lapse how);
 void kv_watch_fini(struct kv *kv);
 void kv_blocked_fini(struct kv *kv);
 

@@ -203,6 +203,8 @@ int kv_string_set(struct kv_ctx *c, struct slice key, struct slice value, int64_
     kv_ref_look_up(c, key, &r);
     if (r.e != NULL && GM_UNLIKELY(entry_is_expired(r.e, c->now_ms))) /* kv_ref_write, inline */
         kv_ref_expired(c, &r);
+    if (GM_UNLIKELY(c->kv->tap != NULL))
+        kv_tap_writing(c->kv, c->db, key);
     if (expire_at == KV_EXPIRE_KEEP)
         expire_at = r.e != NULL ? entry_expire_at(r.e) : 0;
     add_set_effect(c, key, value, expire_at);

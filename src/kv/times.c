@@ -464,6 +464,8 @@ static uint32_t expire_hash(struct kv_ctx *c, struct hash_times *t, uint32_t max
     kv_ref_find(kv, c->db, key_of(t), &r);
     CHECK(r.e != NULL && elements_timed(r.e));
     r.key = entry_key(r.e); /* t goes with the last of its fields */
+    if (GM_UNLIKELY(kv->tap != NULL))
+        kv_tap_lapsing(kv, c->db, r.key, KV_LAPSE_FIELDS);
     for (; n < max && b->len < EFFECT_BYTES && elements_timed(r.e) && t->due.at_ms <= c->now_ms; n++) {
         const struct field_time *f = field_at(t, 0);
         size_t len = f->len;

@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/snapshot.h"
+#include "kv/tap.h"
 #include "partition/private.h"
 
 
@@ -345,6 +346,13 @@ void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, str
     g->fx = (struct effects){builder, now, false};
     g->kv = (struct kv_ctx){.kv = p->kv, .fx = &g->fx, .db = db, .now_ms = now, .rand = thread_rand()};
     g->fx.snapshot_running = kv_ctx_ready(&g->kv);
+    if (GM_UNLIKELY(ALOAD(&p->ps->tapper) != NULL))
+        ALOADX(&p->ps->tapper)->visiting(ALOADX(&p->ps->tapper), g);
+}
+
+void partitions_set_tapper(struct partitions *ps, struct partition_tapper *t)
+{
+    ASTORE(&ps->tapper, t);
 }
 
 void partitions_follow(struct partitions *ps, int by)
@@ -520,6 +528,8 @@ int partition_leave(struct partition_guard *g)
             partition_expire_along(g);
         if (GM_UNLIKELY(ALOADX(&p->ps->evict_owed) > 0))
             partition_evict_along(g);
+        if (GM_UNLIKELY(ALOADX(&p->ps->tapper) != NULL))
+            kv_tap_leave(p->kv);
         err = partition_batch_fits(g) ? log_append(p->main, g->fx.batch, &base) : ERR_TOO_LARGE;
         partition_tell_left(g, 1, err == 0);
         if (GM_LIKELY(err == 0)) {

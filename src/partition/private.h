@@ -12,6 +12,7 @@
 #include "partition/partition.h"
 #include "partition/queues.h"
 #include "partition/replay.h"
+#include "partition/tap.h"
 
 #define PARTITION_MAGIC 0x70617274u
 #define PARTITIONS_MAGIC 0x70617273u
@@ -105,6 +106,7 @@ struct partitions {
     unsigned waker_count;
     bool ready; /* atomic */
     uint32_t followers; /* atomic */
+    struct partition_tapper *tapper; /* atomic, borrowed; NULL: none so far */
     bool judging; /* atomic: recovery has not looked for incomplete commands yet */
     uint64_t lease_until_us; /* atomic: CLOCK_BOOTTIME; UINT64_MAX: for ever */
 

@@ -7,6 +7,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/tap.h"
 #include "partition/private.h"
 
 int partition_enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t db, struct partition_park *park,
@@ -117,6 +118,8 @@ int partition_leave_set(struct partitions *ps, struct partition_guard *guards, u
         kv_blocked_serve(&guards[i].kv);
         if (p->queues_stirred)
             queue_table_flush(p->queues.table, NULL);
+        if (GM_UNLIKELY(ALOADX(&ps->tapper) != NULL))
+            kv_tap_leave(p->kv);
         written += !batch_is_empty(guards[i].fx.batch);
     }
     if (written > 1)

@@ -1,0 +1,107 @@
+#include "kv/tap.h"
+
+#include "kv/state.h"
+
+bool kv_taps_in_use;
+static __thread uint64_t commands, running;
+
+void kv_tap_command_begin(void)
+{
+    running = ++commands;
+}
+
+void kv_tap_command_end(void)
+{
+    running = 0;
+}
+
+uint64_t kv_tap_command(void)
+{
+    return running;
+}
+
+void kv_set_tap(struct kv *kv, struct kv_tap *tap)
+{
+    kv->tap = tap;
+}
+
+/* What reading changes, and the function that the tap interrupts relies on. */
+struct interrupted {
+    uint64_t *bytes;
+    struct buf scratch;
+};
+
+static struct interrupted interrupt(struct kv *kv)
+{
+    struct interrupted was = {kv->bytes, kv->scratch};
+
+    kv->scratch = (struct buf){0};
+    return was;
+}
+
+static void resume(struct kv *kv, const struct interrupted *was)
+{
+    buf_fini(&kv->scratch);
+    kv->scratch = was->scratch;
+    kv->bytes = was->bytes;
+}
+
+bool kv_tap_wants(const struct kv *kv, uint32_t db, struct slice key)
+{
+    return kv->tap != NULL && kv->tap->wants(kv->tap, db, key);
+}
+
+void kv_tap_writing(struct kv *kv, uint32_t db, struct slice key)
+{
+    if (kv_tap_wants(kv, db, key)) {
+        struct interrupted was = interrupt(kv);
+
+        kv->tap->writing(kv->tap, db, key);
+        resume(kv, &was);
+    }
+}
+
+void kv_tap_lapsing(struct kv *kv, uint32_t db, struct slice key, enum kv_lapse how)
+{
+    if (kv_tap_wants(kv, db, key)) {
+        struct interrupted was = interrupt(kv);
+
+        kv->tap->lapsing(kv->tap, db, key, how);
+        resume(kv, &was);
+    }
+}
+
+bool kv_tap_refuses(struct kv *kv, uint32_t db, struct slice key, struct buf *why)
+{
+    struct interrupted was;
+    bool refuses;
+
+    if (!kv_tap_wants(kv, db, key))
+        return false;
+    was = interrupt(kv);
+    refuses = kv->tap->refuses(kv->tap, db, key, why);
+    resume(kv, &was);
+    return refuses;
+}
+
+bool kv_tap_holds_back(struct kv *kv, uint32_t db, struct slice key)
+{
+    struct buf why = {0};
+    bool refuses = kv_tap_refuses(kv, db, key, &why);
+
+    buf_fini(&why);
+    return refuses;
+}
+
+void kv_tap_leave(struct kv *kv)
+{
+    if (kv->tap != NULL)
+        kv->tap->leaving(kv->tap);
+}
+
+int64_t kv_list_first_index(struct kv_ctx *c, struct slice key)
+{
+    struct kv_ref r;
+
+    return kv_ref_read(c, key, &r) && entry_type(r.e) == KV_LIST ? list_head(entry_object(r.e)) : 0;
+}
