@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/busy.h"
+#include "protocols/resp/captured.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/pause.h"
@@ -141,7 +142,7 @@ static void run(struct bg_job *job)
     if (a->tx != NULL)
         transaction_run_beside(&a->x, a->tx);
     else
-        a->x.cmd->handler(&a->x);
+        exec_run_handler(&a->x);
     if (a->tx == NULL && a->guards[0].followed)
         retell_command(&a->x);
     if (a->x.r.starved) {

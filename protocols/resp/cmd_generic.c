@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/captured.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/expiry.h"
 #include "protocols/resp/feed.h"
@@ -306,7 +307,9 @@ static void flush(struct exec *x, bool (*fn)(struct exec *x, struct kv_ctx *kv, 
         return;
     }
     /* Followers hear of it as of one command, so no write may come between two partitions. */
-    if (feed_wanted(x->w->front) && !x->in_exec && !enter_all(x))
+    if ((feed_wanted(x->w->front) || kv_taps_exist()) && !x->in_exec && !enter_all(x))
+        return;
+    if (kv_taps_exist() && captured_refuse_flush(x, fn == flush_one ? x->s->db : KV_DB_ANY))
         return;
     if (exec_each_partition(x, 0, fn, NULL))
         reply_ok(&x->r);

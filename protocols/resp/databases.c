@@ -6,6 +6,7 @@
 #include "config/config.h"
 #include "protocols/resp/away.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/captured.h"
 #include "protocols/resp/feed.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/pause.h"
@@ -20,17 +21,22 @@ static void set_order(struct resp_front *f, const uint8_t order[KV_DATABASES])
         __atomic_store_n(&f->databases[i], order[i], __ATOMIC_RELAXED);
 }
 
-/* The order that the topology has. */
-static void read_order(const struct resp_front *f, uint8_t ret[KV_DATABASES])
+void databases_order(const struct topology *v, uint8_t ret[KV_DATABASES])
 {
-    struct topology_store *t = f->o.topology;
-    struct slice order = t == NULL ? SLICE_NONE : topo_config(topology_pin(t), ORDER_SETTING);
+    struct slice order = v == NULL ? SLICE_NONE : topo_config(v, ORDER_SETTING);
     uint32_t seen = 0;
 
     for (size_t i = 0; i < order.len; i++)
         seen |= order.data[i] < KV_DATABASES ? 1u << order.data[i] : 0;
     for (uint32_t i = 0; i < KV_DATABASES; i++)
         ret[i] = order.len == KV_DATABASES && seen == (1u << KV_DATABASES) - 1 ? order.data[i] : (uint8_t)i;
+}
+
+static void read_order(const struct resp_front *f, uint8_t ret[KV_DATABASES])
+{
+    struct topology_store *t = f->o.topology;
+
+    databases_order(t == NULL ? NULL : topology_pin(t), ret);
     if (t != NULL)
         topology_unpin(t);
 }
@@ -228,6 +234,8 @@ void cmd_swapdb(struct exec *x)
         reply_error(&x->r, "ERR this server cannot keep the order of databases");
     } else if (a == b) {
         reply_ok(&x->r);
+    } else if (captured_database(x->w->front, (uint32_t)a) || captured_database(x->w->front, (uint32_t)b)) {
+        reply_error(&x->r, "ERR SWAPDB is not allowed while keys of one of the two are captured (gomsgctl cdc list)");
     } else if (transaction_lend_hold(x->s) || pause_hold(x->w->front)) {
         start(x, (uint32_t)a, (uint32_t)b);
     } else { /* another one is under way */

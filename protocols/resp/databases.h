@@ -10,6 +10,8 @@
 
 #include "protocols/resp/session.h"
 
+/* The database of each index as a view has it, which may be NULL. */
+void databases_order(const struct topology *v, uint8_t ret[KV_DATABASES]);
 /* After the topology was loaded, before the first session. */
 void databases_load(struct resp_front *f);
 /* The topology may have another order than the one in force here, which then follows it. Any thread. */

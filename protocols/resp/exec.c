@@ -12,6 +12,7 @@
 #include "protocols/resp/aside.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/busy.h"
+#include "protocols/resp/captured.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/debugger.h"
 #include "protocols/resp/feed.h"
@@ -214,6 +215,10 @@ bool exec_enter_indexes(struct exec *x, uint32_t n)
     }
     x->guards = w->guards;
     x->guards_count = n;
+    if (kv_taps_exist() && x->cmd != NULL && (x->cmd->flags & CMD_WRITE) && captured_refuse(x, x->cmd, x->argv, x->argc)) {
+        (void)exec_leave(x);
+        return false;
+    }
     return true;
 }
 
@@ -633,7 +638,7 @@ uint64_t exec_call(struct exec *x, uint64_t began)
 
     x->r.refusable = !(x->cmd->flags & CMD_WRITE);
     exec_note_reads(x);
-    x->cmd->handler(x);
+    exec_run_handler(x);
     ended = clock_ticks();
     if (GM_UNLIKELY(x->r.starved)) {
         x->r.starved = false;

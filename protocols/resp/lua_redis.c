@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/busy.h"
+#include "protocols/resp/captured.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/debugger.h"
@@ -153,6 +154,21 @@ static const char *refuse_growth(struct lua_home *h)
     return (const char *)h->out.data;
 }
 
+/* Before its first write all keys that the script has named are asked for, so that it is not refused half way. */
+static const char *refuse_captured(struct lua_home *h, struct exec *x)
+{
+    static __thread char text[512];
+    bool first = __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) != LUA_WROTE;
+    struct buf why = {0};
+    bool refused = (first && captured_refusal(x, h->x->cmd, h->x->argv, h->x->argc, &why)) ||
+                   captured_refusal(x, x->cmd, x->argv, x->argc, &why);
+
+    if (refused)
+        snprintf(text, sizeof(text), "%.*s", (int)why.len, (const char *)why.data);
+    buf_fini(&why);
+    return refused ? text : NULL;
+}
+
 static const char *refuse(struct lua_home *h, struct exec *x, struct outbox_visit *visit)
 {
     const struct command *c = x->cmd;
@@ -177,6 +193,8 @@ static const char *refuse(struct lua_home *h, struct exec *x, struct outbox_visi
         return "-NOREPLICAS Not enough good replicas to write.";
     why = GM_UNLIKELY(c->flags & CMD_OUTBOX) ? refuse_home(h, x, visit) : refuse_place(h, x);
     if (why != NULL || !(c->flags & CMD_WRITE))
+        return why;
+    if (kv_taps_exist() && (why = refuse_captured(h, x)) != NULL)
         return why;
     if (!__atomic_compare_exchange_n(&h->w->script_phase, &runs, LUA_WROTE, false, __ATOMIC_ACQ_REL,
                                      __ATOMIC_ACQUIRE) &&

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/aside.h"
+#include "protocols/resp/captured.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/databases.h"
@@ -534,6 +535,18 @@ static bool refuse_whole(struct exec *x, struct transaction *tx, uint32_t n)
     return false;
 }
 
+/* With its partitions held, of the commands from `from` on: a capture cannot take what one would change. They are left then. */
+static bool refuse_captured(struct exec *x, const struct transaction *tx, uint32_t from)
+{
+    for (const struct queued *q = tx->queue + from; q < tx->queue + tx->count && !(q->cmd->flags & CMD_WALKS); q++) {
+        if ((q->cmd->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) && captured_refuse(x, q->cmd, q->argv, q->argc)) {
+            (void)exec_leave(x);
+            return true;
+        }
+    }
+    return false;
+}
+
 static struct partition_guard *guard_of(struct exec *x, uint32_t index)
 {
     for (uint32_t i = 0; i < x->guards_count; i++)
@@ -642,7 +655,7 @@ static bool run_piece(struct exec *x, struct exec *inner, struct transaction *tx
 
     inner->cmd = x->cmd;
     inner->outcome = EXEC_DONE;
-    if (n > 0 && !exec_enter_indexes(inner, n)) {
+    if (n > 0 && (!exec_enter_indexes(inner, n) || (kv_taps_exist() && refuse_captured(inner, tx, from)))) {
         struct slice why = slice_of(tx->reply.data + mark, tx->reply.len - mark);
         struct buf text = {0};
 
@@ -775,7 +788,7 @@ void transaction_run_beside(struct exec *x, struct transaction *tx)
         inner.r.refusable = !(q->cmd->flags & CMD_WRITE);
         if (exec_holds_keys(&inner)) {
             exec_note_reads(&inner);
-            q->cmd->handler(&inner);
+            exec_run_handler(&inner);
         }
         if (x->guards_count != 0 && x->guards[0].followed)
             retell_command(&inner);
@@ -904,7 +917,7 @@ void cmd_exec(struct exec *x)
             run_pieces(x, tx);
         return;
     }
-    if (n > 0 && !exec_enter_indexes(x, n)) {
+    if (n > 0 && (!exec_enter_indexes(x, n) || (kv_taps_exist() && refuse_captured(x, tx, 0)))) {
         if (x->outcome != EXEC_PARKED)
             transaction_drop(s);
         return;

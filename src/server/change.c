@@ -11,6 +11,7 @@
 #include "protocols/amqp/amqp.h"
 #include "protocols/resp/resp.h"
 #include "queue/letters.h"
+#include "server/capture/capture.h"
 #include "server/internal.h"
 #include "server/monitor/monitor.h"
 
@@ -76,6 +77,7 @@ void server_topology_changed(void *arg, const struct topology_change *c)
         server_policies_changed(s->policies);
         break;
     case TOPO_CONFIG_CHANGED:
+        captures_follow(s);
         resp_front_settings_changed(s->resp);
         break;
     case TOPO_TOPIC_CREATED:

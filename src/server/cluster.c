@@ -30,6 +30,7 @@
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
+#include "server/capture/capture.h"
 #include "server/events.h"
 #include "server/internal.h"
 #include "server/notify.h"
@@ -270,6 +271,7 @@ void server_cluster_published(void *arg)
     if (s->logs != NULL)
         log_store_set_level(s->logs, topology_view(s->topology)->level);
     server_follow_shared(s);
+    captures_follow(s); /* before this view makes the node a leader */
     spare_full_nodes(s);
     if (__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
         member_topology_changed(s->member);
