@@ -15,7 +15,7 @@ noinst_PROGRAMS =
 check_PROGRAMS =
 TESTS =
 EXTRA_DIST = bootstrap CONTRIBUTING.md ARCHITECTURE.md README.md LICENSE \
-	docs/access.md docs/backup.md docs/cluster.md docs/compatibility.md docs/console.md \
+	docs/access.md docs/backup.md docs/changes.md docs/cluster.md docs/compatibility.md docs/console.md \
 	docs/dead-letters.md docs/outbox.md docs/decisions.md docs/durability.md docs/examples docs/examples.md \
 	docs/exchanges.md docs/gomsgctl.md docs/install.md docs/kafka.md docs/limits.md docs/management.md \
 	docs/monitoring.md docs/moving.md docs/on-disk.md docs/performance.md docs/policies.md \

@@ -160,6 +160,8 @@ kv:
   maxmemory_policy: noeviction
   # What may wait in a partition's outbox for one queue or topic partition: then more is refused. Reloadable
   outbox_max_bytes: 16MiB
+  # Captures that this node enables where the cluster lacks them, as gomsgctl cdc enable does: --match user:* --topic users; --match cart:* --exchange carts
+  captures: ''
   # A partition writes a snapshot after so many bytes of log, and earlier when the disk has little left. Reloadable
   snapshot_log_bytes: 64MiB
   # Log that stays behind a snapshot, so that a replica that was away for a moment needs none; a node alone keeps none, nor does one whose disk has little left

@@ -23,6 +23,8 @@ libresp_a_SOURCES = \
 	%D%/cmd_acl.c \
 	%D%/cmd_admin.c \
 	%D%/cmd_outbox.c %D%/cmd_outbox.h \
+	%D%/captured.c \
+	%D%/captured.h \
 	%D%/cmd_bitmap.c \
 	%D%/cmd_client.c \
 	%D%/cmd_cluster.c \

@@ -166,7 +166,8 @@ static bool arrange(struct call *c)
     for (int i = 0; i < l->argc; i++) {
         char *word = l->argv[i];
 
-        if (i >= l->literal || strncmp(word, "--", 2) != 0) {
+        /* Options with values stay beside them, and the server reads them. */
+        if (i >= l->literal || strncmp(word, "--", 2) != 0 || strstr(c->verb->arguments, "[OPTION ...]") != NULL) {
             c->argv[n++] = word;
         } else if (!verb_has_option(c->verb, word)) {
             fprintf(stderr, "gomsgctl: %s has no option %s (an argument that begins so stands behind --)\n", c->verb->words, word);

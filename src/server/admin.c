@@ -12,6 +12,7 @@
 #include "server/admin_moves.h"
 #include "server/admin_outbox.h"
 #include "server/api/api.h"
+#include "server/capture/capture.h"
 #include "server/groups.h"
 #include "server/internal.h"
 #include "server/vitals.h"
@@ -124,6 +125,9 @@ static const struct verb {
     {{"operator-policy", "list"}, 0, 1, false, true, admin_operator_policy_list},
     {{"operator-policy", "set"}, 4, 6, true, false, admin_operator_policy_set},
     {{"operator-policy", "clear"}, 2, 2, true, false, admin_operator_policy_clear},
+    {{"cdc", "enable"}, 2, 16, true, false, admin_cdc_enable},
+    {{"cdc", "list"}, 0, 0, false, false, admin_cdc_list},
+    {{"cdc", "disable"}, 1, 1, true, false, admin_cdc_disable},
     {{"limit", "list"}, 0, 0, false, true, admin_limit_list},
     {{"limit", "set"}, 4, 4, true, false, admin_limit_change},
     {{"limit", "clear"}, 3, 3, true, false, admin_limit_change},
@@ -167,6 +171,8 @@ static const char *name_of(const struct verb *v, char text[VERB_NAME_MAX])
 static bool is_about_rules(struct slice first_word)
 {
     if (slice_ieq(first_word, "backup")) /* it has the hashes of all passwords */
+        return true;
+    if (slice_ieq(first_word, "cdc")) /* it lets the readers of a topic read any key */
         return true;
     return slice_ieq(first_word, "permission") || slice_ieq(first_word, "acl") || slice_ieq(first_word, "definitions");
 }

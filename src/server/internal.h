@@ -52,6 +52,7 @@ struct server {
     struct amqp_front *amqp;
     struct admin *admin;
     struct server_policies *policies;
+    struct captures *captures; /* atomic */
     struct server_audit *audit; /* NULL: off */
     struct server_events *events; /* NULL until the node is ready */
     struct server_listener listeners[SERVER_LISTENERS_MAX];

@@ -10,6 +10,9 @@ libserver_a_SOURCES = \
 libserver_a_SOURCES += \
 	%D%/monitor/kafka.c %D%/monitor/lag.c %D%/monitor/monitor.h %D%/monitor/page.c \
 	%D%/monitor/rabbitmq.c %D%/monitor/redis.c %D%/monitor/survey.c
+libserver_a_SOURCES += \
+	%D%/capture/capture.h %D%/capture/image.c %D%/capture/keeper.c %D%/capture/private.h %D%/capture/record.c \
+	%D%/capture/snapshot.c %D%/capture/steps.c %D%/capture/tap.c %D%/capture/verbs.c
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 libserver_a_SOURCES += \
 	%D%/api/api.h %D%/api/binding.c %D%/api/by_id.c %D%/api/by_id.h %D%/api/changes.c %D%/api/clients.c %D%/api/counts.c \

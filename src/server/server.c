@@ -35,6 +35,7 @@
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
 #include "server/api/api.h"
+#include "server/capture/capture.h"
 #include "server/events.h"
 #include "server/internal.h"
 #include "server/limits.h"
@@ -719,6 +720,7 @@ static int become_ready(struct server *s)
         return err;
     amqp_outbox_start(s->amqp);
     server_events_start(s);
+    captures_start(s);
     if (server_is_clustered(s)) {
         resp_front_settings_changed(s->resp); /* what came in a snapshot, or before this node was in a cluster */
         server_cluster_ready(s);
@@ -850,6 +852,8 @@ static int start(struct server *s)
     if (err == 0)
         err = open_engines(s);
     if (err == 0)
+        err = captures_open(s);
+    if (err == 0)
         err = open_fronts(s);
     if (err == 0)
         err = resp_front_configure(s->resp);
@@ -891,6 +895,7 @@ static void stop(struct server *s)
     admin_stop(s->admin);
     api_stop(s->api);
     server_policies_stop(s->policies);
+    captures_stop(s);
     if (s->workers != NULL)
         on_first_worker(s, close_listeners);
     server_audit_leave(s);
@@ -918,6 +923,7 @@ static void stop(struct server *s)
     if (s->streams != NULL)
         stream_table_free(s->streams);
     partitions_free(s->partitions);
+    captures_free(s);
     if (s->logs != NULL)
         log_store_close(s->logs);
     for (unsigned i = 0; i < s->listener_count; i++)

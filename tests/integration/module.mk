@@ -28,6 +28,8 @@ integration_tests = \
 	%D%/dev_test.py \
 	%D%/crash_test.py \
 	%D%/amqp_crash_test.py \
+	%D%/capture_test.py \
+	%D%/cluster_capture_test.py \
 	%D%/dead_letter_test.py \
 	%D%/outbox_test.py \
 	%D%/amqp_routing_test.py \
@@ -67,7 +69,7 @@ integration_tests = \
 	%D%/resp_keyspace_test.py \
 	%D%/resp_test.py
 TESTS += $(integration_tests)
-EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
+EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/capture_mirror.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
 EXTRA_DIST += %D%/alerts_cases.yml %D%/metrics_traffic.py
 EXTRA_DIST += %D%/access_wire.py %D%/ctl_schema_1.json %D%/kafka_flexible.py
 EXTRA_DIST += %D%/backup_load.py %D%/backup_v1.tar.gz
