@@ -2,6 +2,9 @@
 
 #include "base/budget.h"
 #include "base/decimal.h"
+#include "cluster/topology/redis_stream.h"
+#include "kv/stream_lent.h"
+#include "kv/tap.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/holdups.h"
@@ -65,7 +68,7 @@ static int store(struct kv_ctx *kv, const struct key_write *w)
     return w->field.data == NULL ? kv_string_incr(kv, w->key, by, &sum) : add_to_field(kv, w, by);
 }
 
-int key_write_apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write *w)
+static int apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write *w)
 {
     uint64_t bytes = w->key.len + w->field.len + w->value.len;
     int err;
@@ -87,4 +90,25 @@ int key_write_apply(struct resp_front *f, struct kv_ctx *kv, const struct key_wr
     if (w->ttl_ms != 0 && kv_key_expire_at(kv, w->key, kv->now_ms + w->ttl_ms))
         notify_expire(f, kv, w->key);
     return 0;
+}
+
+/* An ordinary key of that name would hide the topic from its readers. */
+static bool is_topic(const struct resp_front *f, struct kv_ctx *kv, struct slice key)
+{
+    return topo_may_be_redis_stream(key) &&
+           topo_is_redis_stream(topo_topic_find(topology_view(f->o.topology), key)) && kv_lent_may(kv, key);
+}
+
+int key_write_apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write *w)
+{
+    int err;
+
+    if (is_topic(f, kv, w->key))
+        return ERR_WRONG_TYPE;
+    if (kv_tap_holds_back(kv->kv, kv->db, w->key))
+        return ERR_BUSY;
+    kv_tap_command_begin();
+    err = apply(f, kv, w);
+    kv_tap_command_end();
+    return err;
 }

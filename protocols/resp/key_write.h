@@ -21,7 +21,7 @@ struct key_write {
 bool key_write_may_begin(const struct resp_front *f);
 /* The database that SELECT 0 names now. */
 uint32_t key_write_database(const struct resp_front *f);
-/* With an error nothing has changed. ERR_NOMEM and ERR_NOSPACE pass; the others are the write's own fault:
+/* With an error nothing has changed. ERR_NOMEM, ERR_NOSPACE and ERR_BUSY (a capture is behind) pass; the others are the write's own fault:
  * ERR_WRONG_TYPE, ERR_NOT_INTEGER, ERR_OVERFLOW, ERR_TOO_LARGE. */
 int key_write_apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write *w);
 

@@ -21,6 +21,13 @@
 bool topic_key_is_named(const struct exec *x);
 /* In place of the handler, while topo_has_redis_streams. */
 void topic_key_call(struct exec *x);
+static inline void topic_key_dispatch(struct exec *x)
+{
+    if (GM_UNLIKELY(topo_has_redis_streams()) && !x->joined)
+        topic_key_call(x);
+    else
+        x->cmd->handler(x);
+}
 /* Of a command that MULTI would queue; true: an error was written. */
 bool topic_key_refuse_queued(struct exec *x);
 /* Those that follow are for sessions with `topic_keys`. The requests behind the next one may be added with it,

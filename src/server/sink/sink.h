@@ -26,6 +26,8 @@ void sinks_free(struct sinks *all);        /* after workers_stop; NULL is fine *
 /* This node's answer to API_ASK_SINKS. On a thread that may block. */
 int sinks_report(struct server *s, struct reader *question, struct buf *out);
 
+bool topic_is_sink(const struct topology *v, struct slice name); /* any thread */
+
 admin_handler admin_keys_sink, admin_keys_unsink, admin_keys_sinks, admin_keys_lag;
 
 #endif

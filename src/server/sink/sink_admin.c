@@ -6,6 +6,7 @@
  *              lslice why it waits */
 #include <inttypes.h>
 
+#include "cluster/topology/capture.h"
 #include "server/api/reports.h"
 #include "server/sink/sink_private.h"
 
@@ -298,6 +299,27 @@ static uint64_t topic_id_of(struct server *s, struct slice name, struct buf *why
     return id;
 }
 
+struct search {
+    struct slice topic;
+    bool found;
+};
+
+static void look_at_capture(const struct topo_capture *c, void *arg)
+{
+    struct search *search = arg;
+
+    search->found |= slice_eq(c->topic, search->topic);
+}
+
+static bool gets_changes(struct server *s, struct slice topic)
+{
+    struct search search = {topic, false};
+
+    topo_each_capture(topology_pin(s->topology), look_at_capture, &search);
+    topology_unpin(s->topology);
+    return search.found;
+}
+
 json_t *admin_keys_sink(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     struct sink_setting setting = {topic_id_of(s, argv[0], why), argv[0],
@@ -306,6 +328,10 @@ json_t *admin_keys_sink(struct server *s, unsigned argc, const struct slice *arg
 
     if (setting.topic_id == 0)
         return NULL;
+    if (gets_changes(s, setting.topic)) {
+        buf_put_str(why, "a capture writes to this topic: its records would be changes again, without end");
+        return NULL;
+    }
     if (setting.pattern.len == 0 || setting.pattern.len > SINK_PATTERN_MAX) {
         buf_printf(why, "a pattern has 1 to %u bytes", SINK_PATTERN_MAX);
         return NULL;

@@ -99,7 +99,7 @@ static int apply_items(struct applying *a, struct kv_ctx *kv, struct sink_mark *
         if (item.fault == SINK_FINE) {
             int err = key_write_apply(a->all->server->resp, kv, &item.write);
 
-            if (err == ERR_NOMEM || err == ERR_NOSPACE)
+            if (err == ERR_NOMEM || err == ERR_NOSPACE || err == ERR_BUSY)
                 return err;
             item.fault = fault_of(err);
         }

@@ -56,6 +56,14 @@ bool sink_setting_find(const struct topology *v, uint64_t topic_id, struct sink_
     return read_setting(topo_config(v, name), ret);
 }
 
+bool topic_is_sink(const struct topology *v, struct slice name)
+{
+    const struct topo_topic *t = topo_topic_find(v, name);
+    struct sink_setting setting;
+
+    return t != NULL && sink_setting_find(v, t->id, &setting);
+}
+
 static bool note_setting(struct slice name, struct slice value, void *arg)
 {
     struct sink_setting setting;
