@@ -48,7 +48,7 @@ integration_tests = \
 	%D%/backup_test.py \
 	%D%/access_test.py \
 	%D%/stream_queue_test.py \
-	%D%/sink_test.py \
+	%D%/sink_test.py %D%/together_test.py \
 	%D%/audit_test.py \
 	%D%/events_test.py \
 	%D%/management_test.py \
