@@ -36,13 +36,14 @@ struct raft *raft_new(const struct raft_options *o, const struct raft_recovered 
 {
     struct raft *r = mem_zalloc(sizeof(*r));
 
-    CHECK(o->self.id != 0 && rec->base <= rec->snapshot.index);
+    CHECK(o->self.id != 0 && rec->base <= rec->snapshot.index && rec->repair_term <= rec->term);
     r->o = *o;
     set_defaults(&r->o);
     r->now = o->now_us;
     rand_seed(&r->rand, o->seed);
     r->term = rec->term;
     r->vote = rec->vote;
+    r->repair_term = rec->repair_term;
     entries_reset(&r->log, rec->base, rec->base_term);
     if (rec->snapshot.index != 0) {
         snap_set(&r->snap, &rec->snapshot);
@@ -536,6 +537,11 @@ uint32_t raft_leader(const struct raft *r)
 bool raft_is_alone(const struct raft *r)
 {
     return r->peer_n == 1 && raft_is_voter(r);
+}
+
+bool raft_is_repairing(const struct raft *r)
+{
+    return entries_term(&r->log, r->persisted) < r->repair_term;
 }
 
 struct slice raft_config(const struct raft *r)

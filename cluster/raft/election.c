@@ -59,6 +59,8 @@ static bool log_is_current(const struct raft *r, uint64_t index, uint64_t term)
 {
     uint64_t own = entries_last_term(&r->log);
 
+    if (raft_is_repairing(r))
+        return false; /* the log to compare with is the one that was lost */
     return term > own || (term == own && index >= entries_last(&r->log));
 }
 
@@ -122,6 +124,8 @@ static void become_candidate(struct raft *r)
  * It gives the leadership back with the first entry it commits. */
 static bool may_campaign(const struct raft *r)
 {
+    if (raft_is_repairing(r))
+        return false;
     if (r->lonely >= LONELY && raft_peer_exact((struct raft *)r, &r->o.self) != NULL)
         return true;
     for (size_t i = r->configs.n; i > 0; i--) {

@@ -116,6 +116,7 @@ struct raft {
     struct raft_node vote;
     struct entries log;
     struct configs configs;
+    uint64_t repair_term;
     struct snap snap, former; /* the newest snapshot; the one before, while it is still being sent */
 
     uint64_t seq; /* last given out */

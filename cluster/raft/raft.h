@@ -14,6 +14,11 @@
  * request for votes, an append's answer) are held inside until then, so that the host may send all it is given at once. A leader's entries leave before its own disk has them;
  * its own vote for them counts only afterwards. There is no event for a failed write: after any I/O error the host stops stepping and the node leaves the group until restarted.
  *
+ * Repair. A node whose log or snapshot was damaged begins again with an empty log, in a term that it had never seen (`repair_term`). What it vouched for, it did in earlier
+ * terms, and a leader's log holds all that those can commit in front of its first own entry. So the node is whole once an entry of repair_term or later is durable here; until
+ * then it neither votes nor stands. Leaders need not know: one of an earlier term, whose book of this node is wrong, is deposed by the first answer, and a later one commits by
+ * counting only entries of its own term. (Alagappan et al., Protocol-Aware Recovery for Consensus-Based Storage, 2018, says why cutting or emptying the log alone is unsafe.)
+ *
  * Memory. The core keeps all entries from the log's first index on; the host bounds them by snapshots (RAFT_SNAPSHOT_SAVED says what was dropped), some MiB.
  *
  * ---- A host's loop, complete (one thread, the metadata thread; raft_store.h does the disk) ----
@@ -272,6 +277,7 @@ struct raft_recovered {
     uint64_t base, base_term; /* the log's entries follow this one; base <= snapshot.index */
     const struct raft_entry *entries;
     size_t entry_count;
+    uint64_t repair_term; /* at most `term`; 0: the log was never given up */
 };
 
 struct raft;
@@ -282,7 +288,7 @@ void raft_free(struct raft *r);
 /* 0, or why the event was refused (the update is valid all the same):
  * PROPOSE, CHANGE, TRANSFER, READ: ERR_NOT_LEADER. PROPOSE: ERR_TOO_LARGE, ERR_LIMIT, ERR_BUSY (a transfer is under way). CHANGE: ERR_BUSY (another change, or nothing of this
  * term committed yet), ERR_NOT_FOUND, ERR_EXISTS, ERR_AGAIN, ERR_INVALID (would leave no voter), ERR_LIMIT. TRANSFER: ERR_NOT_FOUND, ERR_BUSY.
- * TAKE_OVER: ERR_BUSY (a leader is heard, or a snapshot is being installed), ERR_INVALID.
+ * TAKE_OVER: ERR_BUSY (a leader is heard, a snapshot is being installed, or the log is under repair), ERR_INVALID.
  * Always: ERR_CORRUPT, a contradiction to what is committed: the node must stop; every later step answers the same. */
 int raft_step(struct raft *r, const struct raft_event *ev, struct raft_update *up);
 /* When the next RAFT_TICK is due. */
@@ -300,6 +306,8 @@ enum raft_role raft_role(const struct raft *r);
 uint32_t raft_leader(const struct raft *r);
 /* The only voter and nobody else in the configuration: the host may sync on its own thread. */
 bool raft_is_alone(const struct raft *r);
+/* The log may still lack what this node vouched for before it was damaged. */
+bool raft_is_repairing(const struct raft *r);
 
 /* The configuration in force (the latest in the log, committed or not), encoded; and that of an index not below the newest snapshot's. Valid until the next raft_step. */
 struct slice raft_config(const struct raft *r);

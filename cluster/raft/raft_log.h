@@ -6,12 +6,13 @@
  *   dir/snapshot-<index>   "GMRSNP02", be64 index, be64 term, be64 size, be32 CRC32C of the payload, be32 length of the configuration,
  *                          be32 CRC32C of these 40 bytes and of the configuration | configuration | payload
  *   dir/vote               two slots, at 0 and 4096: "GMVOTE02", be64 number, be64 term, be32 voted for, its disk's uuid, be32 CRC32C; the higher number counts
+ *   dir/repair             "GMRREP01", be64 repair_term (raft.h), be32 CRC32C; only where a log was given up, whose files are in dir/damaged-<repair_term>/
  *
  * The formats ending in 01 (no kinds, no configurations, one vote) are read, and rewritten when opened.
  *
  * Torn or damaged? Only what the last sync wrote can be torn, for nothing is written before it is over. An entry that is no good is torn when the file ends in it or a disk sector of it
- * was never written (zeros), and no batch was begun behind it (`back` tells); then the log is cut there. All else is damage: ERR_CORRUPT, and this disk's vote is lost until it is
- * replaced, because a node that forgets what it acknowledged breaks the group (D6). A damaged slot of the vote is damage too: a slot lies in one sector.
+ * was never written (zeros), and no batch was begun behind it (`back` tells); then the log is cut there. All else is damage: ERR_CORRUPT, and the log is never cut
+ * there, because a node that forgets what it acknowledged breaks the group (D6); see raft_log_give_up. A damaged slot of the vote is damage too: a slot lies in one sector.
  *
  * One thread at a time (the store's), but for raft_log_snapshot_read: any thread. Errors: ERR_IO, ERR_NOSPACE, ERR_CORRUPT; after one that is not ERR_NOSPACE the log stays failed
  * (rule 6). */
@@ -40,6 +41,9 @@ void raft_log_loaded_fini(struct raft_log_loaded *l);
 
 /* Opens or creates dir, reads it, cuts a torn tail. */
 int raft_log_load(const char *dir, struct raft_log **ret, struct raft_log_loaded *out);
+/* After ERR_CORRUPT, on a node that has peers: puts log and snapshot aside. The next raft_log_load finds an empty log and a repair_term, by which the core keeps out of elections until a
+ * leader has filled it. May be cut short by a crash anywhere. ERR_CORRUPT: the vote is damaged, so that nobody knows in which terms this node made promises; nothing was changed. */
+int raft_log_give_up(const char *dir);
 void raft_log_close(struct raft_log *l);
 
 /* Buffers an entry; its index is raft_log_last + 1 afterwards. */

@@ -360,9 +360,15 @@ static int load_files(struct raft_log *l, struct raft_log_loaded *out)
         diag_error("the Raft vote cannot be read", "dir=%s err=\"%s\"", l->dir, err_text(err));
         return err;
     }
+    err = raft_repair_load(l->dir, &out->rec.repair_term);
+    if (err < 0) {
+        diag_error("the mark of the Raft log's repair cannot be read", "dir=%s err=\"%s\"", l->dir, err_text(err));
+        return err;
+    }
     if (!exists) {
-        if (s->index != 0) {
-            diag_error("the Raft log is missing beside its snapshot", "dir=%s", l->dir);
+        /* A term is written only beside a log; one that was given up leaves a term below repair_term. */
+        if (s->index != 0 || (out->rec.term != 0 && out->rec.term >= out->rec.repair_term)) {
+            diag_error("the Raft log is missing beside its snapshot or vote", "dir=%s", l->dir);
             return ERR_CORRUPT;
         }
         return raft_log_create(l, 0, 0);
@@ -389,6 +395,16 @@ static int sync_found(struct raft_log *l)
     return file_sync_dir(l->dir);
 }
 
+/* The last step of giving a log up: no answer is given any more in a term of the old one. */
+static int enter_repair_term(struct raft_log *l, struct raft_recovered *rec)
+{
+    if (rec->term >= rec->repair_term)
+        return 0;
+    rec->term = rec->repair_term;
+    rec->vote = (struct raft_node){0};
+    return raft_log_vote(l, rec->term, &rec->vote);
+}
+
 int raft_log_load(const char *dir, struct raft_log **ret, struct raft_log_loaded *out)
 {
     struct raft_log *l = mem_zalloc(sizeof(*l));
@@ -403,6 +419,8 @@ int raft_log_load(const char *dir, struct raft_log **ret, struct raft_log_loaded
         err = load_files(l, out);
     if (err == 0)
         err = sync_found(l);
+    if (err == 0)
+        err = enter_repair_term(l, &out->rec);
     if (err < 0) {
         raft_log_close(l);
         raft_log_loaded_fini(out);

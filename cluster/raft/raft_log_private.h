@@ -67,4 +67,7 @@ int raft_log_open_snapshot(struct raft_log *l, uint64_t index, uint64_t payload_
 /* raft_vote.c */
 int raft_vote_load(struct raft_log *l, struct raft_recovered *rec, bool must_exist);
 
+/* raft_repair.c */
+int raft_repair_load(const char *dir, uint64_t *ret_term); /* 0 without the file */
+
 #endif

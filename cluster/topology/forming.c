@@ -109,6 +109,10 @@ void forming_handle_probe(void *arg, const struct bus_peer *from, struct bus_req
     bool member = t->raft != NULL;
 
     (void)payload;
+    if (member && raft_is_repairing(t->raft)) {
+        bus_reply(t->o.bus, r, ERR_AGAIN, SLICE_LIT("its Raft log is being repaired")); /* it has forgotten who has started, and would take an old copy for a founder */
+        return;
+    }
     if (starts_of(t, from->uuid) != 0 && from->node_id == 0) {
         bus_reply(t->o.bus, r, ERR_FENCED, SLICE_LIT(STARTS_OLD_COPY)); /* it was a member, and would begin again from the founders */
         return;

@@ -236,8 +236,10 @@ static void say_whom_we_miss(struct topology_store *t, uint64_t now_us)
     struct bus_peer_info peers[64];
     unsigned n = MIN_OF(bus_peers(t->o.bus, peers, ARRAY_LEN(peers)), (unsigned)ARRAY_LEN(peers));
     char text[980] = "waiting for the cluster's controller";
-    bool any = false;
+    bool any = false, repairing = raft_is_repairing(t->raft);
 
+    if (repairing)
+        snprintf(text, sizeof(text), "the Raft log was damaged: waiting for a controller to send it again; this node does not vote until then");
     for (unsigned i = 0; i < n; i++) {
         size_t at = strlen(text);
 
@@ -250,7 +252,7 @@ static void say_whom_we_miss(struct topology_store *t, uint64_t now_us)
     if (now_us - t->loading_said_us < SAY_US)
         return;
     t->loading_said_us = now_us;
-    diag_warn("the cluster cannot be reached yet", "state=\"%s\" hint=\"a majority of the voters must run and reach each other\"", text);
+    diag_warn("the cluster cannot be reached yet", "state=\"%s\" hint=\"a majority of the voters must run%s and reach each other\"", text, repairing ? " with whole Raft logs" : "");
 }
 
 static void register_self(struct topology_store *t, uint64_t now_us)
@@ -263,6 +265,8 @@ static void register_self(struct topology_store *t, uint64_t now_us)
         say_whom_we_miss(t, now_us);
         return;
     }
+    if (raft_is_repairing(t->raft))
+        return; /* the configuration that has come so far may name a former address */
     /* The controller gives a new node its place first; until the log with it has come, there is nothing to register for. */
     if (topo_node_find(&t->state.v, t->identity.node_id) == NULL || starts_is_old_copy(t))
         return;

@@ -22,6 +22,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "cluster/raft/raft_log.h"
 #include "cluster/topology/private.h"
 #include "log/effect.h"
 
@@ -317,12 +318,34 @@ static int check_recovered(struct topology_store *t, char *why, size_t why_size)
     return 0;
 }
 
-static int open_disk(struct topology_store *t)
+/* Builds below this level would take the empty log for all that the node has promised; node.id keeps them out. */
+enum { REPAIR_LEVEL = 6 };
+
+static int give_up_log(struct topology_store *t, char *why, size_t why_size)
+{
+    const char *hint = "start it with an empty data directory, as a node that lost its disk";
+    int err;
+
+    if (t->identity.level < REPAIR_LEVEL) {
+        snprintf(why, why_size, "%s is damaged, and is repaired only from feature level %u on: %s", t->raft_dir, REPAIR_LEVEL, hint);
+        return ERR_CORRUPT;
+    }
+    err = raft_log_give_up(t->raft_dir);
+    if (err == ERR_CORRUPT)
+        snprintf(why, why_size, "%s/vote is damaged, and no other node knows what this one promised: %s", t->raft_dir, hint);
+    if (err == 0)
+        diag_warn("the damaged Raft log is put aside and fetched again", "dir=%s", t->raft_dir);
+    return err;
+}
+
+static int open_disk(struct topology_store *t, char *why, size_t why_size)
 {
     struct slice payload = SLICE_NONE;
     int err = raft_store_open(t->raft_dir, wake_from_disk, t, &t->disk, &t->recovered, &payload);
     bool whole;
 
+    if (err == ERR_CORRUPT && t->o.bus != NULL && t->identity.formed && (err = give_up_log(t, why, why_size)) == 0)
+        err = raft_store_open(t->raft_dir, wake_from_disk, t, &t->disk, &t->recovered, &payload);
     if (err == 0 && t->recovered.snapshot.index != 0) {
         err = host_read_snapshot(t, payload, &t->state, &whole);
         t->state.v.index = t->recovered.snapshot.index;
@@ -390,7 +413,7 @@ int topology_open(const struct topology_options *o, char *why, size_t why_size, 
     store_publish(t);
     err = open_identity(t, why, why_size);
     if (err == 0)
-        err = open_disk(t);
+        err = open_disk(t, why, why_size);
     if (err == 0)
         err = check_recovered(t, why, why_size);
     if (err == 0 && t->o.bus == NULL)

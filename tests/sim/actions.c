@@ -305,6 +305,24 @@ static void wipe(struct world *w)
     host_start(w, n);
 }
 
+/* A log is found damaged at a start, also one that is still being repaired. Seldom, it is one too many. */
+static void damage(struct world *w)
+{
+    struct node *n = below(w, 3) == 0 ? random_leader(w) : random_node(w);
+    bool spared;
+
+    if (n == NULL || !n->exists)
+        return;
+    n->exists = false;
+    spared = check_quorum_left_everywhere(w);
+    n->exists = true;
+    if (!spared && !chance(w, 30))
+        return;
+    w->doomed |= !spared;
+    host_damage(w, n);
+    host_start(w, n);
+}
+
 static const struct action actions[] = {
     {"propose", 400, propose},     {"read", 200, read_index},   {"transfer", 30, transfer},  {"snapshot", 80, snapshot},
     {"change", 120, change},       {"crash", 60, crash},        {"crash leader", 60, crash_leader}, {"bounce", 80, bounce},
@@ -329,6 +347,7 @@ void actions_profile(struct world *w)
     p->big_snapshots = below(w, 2) == 0;
     p->stingy = below(w, 3) == 0;
     p->late = w->seed * 0x9e3779b97f4a7c15ull >> 61 == 0; /* draws nothing: other seeds stay what they were */
+    p->rot = w->seed * 0xc2b2ae3d27d4eb4full >> 62 == 0;  /* likewise */
     /* A fifth of all worlds is Figure 8's: leaders whose entries stay with them, and come back to lead, an entry a message. */
     p->figure_8 = below(w, 5) == 0;
     p->strand = p->figure_8 ? 512 : below(w, 2) == 0 ? (unsigned)below(w, 600) : 0;
@@ -347,6 +366,10 @@ void actions_run(struct world *w)
     unsigned x = (unsigned)below(w, w->p.weight_sum);
     size_t i = 0;
 
+    if (w->p.rot && chance(w, 60)) {
+        damage(w);
+        return;
+    }
     while (x >= w->p.weight[i])
         x -= w->p.weight[i++];
     actions[i].run(w);

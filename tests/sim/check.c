@@ -106,6 +106,28 @@ static void config_committed(struct world *w, uint64_t index, struct slice confi
     check_config(w, index, config);
 }
 
+static uint64_t term_on_disk(const struct disk *d, uint64_t index)
+{
+    if (index <= d->base)
+        return index == d->base ? d->base_term : 0;
+    return index - d->base <= d->log.n ? d->log.v[index - d->base - 1].term : 0;
+}
+
+uint64_t check_committed_on_disk(struct world *w, const struct disk *d)
+{
+    uint64_t index = MIN_OF(w->commit, d->base + d->log.n);
+
+    while (index > d->base && term_on_disk(d, index) != seen_at(w, index)->committed_term)
+        index--;
+    return index;
+}
+
+/* For good: an entry that is not committed may be dropped again. */
+static bool is_whole(struct world *w, const struct disk *d)
+{
+    return d->repair_term == 0 || term_on_disk(d, check_committed_on_disk(w, d)) >= d->repair_term;
+}
+
 bool check_quorum_left(struct world *w, struct slice config)
 {
     struct raft_member *m;
@@ -116,7 +138,7 @@ bool check_quorum_left(struct world *w, struct slice config)
         const struct node *node = world_node(w, m[i].node.id);
 
         voters += m[i].voter;
-        left += m[i].voter && node->exists && memcmp(node->self.uuid, m[i].node.uuid, 16) == 0;
+        left += m[i].voter && node->exists && memcmp(node->self.uuid, m[i].node.uuid, 16) == 0 && is_whole(w, &node->disk);
     }
     mem_free(m);
     return left >= voters / 2 + 1;
@@ -131,11 +153,14 @@ bool check_quorum_left_everywhere(struct world *w)
     return true;
 }
 
-static uint64_t term_on_disk(const struct disk *d, uint64_t index)
+/* A node whose log was damaged takes no part in an election, and vouches for no entry that a leader commits by counting, before it has again what was committed with its help. */
+static void check_repaired(struct world *w, const struct node *n, const struct raft_message *m)
 {
-    if (index <= d->base)
-        return index == d->base ? d->base_term : 0;
-    return index - d->base <= d->log.n ? d->log.v[index - d->base - 1].term : 0;
+    bool elects = m->type == RAFT_MSG_PRE_VOTE || m->type == RAFT_MSG_VOTE || (m->granted && m->type != RAFT_MSG_APPEND_RESP);
+    bool counts = m->type == RAFT_MSG_APPEND_RESP && m->granted && raft_term_at(n->r, m->index) == m->term;
+
+    if (n->owed != 0 && (elects || counts) && check_committed_on_disk(w, &n->disk) < n->owed)
+        violation(w, n, "repair: it %s without entry %llu, which it had before the damage", elects ? "takes part in an election" : "counts for a commit", (unsigned long long)n->owed);
 }
 
 /* Persist before send (5.2 to 5.4): a vote, the wish for one, and what an answer vouches for survive a crash at this moment. */
@@ -145,6 +170,7 @@ void check_promise(struct world *w, const struct node *n, const struct raft_mess
     bool votes = m->type == RAFT_MSG_VOTE || (m->type == RAFT_MSG_VOTE_RESP && m->granted);
     const struct raft_node *whom = m->type == RAFT_MSG_VOTE ? &n->self : &m->to;
 
+    check_repaired(w, n, m);
     if (votes && (d->term != m->term || d->vote.id != whom->id || memcmp(d->vote.uuid, whom->uuid, 16) != 0))
         violation(w, n, "a vote in term %llu is told before it is durable", (unsigned long long)m->term);
     if (m->type != RAFT_MSG_APPEND_RESP || !m->granted || m->index < d->base)

@@ -228,6 +228,15 @@ void disk_crash(struct disk *d, struct rand *rand)
     d->n = d->busy = 0;
 }
 
+void disk_give_up(struct disk *d)
+{
+    /* The store writes a term before its entries; disk_crash is harsher than that. */
+    uint64_t term = MAX_OF(d->term, d->log.n == 0 ? d->base_term : d->log.v[d->log.n - 1].term);
+
+    disk_fini(d);
+    d->term = d->repair_term = term + 1;
+}
+
 void disk_recover(const struct disk *d, struct raft_recovered *rec)
 {
     struct raft_entry *v = mem_calloc(d->log.n == 0 ? 1 : d->log.n, sizeof(*v));
@@ -236,6 +245,7 @@ void disk_recover(const struct disk *d, struct raft_recovered *rec)
         v[i] = entry_of(&d->log.v[i]);
     *rec = (struct raft_recovered){.term = d->term,
                                    .vote = d->vote,
+                                   .repair_term = d->repair_term,
                                    .snapshot = d->snapshot.s,
                                    .base = d->base,
                                    .base_term = d->base_term,

@@ -78,7 +78,18 @@ void host_wipe(struct world *w, struct node *n)
     memset(n->self.uuid, 0, 16);
     be64_put(n->self.uuid, ++w->next_uuid);
     n->exists = true;
+    n->owed = 0;
     TRACE(w, "n%u gets an empty disk", n->id);
+}
+
+void host_damage(struct world *w, struct node *n)
+{
+    if (n->up)
+        host_crash(w, n);
+    n->owed = MAX_OF(n->owed, check_committed_on_disk(w, &n->disk));
+    disk_give_up(&n->disk);
+    w->damages++;
+    TRACE(w, "n%u finds its log damaged, and owes entry %llu", n->id, (unsigned long long)n->owed);
 }
 
 /* ---- the update -------------------------------------------------------------------------------------------------------- */

@@ -105,12 +105,12 @@ static int run_seeds(const struct run *run)
             world_run(s, run->events, run->trace, &t);
     }
     took = seconds() - begin;
-    printf("raft_sim: %llu seeds, %llu events, %llu elections, %llu commits, %llu reads, %llu changes, %llu snapshots installed, %llu transfers, %llu crashes; %.0f seeds/s, "
+    printf("raft_sim: %llu seeds, %llu events, %llu elections, %llu commits, %llu reads, %llu changes, %llu snapshots installed, %llu transfers, %llu crashes, %llu logs damaged; %.0f seeds/s, "
            "no violation\n",
            (unsigned long long)n, (unsigned long long)t.events, (unsigned long long)t.elections, (unsigned long long)t.commits, (unsigned long long)t.reads,
-           (unsigned long long)t.changes, (unsigned long long)t.installs, (unsigned long long)t.transfers, (unsigned long long)t.crashes, (double)n / took);
+           (unsigned long long)t.changes, (unsigned long long)t.installs, (unsigned long long)t.transfers, (unsigned long long)t.crashes, (unsigned long long)t.damages, (double)n / took);
     /* A world in which nothing happens has no violations either. */
-    if (n >= 1000 && (t.elections < n || t.commits < 10 * n || t.reads < n || t.changes < n / 4 || t.installs < n / 20 || t.transfers < n / 20)) {
+    if (n >= 1000 && (t.elections < n || t.commits < 10 * n || t.reads < n || t.changes < n / 4 || t.installs < n / 20 || t.transfers < n / 20 || t.damages < n / 20)) {
         fprintf(stderr, "raft_sim: too little happened to mean anything\n");
         return 1;
     }

@@ -60,6 +60,7 @@ struct disk {
     /* durable */
     uint64_t term;
     struct raft_node vote;
+    uint64_t repair_term;
     uint64_t base, base_term;
     struct sim_entries log;
     struct sim_snapshot snapshot, former;
@@ -78,6 +79,7 @@ void disk_apply(struct disk *d, const struct op *op);
 void op_free(struct op *op);
 /* Power goes: of what was not durable an arbitrary part survives, of the log a prefix, torn inside a batch too. */
 void disk_crash(struct disk *d, struct rand *rand);
+void disk_give_up(struct disk *d); /* log and snapshot are damaged: what raft_log_give_up and the next opening leave */
 bool disk_vote_ahead(struct disk *d); /* false: no vote waits */
 /* What a restart finds; entries are to be freed by the caller. */
 void disk_recover(const struct disk *d, struct raft_recovered *rec);
@@ -97,6 +99,7 @@ struct node {
     struct disk disk;
     struct buf recv; /* a snapshot that is received */
     uint64_t applied, hash;
+    uint64_t owed; /* the last committed entry that its disk held before it was damaged */
     bool saving;
     bool was_leader;
     uint64_t led_term;
@@ -149,6 +152,7 @@ struct profile { /* what this seed's world is like */
     unsigned sharp; /* of 1024: a node dies shortly after a vote, a change of role or a truncation, where it hurts most */
     unsigned strand; /* of 1024: a new leader's first entry reaches one other node at most, then it dies: what Figure 8 is made of */
     bool figure_8;
+    bool rot;    /* logs are damaged */
     bool late;   /* some messages arrive several elections after they were sent */
     bool stingy; /* few entries a message, few messages under way: what takes one step elsewhere takes many */
 };
@@ -163,6 +167,7 @@ struct world {
     bool cut[NODES_MAX][NODES_MAX];
     struct profile p;
     bool calm; /* faults have stopped */
+    bool doomed; /* a majority was damaged at once: the group may stand still, but must not go wrong */
     struct qev *heap;
     size_t heap_n, heap_cap;
     struct msg *free_msgs;
@@ -180,11 +185,11 @@ struct world {
     struct read *reads;
     size_t read_n, read_cap;
     /* what happened, for the summary: a simulator that never elects or never reads proves nothing */
-    uint64_t elections, commits, reads_served, changes, installs, transfers, crashes;
+    uint64_t elections, commits, reads_served, changes, installs, transfers, crashes, damages;
 };
 
 struct totals {
-    uint64_t events, elections, commits, reads, changes, installs, transfers, crashes;
+    uint64_t events, elections, commits, reads, changes, installs, transfers, crashes, damages;
 };
 
 /* One seed; a violation does not return. */
@@ -202,6 +207,7 @@ void host_disk_done(struct world *w, struct node *n);
 void host_snapshot(struct world *w, struct node *n);
 void host_vote_ahead(struct world *w, struct node *n); /* the disk is full: the newest vote is written before what waits */
 void host_wipe(struct world *w, struct node *n);
+void host_damage(struct world *w, struct node *n);
 
 void net_send(struct world *w, struct node *from, struct raft_message *m);
 void net_drop(struct world *w, struct msg *m);
@@ -215,7 +221,8 @@ void check_committed(struct world *w, const struct node *n, uint64_t index, cons
 void check_snapshot(struct world *w, const struct node *n, uint64_t index, uint64_t term, uint64_t chain);
 void check_leader(struct world *w, const struct node *n);
 void check_promise(struct world *w, const struct node *n, const struct raft_message *m); /* it is about to be sent */
-/* Whether a majority of voters would have their disks in this configuration; in each that may be in force. */
+uint64_t check_committed_on_disk(struct world *w, const struct disk *d); /* the last such index */
+/* Whether a majority of voters would have their disks, and whole logs, in this configuration; in each that may be in force. */
 bool check_quorum_left(struct world *w, struct slice config);
 bool check_quorum_left_everywhere(struct world *w);
 void check_config(struct world *w, uint64_t index, struct slice config);

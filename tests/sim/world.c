@@ -207,7 +207,7 @@ static bool all_applied(struct world *w, const struct node *leader, uint64_t ind
         const struct node *node = world_node(w, m[i].node.id);
 
         if (node->up && memcmp(node->self.uuid, m[i].node.uuid, 16) == 0)
-            all = node->applied >= index;
+            all = node->applied >= index && !raft_is_repairing(node->r);
     }
     mem_free(m);
     return all;
@@ -287,7 +287,8 @@ void world_run(uint64_t seed, uint64_t events, bool trace, struct totals *t)
     form(w);
     while (w->events < events)
         world_event(w);
-    come_to_rest(w);
+    if (!w->doomed)
+        come_to_rest(w);
     t->events += w->events;
     t->elections += w->elections;
     t->commits += w->commits;
@@ -296,6 +297,7 @@ void world_run(uint64_t seed, uint64_t events, bool trace, struct totals *t)
     t->installs += w->installs;
     t->transfers += w->transfers;
     t->crashes += w->crashes;
+    t->damages += w->damages;
     world_fini(w);
     sim_world = NULL;
     mem_free(w);

@@ -1,0 +1,127 @@
+"""A damaged Raft log or snapshot: a node of a cluster fetches it again, keeps its data, and elects nobody meanwhile."""
+
+import glob
+import os
+import re
+
+from cluster_damage_test import ARGS, DamageCluster, check, fill, flip, whole
+from cluster_form_test import add_vhost, vhosts
+from node import Node, StartError, eventually, run_tests
+from wire import Resp, crc32c
+
+
+def raft_files(node, pattern):
+    return glob.glob(os.path.join(node.data, "raft", pattern))
+
+
+def damage(node, pattern="log-*"):
+    """Returns what the file holds then."""
+    (path,) = raft_files(node, pattern)
+    flip(path, 40)
+    with open(path, "rb") as f:
+        return f.read()
+
+
+def put_aside(node, pattern):
+    found = []
+    for path in raft_files(node, "damaged-*/" + pattern):
+        with open(path, "rb") as f:
+            found.append(f.read())
+    return found
+
+
+def refusal(node):
+    try:
+        node.start(wait="resp")
+    except StartError as e:
+        return str(e)
+    raise AssertionError("it has started")
+
+
+def grow_until_snapshots(c):
+    library = "#!lua name=big\nredis.register_function('f', function() return 1 end)\n--" + "x" * 500_000
+    for version in range(10):
+        Resp(c.members[0].ports["resp"], timeout=30).call("FUNCTION", "LOAD", "REPLACE", f"{library}{version}")
+    eventually(lambda: all(raft_files(m, "snapshot-*[0-9]") for m in c.members), timeout=30)
+
+
+def log_and_snapshot_come_back_and_the_data_stays():
+    with DamageCluster(3, *ARGS) as c:
+        fill(c)
+        for pattern in ("log-*", "snapshot-*[0-9]"):
+            if pattern != "log-*":
+                grow_until_snapshots(c)
+            whole(c)
+            hurt = next(m for m in c.members if m is not eventually(c.controller))
+            number = hurt.status()["node_id"]
+            hurt.kill()
+            damaged = damage(hurt, pattern)
+            eventually(hurt.begin().is_ready, timeout=30)
+            whole(c)
+            assert damaged in put_aside(hurt, pattern)
+            assert hurt.status()["node_id"] == number
+            assert hurt.metric("gomsg_replica_repaired_total") == 0
+            assert not os.path.exists(os.path.join(hurt.data, "damaged"))
+        next(m for m in c.members if m is not hurt).kill()
+        add_vhost(hurt, "needs-its-vote", timeout=30)
+        check(c)
+
+
+def it_elects_nobody_who_lacks_what_it_had():
+    """Only `holder` and `hurt` have a change. With the vote of `hurt`, `behind` would lead without it."""
+    with DamageCluster(3, *ARGS) as c:
+        holder = eventually(c.controller)
+        hurt, behind = (m for m in c.members if m is not holder)
+        behind.kill()
+        add_vhost(holder, "acknowledged", timeout=30)
+        holder.kill()
+        hurt.kill()
+        damage(hurt)
+        hurt.begin()
+        eventually(lambda: "cannot be read" in hurt.log() and "does not vote" in hurt.state(), timeout=30)
+        hurt.kill()  # the next start finds no damage, only an empty log
+        hurt.begin()
+        behind.begin()
+        eventually(lambda: "with whole Raft logs" in hurt.log() or behind.status()["leader"], timeout=30)
+        eventually(lambda: "cannot be reached yet" in behind.log() or behind.status()["leader"], timeout=30)
+        assert behind.status()["leader"] == 0 and "does not vote" in hurt.state()
+        holder.begin()
+        for m in c.members:
+            eventually(m.is_ready, timeout=30)
+            assert "acknowledged" in vhosts(m)
+
+
+def set_level(node, level):
+    path = os.path.join(node.data, "node.id")
+    with open(path) as f:
+        text = re.sub(r"level: \d+", f"level: {level}", f.read().partition("sum: ")[0])
+    with open(path, "w") as f:
+        f.write(f"{text}sum: {crc32c(text.encode()):08x}\n")
+
+
+def what_cannot_be_repaired_is_refused_and_left():
+    with DamageCluster(2, *ARGS) as c:
+        old, mute = c.members
+        for m in c.members:
+            m.kill()
+        damage(old)
+        set_level(old, 5)
+        assert "only from feature level 6" in refusal(old)
+        damage(mute, "vote")
+        assert "vote is damaged" in refusal(mute)
+        assert not raft_files(old, "damaged-*") + raft_files(mute, "damaged-*")
+    with Node() as alone:
+        alone.start().kill()
+        damage(alone)
+        assert "the Raft log cannot be read" in refusal(alone)
+        assert not raft_files(alone, "damaged-*")
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            log_and_snapshot_come_back_and_the_data_stays,
+            it_elects_nobody_who_lacks_what_it_had,
+            what_cannot_be_repaired_is_refused_and_left,
+        ]
+    )
