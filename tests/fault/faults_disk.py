@@ -5,8 +5,10 @@ import os
 import time
 
 import disks
+import power
 from cluster_damage_test import cut_power
 from faults import proven_fault
+from faults_kills import died
 from probes import (
     PATIENT_S,
     Ballast,
@@ -30,8 +32,19 @@ from probes import (
 from wire import batch
 
 # ---- 4: power ----
-# A node that finds the ledger of another boot takes all above its sync marks for lost, so the page cache helps it no
-# more. Whether a mark is true is for the simulators, whose disk knows what is durable.
+# The disk loses what was not synced (power.py), and the ledger is made one of another boot. Without loop files only
+# the second happens: the node takes all above its sync marks for lost, and nothing tries whether a mark is true.
+
+
+def mortal_disks(cluster) -> None:
+    cluster.disks = power.looped(cluster)
+
+
+def lose_unsynced(r, node) -> None:
+    with open(os.path.join(node.data, "witness"), "wb") as f:
+        f.write(b"never synced")
+    lost = r.cluster.disks[node].cut()
+    r.struck(lambda: "witness" in lost, f"{node.name} has lost unsynced data, in {len(lost) - 1} files of its own", 0)
 
 
 def power_off(r, nodes: list) -> float:
@@ -42,6 +55,9 @@ def power_off(r, nodes: list) -> float:
     for n in nodes:
         r.cluster.net.link(n.index, False)
         n.kill()
+    for n in nodes:
+        if r.cluster.disks:
+            lose_unsynced(r, n)
         cut_power(n)
     return t
 
@@ -53,7 +69,7 @@ def power_on(r, nodes: list) -> None:
     r.struck(lambda: all("stopped=power-lost" in n.last_run() for n in nodes), "the start is one after a power cut")
 
 
-@proven_fault("4a", "power cut of a leader", net=True)
+@proven_fault("4a", "power cut of a leader", net=True, prepare=mortal_disks)
 def power_of_one(r) -> None:
     node = r.leader()
     t = power_off(r, [node])
@@ -62,7 +78,11 @@ def power_of_one(r) -> None:
     power_on(r, [node])
 
 
-@proven_fault("4b", "power cut of all nodes, log.fsync: always", net=True, config={"log.fsync": "always"}, timeout=3)
+ALWAYS = {"prepare": mortal_disks, "config": {"log.fsync": "always"}, "timeout": 3}
+SELDOM = {"prepare": mortal_disks, "config": {"log.fsync_interval": "2s"}}
+
+
+@proven_fault("4b", "power cut of all nodes, log.fsync: always", net=True, **ALWAYS)
 def power_of_all(r) -> None:
     nodes = r.others()
     power_off(r, nodes)
@@ -70,7 +90,7 @@ def power_of_all(r) -> None:
     r.goes_on("power is back for all", limit=15)
 
 
-@proven_fault("4c", "power cut of all nodes loses one interval at most", net=True, config={"log.fsync_interval": "2s"})
+@proven_fault("4c", "power cut of all nodes loses one interval at most", net=True, **SELDOM)
 def power_of_all_between_syncs(r) -> None:
     """The load's checkers allow no loss, so it ends first; numbered writes of this fault's own go on to the cut."""
     nodes, acknowledged = r.others(), []
@@ -313,11 +333,30 @@ def flips_while_stopped(r) -> None:
     node.stop()
     flip(r, node, files_of(node, "raft/log-*")[-1], 0.2)
     node.start()
-    r.struck(lambda: not node.alive() and "the Raft log cannot be read" in node.last_run(), "the start is refused")
+    r.struck(lambda: files_of(node, "raft/damaged-*/log-*"), "the Raft log is put aside")
     r.goes_on("a node has a damaged Raft log")
-    replace_disk(r, node)
     whole(r)
     ballast.check()
+
+
+RAFT_REPAIR = ("rename */raft/repair", "rename */damaged-*/log-*", "rename */raft/log-0", "write */raft/log-0")
+
+
+@proven_fault("15d", "a controller's Raft log is damaged; it dies at each step of the repair", prepare=disks.shimmed)
+def raft_log_is_repaired(r) -> None:
+    for pattern in RAFT_REPAIR:
+        node = r.controller()
+        number = row_of(node, node)["node"]
+        node.kill()
+        flip(r, node, files_of(node, "raft/log-*")[-1], 0.2)
+        node.disk.arm(disks.DIE_BEHIND, pattern)
+        node.start()
+        died(r, node, "behind " + pattern)
+        node.wait_ready(60)
+        whole(r)
+        r.goes_on("a Raft log was repaired")
+        if row_of(node, node)["node"] != number or repairs(node):
+            r.wrong(f"15: {node.name} has given up its identity or its copies for a Raft log")
 
 
 # ---- 25: yesterday's disk ----
