@@ -151,6 +151,7 @@ struct worker {
     int64_t wall_ms;
     int64_t wall_offset_us; /* wall - mono */
     uint64_t wall_checked_us;
+    int64_t wall_left_ms;
 
     /* P5 */
     unsigned oneway;

@@ -52,6 +52,11 @@ int64_t worker_wall_ms(const struct worker *w)
     return w->wall_ms;
 }
 
+int64_t worker_wall_left_ms(const struct worker *w)
+{
+    return w->wall_left_ms;
+}
+
 unsigned workers_count(const struct workers *ws)
 {
     return ws->count;
@@ -76,6 +81,8 @@ struct worker *workers_get(struct workers *ws, unsigned index)
 
 /* ---- clock: one read a turn; the wall clock is that plus an offset looked at ten times a second ---- */
 
+enum { CLOCK_STEP_MS = 10000 }; /* rule 26, clocks: a node that is off by more leads nothing */
+
 static void read_clock(struct worker *w)
 {
     int64_t wall;
@@ -86,6 +93,11 @@ static void read_clock(struct worker *w)
         w->wall_checked_us = w->now_us;
     }
     wall = ((int64_t)w->now_us + w->wall_offset_us) / 1000;
+    /* A long step back may be a clock that was set right: to stay ahead would expire keys and messages early. */
+    if (w->wall_ms - wall > CLOCK_STEP_MS) {
+        w->wall_left_ms = w->wall_ms;
+        w->wall_ms = wall;
+    }
     if (wall > w->wall_ms)
         w->wall_ms = wall;
 }

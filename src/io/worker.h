@@ -70,7 +70,8 @@ struct workers *worker_set(struct worker *w);
 
 /* The turn's clock, read once a turn (P4). */
 uint64_t worker_now_us(const struct worker *w); /* CLOCK_MONOTONIC */
-int64_t worker_wall_ms(const struct worker *w); /* CLOCK_REALTIME, never goes back within a worker */
+int64_t worker_wall_ms(const struct worker *w); /* CLOCK_REALTIME; goes back only with a step of more than 10 s */
+int64_t worker_wall_left_ms(const struct worker *w); /* where it stood before the last such step; 0: none */
 
 /* A quiescent counter: raised once a loop turn, and even while the worker sleeps in poll. What was
  * unpublished before every worker's counter moved (or is asleep) can be freed: see workers_after_grace. */

@@ -325,11 +325,37 @@ void partition_note_time(struct partition *p)
     p->floor_ms = MAX_OF(p->floor_ms, log_last_timestamp(p->main));
 }
 
+enum { FAR_MS = 10000 }; /* rule 26, clocks: so far the clocks of leaders may differ */
+
+void partition_begin_time(struct partition *p)
+{
+    int64_t wall_ms = clock_wall_ms();
+
+    partition_note_time(p);
+    p->booted_ms = wall_ms - (int64_t)(clock_boot_us() / 1000);
+    if (p->queues.table != NULL)
+        queue_table_limit_time(p->queues.table, wall_ms, FAR_MS);
+}
+
+/* The time by which keys expire while one that was seen, in the log or on this worker, is ahead of the wall clock. If it fits the time that has passed since this node began to
+ * lead, the clock has stepped back, and keys that went by it would die early when it is mended. If it is far ahead of that, too, it came from a wrong clock, and keys would not die
+ * until the true time is there. Effects hold times of expiry as they are, so the log's own time can stay. The verdict lasts, or the keys' time would leap as the clock comes near. */
+static int64_t time_of_keys(struct partition *p, int64_t seen_ms, int64_t wall_ms)
+{
+    if (seen_ms > p->wrong_ms && seen_ms - wall_ms > FAR_MS && seen_ms - p->booted_ms - (int64_t)(clock_boot_us() / 1000) > FAR_MS)
+        p->wrong_ms = seen_ms;
+    return seen_ms <= p->wrong_ms ? wall_ms : seen_ms;
+}
+
 void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, struct batch_builder *builder)
 {
     struct worker *w = worker_current();
     int64_t now = w != NULL ? worker_wall_ms(w) : clock_wall_ms();
+    int64_t left = w != NULL ? worker_wall_left_ms(w) : 0, seen = MAX_OF(left, p->floor_ms), keys_now = now;
 
+    /* Transactions and groups order their records by this time, so theirs is the log's. */
+    if (GM_UNLIKELY(now < seen))
+        keys_now = db == KV_DB_INTERNAL ? MAX_OF(now, p->floor_ms) : time_of_keys(p, seen, now);
     /* Rule 10: time in effects never goes back within a log. */
     now = MAX_OF(now, p->floor_ms);
     g->p = p;
@@ -343,7 +369,7 @@ void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, str
     g->set_at = 0;
     batch_begin(builder, now);
     g->fx = (struct effects){builder, now, false};
-    g->kv = (struct kv_ctx){.kv = p->kv, .fx = &g->fx, .db = db, .now_ms = now, .rand = thread_rand()};
+    g->kv = (struct kv_ctx){.kv = p->kv, .fx = &g->fx, .db = db, .now_ms = keys_now, .rand = thread_rand()};
     g->fx.snapshot_running = kv_ctx_ready(&g->kv);
 }
 

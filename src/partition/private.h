@@ -51,6 +51,8 @@ struct partition {
     int error;                  /* atomic */
     struct mutex replica_mutex; /* a follower's appends and what cuts its main log; behind `lock`, a leaf */
     int64_t recovered_end;      /* of the main log, before anything is dropped (rule 5) */
+    int64_t booted_ms;          /* under the lock: the wall clock less the time since boot, when this node began to lead */
+    int64_t wrong_ms;           /* under the lock: the latest time that came from a clock that was ahead */
     int64_t snapshot_start;     /* atomic; -1: none */
     uint64_t snapshot_bytes;    /* atomic: of the main log, what lies before the last snapshot */
     uint64_t snapshot_data;     /* atomic: partition_data_bytes when it was taken */
@@ -163,6 +165,8 @@ void partition_fail(struct partition *p, int err, const char *why);
 void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, struct batch_builder *builder);
 /* Another than a leader's command may have written the main log since: its time is looked at. Under the lock. */
 void partition_note_time(struct partition *p);
+/* The same, when this node begins to lead: its clock is taken to be right at this moment. */
+void partition_begin_time(struct partition *p);
 #define PARTITION_BUILDER_KEPT (64u << 10) /* a larger batch buffer is freed */
 #define PARTITION_LEAVE_ROOM (1u << 20)    /* of a batch: for what leaving adds, pops of blocked clients and the participants */
 static inline bool partition_batch_fits(const struct partition_guard *g)

@@ -75,7 +75,7 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
     CHECK(epoch >= ALOADX(&p->epoch));
     ASTORE(&p->epoch, epoch);
     if (from < PARTITION_LEADER && role >= PARTITION_OPENING)
-        partition_note_time(p); /* others wrote the log so far */
+        partition_begin_time(p); /* others wrote the log so far */
     ASTORE(&p->transit_until_us, from == PARTITION_PARKED && role == PARTITION_FOLLOWER ? clock_boot_us() + TRANSIT_US : 0);
     ASTORE(&p->role, (uint32_t)role);
     /* What waits in the main log is not known to be done. A leader that only opens its next epoch, as when a move drops a replica, cuts nothing: that is committed then. */

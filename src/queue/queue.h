@@ -166,6 +166,8 @@ int queue_table_flush(struct queue_table *t, struct log_commit *commit);
 /* Expiry of messages and queues, checkpoints, idle memory. Call when queue_table_next_tick says so, and at
  * least every few seconds. */
 void queue_table_tick(struct queue_table *t, int64_t now_ms);
+/* Forgets a time that it was told, if that is more than far_ms ahead of now_ms: the clock was wrong. */
+void queue_table_limit_time(struct queue_table *t, int64_t now_ms, int64_t far_ms);
 /* When the next tick is due; INT64_MAX: nothing waits. Any thread, no lock. */
 int64_t queue_table_next_tick(const struct queue_table *t);
 uint64_t queue_table_count(const struct queue_table *t); /* open queues */

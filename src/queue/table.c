@@ -190,6 +190,12 @@ void queue_see_time(struct queue_table *t, int64_t now_ms)
         t->now_ms = now_ms;
 }
 
+void queue_table_limit_time(struct queue_table *t, int64_t now_ms, int64_t far_ms)
+{
+    if (t->now_ms - now_ms > far_ms)
+        t->now_ms = now_ms;
+}
+
 void queue_submit(struct queue_table *t, struct queue_job *job)
 {
     t->jobs++;

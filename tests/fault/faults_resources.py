@@ -1,17 +1,23 @@
 """Clocks that jump, and descriptors and memory that run out: faults 16, 17 and 31."""
 
 import contextlib
+import itertools
 import os
 import time
 
 from faults import proven_fault
+from faults_disk import lead_ballast
 from history import INFINITE, OK
 from load import hung_up
 from probes import (
     PATIENT_S,
+    amqp,
     anonymous_bytes,
     call,
     fencings,
+    messages,
+    publish,
+    ready_in,
     redis,
     restart,
     row_of,
@@ -20,7 +26,8 @@ from probes import (
     whole,
     written,
 )
-from wire import Stream
+from rig import partition_of_queue
+from wire import RespError, Stream, shortstr
 
 # ---- 16: wall clocks; each node has its own (clock_shim.c) ----
 
@@ -47,10 +54,44 @@ def times_to_live_hold(r, tag: str) -> None:
         r.wrong(f"16: a key of ten minutes has {left} s to live")
 
 
+@proven_fault("16b", "a node whose clock was an hour ahead is set right, and leads again", prepare=own_clocks)
+def clock_was_ahead(r) -> None:
+    node = r.leader()
+    tag, other = tag_led_by(r, node), r.others(node)[0]
+    names = (f"timed-{i}" for i in itertools.count())
+    touched = next(name for name in names if r.cluster.leader_of_queue(name) is node)
+    long, short = itertools.islice((n for n in names if partition_of_queue(n) == partition_of_queue(touched)), 2)
+    publish(node, touched, [b"before"])
+    with amqp(node) as a, contextlib.closing(node.resp(PATIENT_S)) as c:
+        node.set_clock(3600)
+        r.sleep(0.15)  # workers look at the clock ten times a second; the controller is slower
+        a.publish(touched, b"ahead")
+        with contextlib.suppress(RespError):
+            c.call("SET", tag + "ahead", "v")
+    set_clock(r, node, 3600)
+    r.expect(lambda: row_of(node, node)["leads"] == 0, "a node with the wrong time hands over")
+    times_to_live_hold(r, tag)
+    with amqp(other) as a:
+        for queue, ttl_ms in ((long, 600_000), (short, 500)):
+            a.declare(queue, arguments=shortstr("x-message-ttl") + b"I" + ttl_ms.to_bytes(4, "big"))
+        a.confirm_select()
+        a.publish(long, b"lives")
+        assert a.confirmed()[0]
+    set_clock(r, node, 0)
+    lead_ballast(r, node)
+    if call(r, "GET", tag + "long") is None or messages(node, long) != [b"lives"]:
+        r.wrong("16: a key or a message has expired by a clock that is no more")
+    times_to_live_hold(r, tag)
+    with amqp(node) as a:
+        a.confirm_select()
+        a.publish(short, b"expires")
+        assert a.confirmed()[0]
+    r.expect(lambda: ready_in(node, short) == 0, "a message of half a second expires")
+    r.goes_on("a clock is right again")
+
+
 @proven_fault("16", "clocks of a leader and the controller jump by an hour, and drift", prepare=own_clocks)
 def clock_jumps(r) -> None:
-    """A log's time never goes back (rule 10): where a leader wrote an hour ahead, keys expire that much later. So
-    the jumps back come first, and expiry is tried where no leader was ahead."""
     before = fencings(r)
     for choose, offset in ((r.leader, -3600), (r.controller, -3600), (r.controller, 3600)):
         node = choose()
@@ -70,7 +111,8 @@ def clock_jumps(r) -> None:
             r.wrong(f"16: the ids of a stream do not rise: {ids}")
         if call(r, "GET", followed + "lives") is None:  # that the follower has it too is for C5
             r.wrong("16: a key has expired by a follower's clock")
-        times_to_live_hold(r, own if offset < 0 else followed)
+        times_to_live_hold(r, own)
+        times_to_live_hold(r, followed)
     node = r.leader()
     for step in range(40):
         node.set_clock(step / 10)

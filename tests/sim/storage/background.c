@@ -58,6 +58,12 @@ struct worker *worker_current(void)
     return NULL;
 }
 
+int64_t worker_wall_left_ms(const struct worker *w)
+{
+    (void)w;
+    return 0;
+}
+
 int64_t worker_wall_ms(const struct worker *w)
 {
     (void)w;

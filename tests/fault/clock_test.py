@@ -1,0 +1,61 @@
+"""Keys expire in due time after a wall clock that was wrong has been set right."""
+
+import time
+
+from rig import Cluster, Skip, eventually  # isort: skip (it makes the next one found)
+from node import run_tests
+
+ONE_WORKER = {"node.threads": 1}
+
+
+def jump(node, offset):
+    """Until the worker has noticed: it tells by its own clock when a command was slow."""
+    r = node.resp(15)
+    r.call("CONFIG", "SET", "slowlog-log-slower-than", 0)
+
+    def noticed():
+        r.call("PING")
+        return abs(r.call("SLOWLOG", "GET", 1)[0][1] - time.time() - offset) < 600
+
+    node.set_clock(offset)
+    eventually(noticed, 10)
+
+
+def after_a_clock_that_was_ahead():
+    with Cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
+        n = c.nodes[1]
+        n.set_clock(0)
+        n.start().wait_ready()
+        jump(n, 3600)
+        n.resp().call("SET", "{a}ahead", "v")
+        jump(n, 0)
+        for life in ("the same process", "the next"):
+            r = n.resp(15)
+            r.call("SET", "{a}until", "v", "EXAT", int(time.time()) + 1800)
+            r.call("SET", "{a}short", "v", "PX", 50)
+            eventually(lambda r=r: r.call("GET", "{a}short") is None, 10)
+            assert 1200 < r.call("TTL", "{a}until") <= 1800, life
+            n.kill()
+            n.start().wait_ready()
+            assert n.resp(15).call("MGET", "{a}until", "{a}short") == [b"v", None]
+
+
+def after_a_clock_that_was_behind():
+    with Cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
+        n = c.nodes[1]
+        n.set_clock(0)
+        r = n.start().wait_ready().resp(15)
+        jump(n, -3600)
+        r.call("SET", "{a}lock", "v", "EX", 1800)
+        jump(n, 0)
+        assert 1200 < r.call("TTL", "{a}lock") <= 1800
+
+
+if __name__ == "__main__":
+    try:
+        with Cluster(1, loopback=True, independent=True) as probe:
+            probe.nodes[1].set_clock(0)
+    except Skip as why:
+        print(f"skipped: {why}")
+        raise SystemExit(77) from None
+    run_tests([after_a_clock_that_was_ahead, after_a_clock_that_was_behind])
