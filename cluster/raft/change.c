@@ -172,7 +172,9 @@ int change_take_over(struct raft *r, const struct raft_member *members, size_t n
     size_t voters = 0;
     bool self = false;
 
-    if (r->installing || election_sticky(r) || raft_is_repairing(r))
+    if (raft_is_repairing(r))
+        return ERR_BUSY;
+    if (r->installing || election_sticky(r))
         return ERR_BUSY;
     for (size_t i = 0; i < n; i++) {
         voters += members[i].voter;

@@ -347,7 +347,7 @@ void actions_profile(struct world *w)
     p->big_snapshots = below(w, 2) == 0;
     p->stingy = below(w, 3) == 0;
     p->late = w->seed * 0x9e3779b97f4a7c15ull >> 61 == 0; /* draws nothing: other seeds stay what they were */
-    p->rot = w->seed * 0xc2b2ae3d27d4eb4full >> 62 == 0;  /* likewise */
+    p->rot = w->seed * 0xff51afd7ed558ccdull >> 62 == 0;  /* likewise */
     /* A fifth of all worlds is Figure 8's: leaders whose entries stay with them, and come back to lead, an entry a message. */
     p->figure_8 = below(w, 5) == 0;
     p->strand = p->figure_8 ? 512 : below(w, 2) == 0 ? (unsigned)below(w, 600) : 0;
