@@ -45,23 +45,22 @@ def grow_until_snapshots(c):
     eventually(lambda: all(raft_files(m, "snapshot-*[0-9]") for m in c.members), timeout=30)
 
 
-def log_and_snapshot_come_back_and_the_data_stays():
+def a_snapshot_comes_back_and_the_data_stays():
     with DamageCluster(3, *ARGS) as c:
         fill(c)
-        for pattern in ("log-*", "snapshot-*[0-9]"):
-            if pattern != "log-*":
-                grow_until_snapshots(c)
-            whole(c)
-            hurt = next(m for m in c.members if m is not eventually(c.controller))
-            number = hurt.status()["node_id"]
-            hurt.kill()
-            damaged = damage(hurt, pattern)
-            eventually(hurt.begin().is_ready, timeout=30)
-            whole(c)
-            assert damaged in put_aside(hurt, pattern)
-            assert hurt.status()["node_id"] == number
-            assert hurt.metric("gomsg_replica_repaired_total") == 0
-            assert not os.path.exists(os.path.join(hurt.data, "damaged"))
+        grow_until_snapshots(c)
+        whole(c)
+        controller = eventually(c.controller)
+        hurt = next(m for m in c.members if m is not controller)
+        number = hurt.status()["node_id"]
+        hurt.kill()
+        damaged = damage(hurt, "snapshot-*[0-9]")
+        eventually(hurt.begin().is_ready, timeout=30)
+        whole(c)
+        assert put_aside(hurt, "snapshot-*[0-9]") == [damaged]
+        assert hurt.status()["node_id"] == number
+        assert hurt.metric("gomsg_replica_repaired_total") == 0
+        assert not os.path.exists(os.path.join(hurt.data, "damaged"))
         next(m for m in c.members if m is not hurt).kill()
         add_vhost(hurt, "needs-its-vote", timeout=30)
         check(c)
@@ -76,7 +75,7 @@ def it_elects_nobody_who_lacks_what_it_had():
         add_vhost(holder, "acknowledged", timeout=30)
         holder.kill()
         hurt.kill()
-        damage(hurt)
+        damaged = damage(hurt)
         hurt.begin()
         eventually(lambda: "cannot be read" in hurt.log() and "does not vote" in hurt.state(), timeout=30)
         hurt.kill()  # the next start finds no damage, only an empty log
@@ -89,6 +88,7 @@ def it_elects_nobody_who_lacks_what_it_had():
         for m in c.members:
             eventually(m.is_ready, timeout=30)
             assert "acknowledged" in vhosts(m)
+        assert put_aside(hurt, "log-*") == [damaged]
 
 
 def set_level(node, level):
@@ -120,7 +120,7 @@ def what_cannot_be_repaired_is_refused_and_left():
 if __name__ == "__main__":
     run_tests(
         [
-            log_and_snapshot_come_back_and_the_data_stays,
+            a_snapshot_comes_back_and_the_data_stays,
             it_elects_nobody_who_lacks_what_it_had,
             what_cannot_be_repaired_is_refused_and_left,
         ]
