@@ -95,7 +95,7 @@ def clock_jumps(r) -> None:
     before = fencings(r)
     for choose, offset in ((r.leader, -3600), (r.controller, -3600), (r.controller, 3600)):
         node = choose()
-        r.expect(lambda n=node: row_of(n, n)["leads"], f"{node.name} leads again", 60)
+        r.expect(lambda: all(row_of(n, n)["leads"] for n in r.others()), "every node leads again", 60)
         own, followed = tag_led_by(r, node), tag_led_by(r, r.others(node)[0])
         call(r, "SET", followed + "lives", "v", "EX", 1800)
         call(r, "XADD", own + "stream", "*", "n", "before")
