@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -17,8 +18,17 @@ from wire import Resp  # noqa: E402
 EXAMPLES = TOP / "docs" / "examples"
 LONG = "--long" in sys.argv
 SKIPPED = 77
-# What each example prints, and its server's protocol and port.
-KINDS = {"keys": ("hello", "resp", 6379), "queues": ("job", "amqp", 5672), "streams": ("event", "kafka", 9092)}
+PROTOCOLS = {"6379": "resp", "5672": "amqp", "9092": "kafka"}
+# What each example of one protocol prints before its language's name.
+KINDS = {"keys": "hello", "queues": "job", "streams": "event"}
+# What each example of several protocols prints.
+BETWEEN = {
+    "shared": "by XADD\nby Produce\nby basic.publish\n",
+    "outbox": "order 1 is paid\n",
+    "sink": "3 4\n",
+    "changes": "user:1 is now Ada\n",
+    "events": "expired.session.42\n",
+}
 # The files that pin the clients; what installs them, an example's file and what runs it, as the page has them.
 LANGUAGES = {
     "Python": (
@@ -50,14 +60,17 @@ def installed(language):
 
 
 def output_of(language, kind, where, node):
-    """Runs the example with the node's port in the place of the usual one."""
+    """Runs the gomsgctl commands of the example's head, and then the example, with the node's ports."""
     _, _, file, command = LANGUAGES[language]
-    _, protocol, port = KINDS[kind]
     text = (EXAMPLES / language.lower() / named(file, kind)).read_text()
-    assert re.findall(r"127\.0\.0\.1:(\d+)", text) == [str(port)], "an example names its server once"
+    ports = re.findall(r"127\.0\.0\.1:(\d+)", text)
+    assert ports and len(ports) == len(set(ports)), "an example names each of its servers once"
+    for words in re.findall(r"^[/\s]+gomsgctl (.*)$", text, re.MULTILINE):
+        argv = [os.path.join(BUILD, "gomsgctl"), "-d", node.data, *shlex.split(words)]
+        subprocess.run(argv, check=True, stdout=subprocess.DEVNULL, timeout=60)
     copy = where / named(file, kind)
     copy.parent.mkdir(exist_ok=True)
-    copy.write_text(text.replace("127.0.0.1:%d" % port, "127.0.0.1:%d" % node.ports[protocol]))
+    copy.write_text(re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: str(node.ports[PROTOCOLS[port[0]]]), text))
     done = subprocess.run(
         "exec " + named(command, kind), shell=True, cwd=where, capture_output=True, text=True, timeout=600
     )
@@ -70,18 +83,23 @@ def work(language):
     assert where is not None, "the clients cannot be installed"
     with Node("--kafka.group_initial_rebalance_delay=0") as node:
         node.start()
-        for kind, (word, _, _) in KINDS.items():
+        for kind, word in KINDS.items():
             assert output_of(language, kind, where, node) == "%s from %s\n" % (word, language)
         assert Resp(node.ports["resp"]).call("PEXPIRETIME", "greeting") != -1
         # A job that was not acknowledged, or an event that was not committed, would come first here.
         for kind in ("queues", "streams"):
-            assert output_of("Python", kind, installed("Python"), node) == "%s from Python\n" % KINDS[kind][0]
+            assert output_of("Python", kind, installed("Python"), node) == "%s from Python\n" % KINDS[kind]
+        for kind, output in BETWEEN.items():
+            assert (got := output_of(language, kind, where, node)) == output, (kind, got)
+        assert Resp(node.ports["resp"]).call("GET", "order:1") == b"paid"
 
 
 def the_page_has_the_commands_that_are_run():
     page = (TOP / "docs" / "examples.md").read_text()
-    for _, install, _, command in LANGUAGES.values():
+    for language, (_, install, file, command) in LANGUAGES.items():
         assert install in page and named(command, "keys") in page, (install, command)
+        for kind in KINDS | BETWEEN:
+            assert "(examples/%s/%s)" % (language.lower(), named(file, kind)) in page, (language, kind)
 
 
 def pythons_examples_work():

@@ -1,0 +1,26 @@
+// Sets two keys by a Kafka transaction, and reads them. First:
+//     gomsgctl topics create prices
+//     gomsgctl keys sink prices
+import java.util.Map;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.StringSerializer;
+import redis.clients.jedis.JedisPooled;
+
+public class Sink {
+    public static void main(String[] args) throws Exception {
+        Map<String, Object> settings = Map.of("bootstrap.servers", "127.0.0.1:9092", "transactional.id", "pricing");
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+             var client = new JedisPooled("redis://127.0.0.1:6379")) {
+            producer.initTransactions();
+            producer.beginTransaction();
+            producer.send(new ProducerRecord<>("prices", "price:tea", "3"));
+            producer.send(new ProducerRecord<>("prices", "price:cake", "4"));
+            producer.commitTransaction();
+
+            while (client.exists("price:tea", "price:cake") < 2)
+                Thread.sleep(10); // the keys follow the commit
+            System.out.println(String.join(" ", client.mget("price:tea", "price:cake")));
+        }
+    }
+}

@@ -1,0 +1,18 @@
+"""Learns from a durable queue that a key has expired. First:
+
+    gomsgctl cdc enable --match 'session:*' --exchange sessions
+"""
+
+import pika
+import redis
+
+with pika.BlockingConnection(pika.URLParameters("amqp://guest:guest@127.0.0.1:5672")) as connection:
+    channel = connection.channel()
+    channel.queue_declare("logouts", durable=True)  # it keeps events while nobody listens
+    channel.queue_bind("logouts", "sessions", "expired.session.*")
+
+    redis.Redis.from_url("redis://127.0.0.1:6379").set("session:42", "Ada", px=100)
+
+    delivery, _, _ = next(channel.consume("logouts"))
+    print(delivery.routing_key)
+    channel.basic_ack(delivery.delivery_tag)
