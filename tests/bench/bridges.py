@@ -232,7 +232,8 @@ def import_rabbitmq(rig: Rig) -> Load:
     http = free_port()
     rabbitmq_with(rig, "old", "rabbitmq_management", f'{{tcp_config, [{{ip, "127.0.0.1"}}, {{port, {http}}}]}}')
     load = Load(rig, "publish@old", "consume@gomsg.amqp")
-    rig.spawn_copier(rig.ctl_argv(f"import rabbitmq {rig.address('old')} --management 127.0.0.1:{http}"))
+    options = f"--management 127.0.0.1:{http} --journal {rig.node.dir}/journal"
+    rig.spawn_copier(rig.ctl_argv(f"import rabbitmq {rig.address('old')} {options}"))
     return load
 
 
@@ -248,7 +249,7 @@ def shovel(rig: Rig) -> Load:
 
 
 TOPIC = "topics create NAME --partitions 1"
-SHARED = TOPIC + " --redis-stream"
+SHARED = "topics create NAME --redis-stream"
 CAPTURE = "cdc enable --match user:* --no-snapshot"
 # A relay of changes sends the bare value, where a capture sends its whole record.
 # The reader behind a sink learns of keys by keyspace notifications, on both sides.
