@@ -11,9 +11,9 @@ sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
 sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
 sys.path.append(os.path.join(TOP, "compat-tests", "lib"))
-from node import BUILD, SHORT, Node, run_tests  # noqa: E402
+from node import BUILD, SHORT, Node, eventually, run_tests  # noqa: E402
 from packages import Packages  # noqa: E402
-from wire import Resp  # noqa: E402
+from wire import Amqp, Resp  # noqa: E402
 
 EXAMPLES = TOP / "docs" / "examples"
 LONG = "--long" in sys.argv
@@ -102,6 +102,17 @@ def the_page_has_the_commands_that_are_run():
             assert "(examples/%s/%s)" % (language.lower(), named(file, kind)) in page, (language, kind)
 
 
+def the_script_of_the_page_sets_and_publishes():
+    command = re.search(r"^    (EVAL .*\n.*)", (TOP / "docs" / "examples.md").read_text(), re.MULTILINE)[1]
+    with Node() as node:
+        node.start()
+        amqp, resp = Amqp(node.ports["amqp"]), Resp(node.ports["resp"])
+        amqp.declare("mail")
+        resp.call(*shlex.split(command))
+        assert resp.call("GET", "order:2") == b"paid"
+        assert b"order 2 is paid" in eventually(lambda: amqp.get("mail"))
+
+
 def pythons_examples_work():
     work("Python")
 
@@ -122,4 +133,5 @@ if not LONG and (SHORT or installed("Python") is None):
     print("skipped: this build is sanitized, or the Python clients cannot be installed")
     sys.exit(SKIPPED)
 others = [nodes_examples_work, gos_examples_work, javas_examples_work] if LONG else []
-run_tests([the_page_has_the_commands_that_are_run, pythons_examples_work, *others])
+pages = [the_page_has_the_commands_that_are_run, the_script_of_the_page_sets_and_publishes]
+run_tests([*pages, pythons_examples_work, *others])

@@ -14,13 +14,13 @@ public class Sink {
              var client = new JedisPooled("redis://127.0.0.1:6379")) {
             producer.initTransactions();
             producer.beginTransaction();
-            producer.send(new ProducerRecord<>("prices", "price:tea", "3"));
-            producer.send(new ProducerRecord<>("prices", "price:cake", "4"));
+            producer.send(new ProducerRecord<>("prices", "{price}:tea", "3"));
+            producer.send(new ProducerRecord<>("prices", "{price}:cake", "4"));
             producer.commitTransaction();
 
-            while (client.exists("price:tea", "price:cake") < 2)
+            while (client.exists("{price}:tea", "{price}:cake") < 2)
                 Thread.sleep(10); // the keys follow the commit
-            System.out.println(String.join(" ", client.mget("price:tea", "price:cake")));
+            System.out.println(String.join(" ", client.mget("{price}:tea", "{price}:cake")));
         }
     }
 }
