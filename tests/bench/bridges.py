@@ -15,6 +15,8 @@ and one that is lost or comes twice ends its row.
 --only outbox,capture,sink,shared,move   beside the bridges
 --only clients   GoMsg alone: each client on a shared stream, beside a stream of its own kind
 --only set       GoMsg alone: SET with a capture, beside SET without
+
+The default run is short, and leaves a JVM little time to compile. Take figures to quote with --seconds 3.
 """
 
 import argparse

@@ -96,13 +96,13 @@ static void relay(void)
 
 /* ---- the load ---- */
 
-static void write_next(size_t n, uint64_t due)
+static void write_next(size_t n, uint64_t due, uint64_t step_ns)
 {
     static struct batch batch;
     char value[VALUE_BYTES];
 
     memset(value, 'x', sizeof(value));
-    for (batch.n = 0; batch.n < n; sent++) {
+    for (batch.n = 0; batch.n < n; sent++, due += step_ns) {
         int key_len = snprintf(value, sizeof(value), KEY_PREFIX "%06u", (unsigned)(sent % KEYS));
 
         value[key_len] = ' ';
@@ -148,37 +148,44 @@ static void *read_wanted(void *unused)
     return unused;
 }
 
-/* At a rate the latency counts from when a message was due, however late it was written. */
-static uint64_t await_turn(uint64_t due)
+/* Returns how many are due. They go together, or one slow answer would delay all that follow. */
+static size_t await_turn(uint64_t due, uint64_t step_ns)
 {
     struct timespec at = {(time_t)(due / 1000000000), (long)(due % 1000000000)};
+    uint64_t late;
 
-    clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL);
-    return due;
+    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL) == EINTR)
+        continue;
+    late = (clock_mono_ns() - due) / step_ns;
+    return late < WRITE_BATCH ? late + 1 : WRITE_BATCH;
 }
 
-static uint64_t await_room(void)
+static size_t await_room(void)
 {
     while (sent - arrived >= WINDOW)
         usleep(500);
-    return clock_mono_ns();
+    return WRITE_BATCH;
 }
 
+/* At a rate the latency counts from when a message was due, however late it was written. */
 static void flow(double seconds, double rate)
 {
-    uint64_t start = clock_mono_ns(), end = start + (uint64_t)(seconds * 1e9);
+    uint64_t due = clock_mono_ns(), end = due + (uint64_t)(seconds * 1e9);
+    uint64_t step_ns = rate > 0 ? (uint64_t)(1e9 / rate) : 0;
     pthread_t reader;
 
     wanted = ENDLESS;
     if (pthread_create(&reader, NULL, read_wanted, NULL) != 0)
         die("no thread for the reader");
-    for (uint64_t turn = 0; wanted == ENDLESS; turn++) {
-        uint64_t due = rate > 0 ? await_turn(start + (uint64_t)((double)turn * 1e9 / rate)) : await_room();
-        size_t n = rate > 0 ? 1 : WRITE_BATCH;
+    while (wanted == ENDLESS) {
+        size_t n = step_ns > 0 ? await_turn(due, step_ns) : await_room();
 
+        if (step_ns == 0)
+            due = clock_mono_ns();
         if (due >= end) /* told before the last write, or the reader would wait for more */
             wanted = sent + n;
-        write_next(n, due);
+        write_next(n, due, step_ns);
+        due += n * step_ns;
     }
     pthread_join(reader, NULL);
 }
@@ -191,7 +198,7 @@ static uint64_t obey(const char *line)
 
     if (sscanf(line, "write %lf", &n) == 1) {
         while (sent - sent_before < (uint64_t)n)
-            write_next(WRITE_BATCH, clock_mono_ns());
+            write_next(WRITE_BATCH, clock_mono_ns(), 0);
         return sent - sent_before;
     }
     if (sscanf(line, "flow %lf %lf", &seconds, &rate) == 2) {
