@@ -22,6 +22,18 @@ EXTRA_DIST += %D%/run %D%/dashboards %D%/peers %D%/kafka-jars.txt %D%/queue_fail
 bench: gomsgd gomsgctl bench-amqp-load bench-exchanges bench-kafka-load bench-resp-load bench-hiccups
 	$(srcdir)/%D%/run --build $(abs_builddir) $(BENCH_FLAGS)
 
+# What goes between the engines, beside the bridges that it replaces: make bench-bridges [BENCH_FLAGS="--only outbox"].
+if HAVE_RDKAFKA
+check_PROGRAMS += bench-pump
+bench_pump_SOURCES = %D%/pump.c %D%/pump.h %D%/pump_amqp.c %D%/pump_kafka.c %D%/pump_resp.c %D%/amqp_wire.h %D%/load.h
+bench_pump_CPPFLAGS = $(AM_CPPFLAGS) $(HIREDIS_CFLAGS) $(RDKAFKA_CFLAGS)
+bench_pump_LDADD = libbase.a $(HIREDIS_LIBS) $(RDKAFKA_LIBS) $(JEMALLOC_LIBS) -lpthread
+endif
+EXTRA_DIST += %D%/bridges.py
+.PHONY: bench-bridges
+bench-bridges: gomsgd gomsgctl bench-pump bench-kafka-load bench-resp-load
+	$(srcdir)/%D%/bridges.py --build $(abs_builddir) $(BENCH_FLAGS)
+
 # The keyspace by itself: bench-kv-engine [elements].
 check_PROGRAMS += bench-kv-engine
 bench_kv_engine_SOURCES = %D%/kv_engine.c
