@@ -3,12 +3,26 @@
 #include <string.h>
 
 #include "base/slice.h"
+#include "config/size.h"
+
+static bool take_size(const struct flag *f, const char *text)
+{
+    struct buf why = {0};
+    bool ok = config_parse_size(text, f->value, &why) == 0;
+
+    if (!ok)
+        fprintf(stderr, "gomsgctl: %s %.*s\n", f->name, (int)why.len, (const char *)why.data);
+    buf_fini(&why);
+    return ok;
+}
 
 static bool take(const struct flag *f, const char *text)
 {
     int64_t count = -1;
     int ms;
 
+    if (f->kind == FLAG_SIZE)
+        return take_size(f, text);
     if (f->kind == FLAG_TEXT) {
         *(const char **)f->value = text;
         return true;
@@ -40,6 +54,10 @@ static bool read_option(const struct ctl_line *l, const struct verb *v, const st
     if (f->name == NULL || !verb_has_option(v, f->name))
         fprintf(stderr, "gomsgctl: %s has no option %s; gomsgctl %s --help lists them\n", v->words, word,
                 v->words);
+    else if (f->kind == FLAG_SWITCH && word[len] == '=')
+        fprintf(stderr, "gomsgctl: %s takes no value\n", f->name);
+    else if (f->kind == FLAG_SWITCH)
+        return *(bool *)f->value = true;
     else if (word[len] != '=' && ++*at == l->argc)
         fprintf(stderr, "gomsgctl: %s wants a value\n", f->name);
     else

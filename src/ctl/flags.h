@@ -5,13 +5,13 @@
 #include "ctl/line.h"
 #include "ctl/verbs.h"
 
-enum flag_kind { FLAG_COUNT, FLAG_TIME, FLAG_TEXT };
+enum flag_kind { FLAG_COUNT, FLAG_TIME, FLAG_TEXT, FLAG_SIZE, FLAG_SWITCH };
 
 struct flag {
     const char *name; /* NULL ends a table */
     enum flag_kind kind;
     int least, most; /* a time in milliseconds */
-    void *value;     /* an int, or a const char * */
+    void *value;     /* an int; a const char * for text, an int64_t for a size, a bool for a switch */
 };
 
 /* Reads what stands behind the verb's `words`. A word that is no option goes to *argument, unless

@@ -18,6 +18,7 @@ struct ctl_options {
     int timeout_ms;                  /* 0: not given */
     const char *cacert, *cert, *key; /* files */
     bool tls;                        /* to `server` */
+    bool is_peer;                    /* of the other server of a transfer: --peer-cacert and so on */
     bool json, help, version;
     struct render_style style; /* of tables */
 };

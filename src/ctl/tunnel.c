@@ -37,35 +37,36 @@ static const char *last_reason(void)
     return reason != NULL ? reason : "the connection was closed";
 }
 
-static void need(int done, const char *option, const char *file)
+static void need(const struct ctl_options *o, int done, const char *option, const char *file)
 {
     if (done == 1)
         return;
-    fprintf(stderr, "gomsgctl: %s %s: %s\n", option, file, last_reason());
+    fprintf(stderr, "gomsgctl: --%s%s %s: %s\n", o->is_peer ? "peer-" : "", option, file, last_reason());
     exit(EXIT_USAGE);
 }
 
 static SSL_CTX *context_of(const struct ctl_options *o)
 {
-    static SSL_CTX *ctx;
+    static SSL_CTX *made[2]; /* for GoMsg, and for a peer */
+    SSL_CTX *ctx = made[o->is_peer];
     const char *key = o->key != NULL ? o->key : o->cert;
 
     if (ctx != NULL)
         return ctx;
     OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL); /* threads may be in it when the program ends */
-    ctx = SSL_CTX_new(TLS_client_method());
+    ctx = made[o->is_peer] = SSL_CTX_new(TLS_client_method());
     CHECK(ctx != NULL);
     SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION);
     SSL_CTX_set_options(ctx, SSL_OP_IGNORE_UNEXPECTED_EOF);
     SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, NULL);
     if (o->cacert != NULL)
-        need(SSL_CTX_load_verify_file(ctx, o->cacert), "--cacert", o->cacert);
+        need(o, SSL_CTX_load_verify_file(ctx, o->cacert), "cacert", o->cacert);
     else
         SSL_CTX_set_default_verify_paths(ctx);
     if (o->cert != NULL)
-        need(SSL_CTX_use_certificate_chain_file(ctx, o->cert), "--cert", o->cert);
+        need(o, SSL_CTX_use_certificate_chain_file(ctx, o->cert), "cert", o->cert);
     if (key != NULL)
-        need(SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM), "--key", key);
+        need(o, SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM), "key", key);
     return ctx;
 }
 
@@ -172,7 +173,7 @@ static void *carry(void *arg)
 
 /* ---- beginning ---- */
 
-static char *shake_hands(struct tunnel *t, const char *host, int timeout_ms)
+static char *shake_hands(struct tunnel *t, const char *host, int timeout_ms, bool is_peer)
 {
     uint64_t until = clock_mono_us() + (uint64_t)timeout_ms * 1000;
     int result;
@@ -187,10 +188,11 @@ static char *shake_hands(struct tunnel *t, const char *host, int timeout_ms)
         uint64_t now = clock_mono_us();
 
         if (verdict != X509_V_OK)
-            return mem_printf("its certificate is not trusted: %s; --cacert names the CA",
-                              X509_verify_cert_error_string(verdict));
+            return mem_printf("its certificate is not trusted: %s; --%scacert names the CA",
+                              X509_verify_cert_error_string(verdict), is_peer ? "peer-" : "");
         if (p.events == 0)
-            return mem_printf("TLS: %s; -s names a port of resp.tls_listen", last_reason());
+            return mem_printf("TLS: %s; %s", last_reason(),
+                              is_peer ? "is that a port with TLS?" : "-s names a port of resp.tls_listen");
         if (now >= until || poll(&p, 1, (int)((until - now) / 1000) + 1) == 0)
             return mem_strdup("no answer to the TLS handshake");
     }
@@ -230,7 +232,7 @@ char *tunnel_open(const struct ctl_options *o, int fd, const char *host, int tim
     if (why == NULL) {
         sighandler_t before = signal(SIGPIPE, SIG_IGN);
 
-        why = shake_hands(t, host, timeout_ms);
+        why = shake_hands(t, host, timeout_ms, o->is_peer);
         signal(SIGPIPE, before);
     }
     /* Signals are for the main thread. */
