@@ -42,14 +42,19 @@ void scram_derive_salted(struct scram_verifier *v, const uint8_t *salted_passwor
     OPENSSL_cleanse(client_key, sizeof(client_key));
 }
 
-void scram_derive(struct scram_verifier *v, struct slice password)
+static void salt_password(const struct scram_verifier *v, struct slice password, uint8_t *salted)
 {
-    uint8_t salted[SCRAM_KEY_MAX];
-
     CHECK(password.len <= INT32_MAX);
     CHECK(PKCS5_PBKDF2_HMAC((const char *)password.data, (int)password.len, v->salt, (int)v->salt_len,
                             (int)v->iterations, hash_of(v->mechanism), (int)scram_key_size(v->mechanism),
                             salted) == 1);
+}
+
+void scram_derive(struct scram_verifier *v, struct slice password)
+{
+    uint8_t salted[SCRAM_KEY_MAX];
+
+    salt_password(v, password, salted);
     scram_derive_salted(v, salted);
     OPENSSL_cleanse(salted, sizeof(salted));
 }
@@ -210,4 +215,82 @@ void scram_write_final(const struct scram_exchange *x, const struct scram_verifi
     sign(x->mechanism, v->server_key, buf_slice(&x->said), signature);
     buf_put_str(out, "v=");
     base64_put(out, slice_of(signature, scram_key_size(x->mechanism)));
+}
+
+/* ---- the client's side ---- */
+
+void scram_client_first(struct scram_exchange *x, struct slice user, struct slice nonce, struct buf *out)
+{
+    buf_put_str(&x->said, "n=");
+    for (size_t i = 0; i < user.len; i++) {
+        if (user.data[i] == ',' || user.data[i] == '=')
+            buf_printf(&x->said, "=%02X", user.data[i]);
+        else
+            buf_put_u8(&x->said, user.data[i]);
+    }
+    buf_put_str(&x->said, ",r=");
+    buf_put_slice(&x->said, nonce);
+    buf_put_slice(&x->nonce, nonce);
+    buf_put_str(out, "n,,");
+    buf_put_slice(out, buf_slice(&x->said));
+}
+
+/* The salt and iterations of a challenge whose nonce begins with ours. */
+static bool read_challenge(const struct scram_exchange *x, struct slice rest, struct slice *ret_nonce,
+                           struct scram_verifier *ret)
+{
+    struct slice salt, count;
+    struct buf bytes = {0};
+    int64_t iterations;
+    bool ok = rest.len <= MESSAGE_MAX && attribute(&rest, 'r', ret_nonce) && ret_nonce->len > x->nonce.len &&
+              memcmp(ret_nonce->data, x->nonce.data, x->nonce.len) == 0 && attribute(&rest, 's', &salt) &&
+              base64_read(&bytes, salt, BASE64_PADDED) && bytes.len != 0 && bytes.len <= SCRAM_SALT_MAX &&
+              attribute(&rest, 'i', &count) && slice_to_i64(count, &iterations) &&
+              iterations >= SCRAM_ITERATIONS_MIN && iterations <= SCRAM_ITERATIONS_MAX;
+
+    if (ok) {
+        *ret = (struct scram_verifier){
+            .mechanism = x->mechanism, .iterations = (uint32_t)iterations, .salt_len = bytes.len};
+        memcpy(ret->salt, bytes.data, bytes.len);
+    }
+    buf_fini(&bytes);
+    return ok;
+}
+
+bool scram_client_final(struct scram_exchange *x, struct slice challenge, struct slice password,
+                        struct buf *out)
+{
+    uint8_t salted[SCRAM_KEY_MAX], client_key[SCRAM_KEY_MAX], proof[SCRAM_KEY_MAX];
+    size_t size = scram_key_size(x->mechanism), at = out->len;
+    struct scram_verifier v;
+    struct slice nonce;
+
+    if (!read_challenge(x, challenge, &nonce, &v))
+        return false;
+    buf_put_str(out, "c=biws,r="); /* "n,," in base64 */
+    buf_put_slice(out, nonce);
+    buf_put_u8(&x->said, ',');
+    buf_put_slice(&x->said, challenge);
+    buf_put_u8(&x->said, ',');
+    buf_put(&x->said, out->data + at, out->len - at);
+    salt_password(&v, password, salted);
+    scram_derive_salted(&v, salted);
+    sign(x->mechanism, salted, SLICE_LIT("Client Key"), client_key);
+    sign(x->mechanism, v.stored_key, buf_slice(&x->said), proof);
+    for (size_t i = 0; i < size; i++)
+        proof[i] ^= client_key[i];
+    buf_put_str(out, ",p=");
+    base64_put(out, slice_of(proof, size));
+    scram_write_final(x, &v, &x->proof); /* what the server has to answer */
+    OPENSSL_cleanse(salted, sizeof(salted));
+    OPENSSL_cleanse(client_key, sizeof(client_key));
+    return true;
+}
+
+bool scram_client_trusts(const struct scram_exchange *x, struct slice outcome)
+{
+    struct slice first = outcome;
+
+    (void)sasl_cut(&outcome, ',', &first); /* extensions may follow */
+    return first.len == x->proof.len && CRYPTO_memcmp(first.data, x->proof.data, first.len) == 0;
 }

@@ -1,4 +1,4 @@
-/* The server's side of SCRAM (RFC 5802) with SHA-256 (RFC 7677) and SHA-512, without channel binding.
+/* Both sides of SCRAM (RFC 5802) with SHA-256 (RFC 7677) and SHA-512, without channel binding.
  * Names and passwords are taken as their bytes, without SASLprep, as Kafka and its clients do.
  *
  *   scram_read_first -> scram_write_first -> scram_read_final -> scram_proves -> scram_write_final
@@ -57,5 +57,13 @@ bool scram_read_final(struct scram_exchange *x, struct slice message);
 /* Whether the client knows the password of `v`; in constant time. */
 bool scram_proves(const struct scram_exchange *x, const struct scram_verifier *v);
 void scram_write_final(const struct scram_exchange *x, const struct scram_verifier *v, struct buf *out);
+
+/* The client's side; each appends its message to `out`. `nonce` is as above. */
+void scram_client_first(struct scram_exchange *x, struct slice user, struct slice nonce, struct buf *out);
+/* False: the challenge is malformed, of another exchange, or asks for too few or too many iterations. */
+bool scram_client_final(struct scram_exchange *x, struct slice challenge, struct slice password,
+                        struct buf *out);
+/* Whether the server's last message shows that it knows the password. */
+bool scram_client_trusts(const struct scram_exchange *x, struct slice outcome);
 
 #endif
