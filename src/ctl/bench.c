@@ -5,7 +5,6 @@
 #include <poll.h>
 #include <signal.h>
 
-#include "base/address.h"
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/rand.h"
@@ -40,30 +39,6 @@ struct run {
 
 /* ---- where to ---- */
 
-/* The node's first listener for the protocol, on the host by which it was reached. Owned. */
-static char *address_in(const json_t *listeners, const struct ctl_options *o)
-{
-    struct address at, asked;
-    json_t *item;
-    size_t i;
-
-    json_array_foreach (listeners, i, item) {
-        const char *text = json_is_string(item) ? json_string_value(item) : "", *named = strstr(text, "://"),
-                   *host = at.host;
-
-        if (address_parse(named == NULL ? text : named + 3, &at) != 0 || at.is_unix)
-            continue;
-        if (o->server != NULL && address_parse(o->server, &asked) != 0)
-            return mem_printf("%s:%u", o->server, at.port);
-        if (o->server != NULL && !asked.is_unix)
-            host = asked.host;
-        if (host[0] == '\0' || strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)
-            host = "localhost";
-        return mem_printf(strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, at.port);
-    }
-    return NULL;
-}
-
 /* Also bounds the run, which must not fill the disk that others write to. */
 static bool ask_node(struct run *r)
 {
@@ -73,8 +48,7 @@ static bool ask_node(struct run *r)
     json_int_t room = json_integer_value(json_object_get(json_object_get(status, "log"), "disk_free_bytes"));
 
     snprintf(key, sizeof(key), "%s%s", r->protocol->name, b->options.tls ? "_tls" : "");
-    b->address = r->address =
-        address_in(json_object_get(json_object_get(status, "listeners"), key), &b->options);
+    b->address = r->address = client_listener(status, key, &b->options);
     if (room > 0)
         r->most = (uint64_t)room / 4 / ((uint64_t)(b->size + OVERHEAD) * (uint64_t)b->batch);
     json_decref(status);
@@ -118,7 +92,7 @@ static uint64_t send_due(struct run *r, uint64_t now_ns)
     return LOOK_NS;
 }
 
-static struct bench_link *link_at(struct bench *b, unsigned i)
+static struct wire *link_at(struct bench *b, unsigned i)
 {
     return i % 2 == 0 ? &b->lanes[i / 2].writer : &b->lanes[i / 2].reader;
 }
@@ -130,7 +104,7 @@ static void exchange(struct run *r, uint64_t wait_ns)
     unsigned count = 2 * b->lane_count;
 
     for (unsigned i = 0; i < count; i++) {
-        struct bench_link *link = link_at(b, i);
+        struct wire *link = link_at(b, i);
 
         if (link->c != NULL && !bench_transfer(b, link, false))
             return;
@@ -140,7 +114,7 @@ static void exchange(struct run *r, uint64_t wait_ns)
     (void)ppoll(fds, count, &(struct timespec){.tv_nsec = (long)wait_ns}, NULL);
     for (unsigned i = 0; i < count && b->code == EXIT_DONE; i++) {
         struct bench_lane *lane = &b->lanes[i / 2];
-        struct bench_link *link = link_at(b, i);
+        struct wire *link = link_at(b, i);
         uint64_t before = under_way(lane);
 
         if ((fds[i].revents & ~POLLOUT) != 0 && bench_transfer(b, link, true))
@@ -271,7 +245,7 @@ static int finish(struct run *r)
         (void)bench_fail(b, "the server refused a request: %s", b->first_error);
     code = b->code;
     for (unsigned i = 0; i < 2 * BENCH_LANES_MAX; i++)
-        bench_hang_up(link_at(b, i));
+        wire_close(link_at(b, i));
     b->code = EXIT_DONE;
     if (b->made && !r->protocol->close(b)) {
         fprintf(stderr, "gomsgctl: what is called %s* could not be deleted\n", b->name);

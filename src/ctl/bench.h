@@ -12,18 +12,14 @@
 #include "base/buf.h"
 #include "ctl/line.h"
 #include "ctl/verbs.h"
+#include "ctl/wire.h"
 #include "metrics/metrics.h"
 
 enum { BENCH_LANES_MAX = 256, BENCH_LIFE_MS = 600000 };
 
-struct bench_link {
-    struct redisContext *c; /* owned; only for its socket, which may be a tunnel's */
-    struct buf in, out;
-};
-
 /* A client that writes and, but for Redis, one that reads what it wrote. */
 struct bench_lane {
-    struct bench_link writer, reader;
+    struct wire writer, reader;
     unsigned index;
     uint64_t sent, answered, received; /* requests */
     uint64_t *due_ns;                  /* owned: of request n at n % depth */
@@ -55,7 +51,7 @@ struct bench_protocol {
     bool (*open)(struct bench *b);
     void (*send)(struct bench *b, struct bench_lane *lane); /* into writer.out */
     /* Handles what is whole in link->in; returns how many bytes that was. */
-    size_t (*take)(struct bench *b, struct bench_lane *lane, struct bench_link *link);
+    size_t (*take)(struct bench *b, struct bench_lane *lane, struct wire *link);
     bool (*close)(struct bench *b);
 };
 extern const struct bench_protocol bench_resp, bench_kafka, bench_amqp;
@@ -64,12 +60,12 @@ int bench_main(const struct ctl_line *l, const struct verb *v); /* the exit code
 
 /* ---- for the protocols: bench_link.c. Those that return false have said why. ---- */
 bool bench_fail(struct bench *b, const char *format, ...) __attribute__((format(printf, 2, 3)));
-bool bench_dial(struct bench *b, const char *address, struct bench_link *link);
-void bench_hang_up(struct bench_link *link);
+bool bench_dial(struct bench *b, const char *address, struct wire *link);
+bool bench_broke(struct bench *b, const struct wire *link); /* says link->why */
 /* Sends and receives what it can without waiting. */
-bool bench_transfer(struct bench *b, struct bench_link *link, bool readable);
+bool bench_transfer(struct bench *b, struct wire *link, bool readable);
 /* Sends link->out, and waits until more is in link->in. */
-bool bench_await(struct bench *b, struct bench_link *link);
+bool bench_await(struct bench *b, struct wire *link);
 void bench_put_plain_login(const struct bench *b, struct buf *out); /* RFC 4616; guest without a user */
 void bench_note(struct bench *b, unsigned measure, uint64_t due_ns, uint64_t count);
 void bench_note_error(struct bench *b, unsigned measure, struct slice text);

@@ -39,7 +39,7 @@ static bool next_frame(struct bench *b, const struct buf *bytes, size_t *at, str
 }
 
 /* Waits for the method. Its fields hold until the link is used again, if nothing came behind it. */
-static bool expect(struct bench *b, struct bench_link *link, uint32_t id, struct slice *ret)
+static bool expect(struct bench *b, struct wire *link, uint32_t id, struct slice *ret)
 {
     struct method m = {0};
     size_t at = 0;
@@ -53,7 +53,7 @@ static bool expect(struct bench *b, struct bench_link *link, uint32_t id, struct
     return true;
 }
 
-static bool log_in(struct bench *b, struct bench_link *link, struct amqp_connection_tune *ret)
+static bool log_in(struct bench *b, struct wire *link, struct amqp_connection_tune *ret)
 {
     struct buf login = {0}, capabilities = {0}, properties = {0};
     struct slice fields;
@@ -74,7 +74,7 @@ static bool log_in(struct bench *b, struct bench_link *link, struct amqp_connect
            (amqp_get_connection_tune(fields, ret) == 0 || bench_fail(b, "connection.tune is malformed"));
 }
 
-static bool enter(struct bench *b, struct bench_link *link)
+static bool enter(struct bench *b, struct wire *link)
 {
     struct amqp_connection_tune tune = {0};
 
@@ -101,7 +101,7 @@ static bool open_lane(struct bench *b, struct bench_lane *lane)
 {
     char text[QUEUE_MAX];
     struct slice queue = queue_of(b, lane->index, text);
-    struct bench_link *reader = &lane->reader;
+    struct wire *reader = &lane->reader;
     struct buf arguments = {0};
 
     if (!enter(b, &lane->writer) || !enter(b, reader))
@@ -133,7 +133,7 @@ static bool open_lanes(struct bench *b)
 
 static bool delete_queues(struct bench *b)
 {
-    struct bench_link link = {0};
+    struct wire link = {0};
     bool done = enter(b, &link);
     char text[QUEUE_MAX];
 
@@ -141,7 +141,7 @@ static bool delete_queues(struct bench *b)
         amqp_put_queue_delete(&link.out, CHANNEL, &(struct amqp_queue_delete){.queue = queue_of(b, i, text)});
         done = expect(b, &link, AMQP_ID_queue_delete_ok, NULL);
     }
-    bench_hang_up(&link);
+    wire_close(&link);
     return done;
 }
 
@@ -179,7 +179,7 @@ static void take_method(struct bench *b, struct bench_lane *lane, const struct m
     }
 }
 
-static size_t take_frames(struct bench *b, struct bench_lane *lane, struct bench_link *link)
+static size_t take_frames(struct bench *b, struct bench_lane *lane, struct wire *link)
 {
     int64_t acknowledged = lane->position;
     struct method m;

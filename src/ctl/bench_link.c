@@ -1,16 +1,10 @@
 /* What the protocols of bench share: connections and counting. See bench.h. */
-#include <errno.h>
-#include <hiredis/hiredis.h>
-#include <poll.h>
 #include <stdarg.h>
-#include <sys/socket.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
 #include "ctl/bench.h"
 #include "ctl/client.h"
-
-enum { READ_BYTES = 256 << 10, ANSWER_MAX = 64 << 20 };
 
 bool bench_fail(struct bench *b, const char *format, ...)
 {
@@ -29,65 +23,35 @@ bool bench_fail(struct bench *b, const char *format, ...)
     return false;
 }
 
-bool bench_dial(struct bench *b, const char *address, struct bench_link *link)
+bool bench_dial(struct bench *b, const char *address, struct wire *link)
 {
     struct ctl_options o = b->options;
 
     o.server = address;
     o.user = NULL; /* so nothing is said in Redis' protocol */
     link->c = client_connect(&o, false, &b->code);
+    link->timeout_ms = o.timeout_ms;
     return link->c != NULL;
 }
 
-void bench_hang_up(struct bench_link *link)
+bool bench_broke(struct bench *b, const struct wire *link)
 {
-    redisFree(link->c);
-    link->c = NULL;
-    buf_fini(&link->in);
-    buf_fini(&link->out);
+    bool closed = strstr(link->why, "closed") != NULL, silent = strstr(link->why, "no answer") != NULL;
+
+    return bench_fail(b, "%s%s", link->why,
+                      silent                                          ? "; gomsgctl why may tell the reason"
+                      : closed && !b->made && b->options.user == NULL ? "; does it want a login (-u NAME)?"
+                                                                      : "");
 }
 
-static bool broke(struct bench *b, ssize_t result)
+bool bench_transfer(struct bench *b, struct wire *link, bool readable)
 {
-    if (result > 0 || (result < 0 && (errno == EAGAIN || errno == EINTR)))
-        return false;
-    return !bench_fail(b, "the server closed the connection%s",
-                       b->made || b->options.user != NULL ? "" : "; does it want a login (-u NAME)?");
+    return (readable ? wire_receive(link) : wire_send(link)) || bench_broke(b, link);
 }
 
-bool bench_transfer(struct bench *b, struct bench_link *link, bool readable)
+bool bench_await(struct bench *b, struct wire *link)
 {
-    ssize_t n;
-
-    if (readable) {
-        n = recv(link->c->fd, buf_reserve(&link->in, READ_BYTES), READ_BYTES, MSG_DONTWAIT);
-        if (broke(b, n))
-            return false;
-        buf_advance(&link->in, (size_t)MAX_OF(n, (ssize_t)0));
-        return link->in.len <= ANSWER_MAX ||
-               bench_fail(b, "an answer has no end; is that a port of this protocol?");
-    }
-    if (link->out.len == 0)
-        return true;
-    n = send(link->c->fd, link->out.data, link->out.len, MSG_DONTWAIT | MSG_NOSIGNAL);
-    if (broke(b, n))
-        return false;
-    buf_consume(&link->out, (size_t)MAX_OF(n, (ssize_t)0));
-    return true;
-}
-
-bool bench_await(struct bench *b, struct bench_link *link)
-{
-    for (size_t before = link->in.len; link->in.len == before;) {
-        struct pollfd p = {.fd = link->c->fd, .events = (short)(POLLIN | (link->out.len != 0 ? POLLOUT : 0))};
-
-        if (poll(&p, 1, b->options.timeout_ms) == 0)
-            return bench_fail(b, "no answer within %g s; gomsgctl why may tell the reason",
-                              b->options.timeout_ms / 1000.0);
-        if (!bench_transfer(b, link, (p.revents & ~POLLOUT) != 0))
-            return false;
-    }
-    return true;
+    return wire_await(link) || bench_broke(b, link);
 }
 
 void bench_put_plain_login(const struct bench *b, struct buf *out)

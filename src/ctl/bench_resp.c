@@ -126,7 +126,7 @@ static void send_command(struct bench *b, struct bench_lane *lane)
     buf_printf(out, "\r\n$2\r\nPX\r\n$6\r\n%d\r\n", BENCH_LIFE_MS);
 }
 
-static size_t take_replies(struct bench *b, struct bench_lane *lane, struct bench_link *link)
+static size_t take_replies(struct bench *b, struct bench_lane *lane, struct wire *link)
 {
     const uint8_t *at = link->in.data, *end = at + link->in.len, *eol;
 
