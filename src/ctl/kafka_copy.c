@@ -41,9 +41,16 @@ static bool settle(struct move *m, struct lane *lane)
     if (!trail_settle(&lane->trail, end))
         return refuse(m, lane, end);
     m->copied += lane->fresh ? 0 : (uint64_t)(end - before);
-    cursor_seek(&lane->from, lane->trail.source);
+    if (lane->unsure || end != before)
+        cursor_seek(&lane->from, lane->trail.source);
     lane->unsure = false;
     return true;
+}
+
+/* A lane is also looked at before it appends what it has fetched, so that nothing goes behind foreign records. */
+static bool is_due(const struct lane *lane)
+{
+    return lane->unsure || (lane->from.fetched.len != 0 && lane->from.at == 0);
 }
 
 bool move_settle(struct move *m)
@@ -53,11 +60,11 @@ bool move_settle(struct move *m)
     bool fine;
 
     for (size_t i = 0; i < m->count; i++)
-        if (m->lanes[i]->unsure)
+        if (is_due(m->lanes[i]))
             parts[n++] = m->lanes[i]->to;
     fine = side_offsets(&m->target, parts, n, SIDE_END);
     for (size_t i = 0; fine && i < m->count; i++)
-        fine = !m->lanes[i]->unsure || settle(m, m->lanes[i]);
+        fine = !is_due(m->lanes[i]) || settle(m, m->lanes[i]);
     mem_free(parts);
     return fine;
 }
@@ -194,7 +201,9 @@ bool move_round(struct move *m, bool *ret_fine)
     size_t bytes;
 
     *ret_fine = cursors_fetch(&m->source, m->cursors, m->count, move_fetch_bytes(m));
-    while (m->source.code == EXIT_DONE && make_batches(m, &bytes)) {
+    if (m->source.code != EXIT_DONE || !move_settle(m))
+        return false;
+    while (make_batches(m, &bytes)) {
         if (bytes == 0)
             return true;
         transfer_pace(&m->transfer, bytes);

@@ -168,10 +168,17 @@ def foreign_records_are_refused_and_missing_ones_are_seen(pair, source, target, 
     assert (row["source"], row["target"], row["state"]) == (5, 6, "DIFFERS")
     assert "partition 1 holds records that are not from" in pair.once(code=1)[1]
     target.delete(topic)
+    with pair.move() as move:
+        move.follows()
+        target.put(topic, 1, numbered(0, 1))
+        source.put(topic, 1, numbered(1, 2))
+        move.end(code=1)
+    assert target.values(topic, 1) == [b"0"]
+    target.delete(topic)
     pair.once()
     target.cut(topic, 0, 1)
     row = pair.once(code=1)[0][topic]
-    assert (row["source"], row["target"]) == (5, 4) and row["source_checksum"] != row["target_checksum"]
+    assert (row["source"], row["target"]) == (6, 5) and row["source_checksum"] != row["target_checksum"]
 
 
 def a_compacted_topic_is_compared_by_its_last_records():
