@@ -22,6 +22,7 @@
 #include "ctl/export.h"
 #include "ctl/follow.h"
 #include "ctl/import.h"
+#include "ctl/kafka_move.h"
 #include "ctl/line.h"
 #include "ctl/listen.h"
 #include "ctl/logdump.h"
@@ -265,6 +266,8 @@ static int run(const struct ctl_line *l)
         code = help_unknown(n, plain);
     else if (is(c.verb, "top") || is(c.verb, "stat"))
         code = watch_main(l, c.verb);
+    else if (is(c.verb, "import kafka") || is(c.verb, "export kafka"))
+        code = move_kafka_main(l, c.verb);
     else if (verb_is_of(c.verb, "bench"))
         code = bench_main(l, c.verb);
     else

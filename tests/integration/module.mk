@@ -55,6 +55,7 @@ integration_tests = \
 	%D%/kafka_group_test.py \
 	%D%/kafka_share_test.py \
 	%D%/kafka_log_test.py \
+	%D%/kafka_move_test.py \
 	%D%/kafka_txn_test.py \
 	%D%/kafka_cold_test.py \
 	%D%/kafka_producer_test.py \
@@ -68,6 +69,6 @@ integration_tests = \
 TESTS += $(integration_tests)
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
 EXTRA_DIST += %D%/alerts_cases.yml %D%/metrics_traffic.py
-EXTRA_DIST += %D%/access_wire.py %D%/ctl_schema_1.json %D%/kafka_flexible.py
+EXTRA_DIST += %D%/access_wire.py %D%/ctl_schema_1.json %D%/kafka_flexible.py %D%/kafka_move_wire.py
 EXTRA_DIST += %D%/backup_load.py %D%/backup_v1.tar.gz
 EXTRA_DIST += %D%/share_wire.py %D%/txn_wire.py %D%/txn_lists.py
