@@ -5,7 +5,6 @@
 #include <poll.h>
 #include <signal.h>
 
-#include "base/address.h"
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/rand.h"
@@ -40,30 +39,6 @@ struct run {
 
 /* ---- where to ---- */
 
-/* The node's first listener for the protocol, on the host by which it was reached. Owned. */
-static char *address_in(const json_t *listeners, const struct ctl_options *o)
-{
-    struct address at, asked;
-    json_t *item;
-    size_t i;
-
-    json_array_foreach (listeners, i, item) {
-        const char *text = json_is_string(item) ? json_string_value(item) : "", *named = strstr(text, "://"),
-                   *host = at.host;
-
-        if (address_parse(named == NULL ? text : named + 3, &at) != 0 || at.is_unix)
-            continue;
-        if (o->server != NULL && address_parse(o->server, &asked) != 0)
-            return mem_printf("%s:%u", o->server, at.port);
-        if (o->server != NULL && !asked.is_unix)
-            host = asked.host;
-        if (host[0] == '\0' || strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)
-            host = "localhost";
-        return mem_printf(strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, at.port);
-    }
-    return NULL;
-}
-
 /* Also bounds the run, which must not fill the disk that others write to. */
 static bool ask_node(struct run *r)
 {
@@ -73,8 +48,7 @@ static bool ask_node(struct run *r)
     json_int_t room = json_integer_value(json_object_get(json_object_get(status, "log"), "disk_free_bytes"));
 
     snprintf(key, sizeof(key), "%s%s", r->protocol->name, b->options.tls ? "_tls" : "");
-    b->address = r->address =
-        address_in(json_object_get(json_object_get(status, "listeners"), key), &b->options);
+    b->address = r->address = client_listener(status, key, &b->options);
     if (room > 0)
         r->most = (uint64_t)room / 4 / ((uint64_t)(b->size + OVERHEAD) * (uint64_t)b->batch);
     json_decref(status);

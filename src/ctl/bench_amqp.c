@@ -1,9 +1,9 @@
 /* bench amqp: a durable queue a lane, a publisher of persistent messages with confirms, and a
  * consumer that acknowledges. The server's codec makes and reads the frames. */
+#include "ctl/amqp_link.h"
 #include "ctl/bench.h"
-#include "protocols/amqp/codec.h"
 
-enum { CHANNEL = 1, FRAME_MAX = 131072, QUEUE_MAX = 48 };
+enum { CHANNEL = AMQP_LINK_CHANNEL, FRAME_MAX = AMQP_LINK_FRAME_MAX, QUEUE_MAX = 48 };
 
 static struct slice queue_of(const struct bench *b, unsigned index, char text[QUEUE_MAX])
 {
@@ -55,21 +55,12 @@ static bool expect(struct bench *b, struct bench_link *link, uint32_t id, struct
 
 static bool log_in(struct bench *b, struct bench_link *link, struct amqp_connection_tune *ret)
 {
-    struct buf login = {0}, capabilities = {0}, properties = {0};
+    struct buf login = {0};
     struct slice fields;
 
-    amqp_table_put_bool(&capabilities, "authentication_failure_close", true);
-    amqp_table_put_bool(&capabilities, "connection.blocked", true);
-    amqp_table_put_table(&properties, "capabilities", buf_slice(&capabilities));
-    amqp_table_put_str(&properties, "product", SLICE_LIT("gomsgctl bench"));
     bench_put_plain_login(b, &login);
-    amqp_put_connection_start_ok(&link->out, 0,
-                                 &(struct amqp_connection_start_ok){buf_slice(&properties),
-                                                                    SLICE_LIT("PLAIN"), buf_slice(&login),
-                                                                    SLICE_LIT("en_US")});
+    amqp_link_put_login(&link->out, "gomsgctl bench", buf_slice(&login));
     buf_fini(&login);
-    buf_fini(&capabilities);
-    buf_fini(&properties);
     return expect(b, link, AMQP_ID_connection_tune, &fields) &&
            (amqp_get_connection_tune(fields, ret) == 0 || bench_fail(b, "connection.tune is malformed"));
 }
@@ -83,10 +74,7 @@ static bool enter(struct bench *b, struct bench_link *link)
     buf_put(&link->out, "AMQP\0\0\11\1", 8);
     if (!expect(b, link, AMQP_ID_connection_start, NULL) || !log_in(b, link, &tune))
         return false;
-    b->frame_max = tune.frame_max == 0
-                       ? FRAME_MAX
-                       : MAX_OF(MIN_OF(tune.frame_max, (uint32_t)FRAME_MAX), (uint32_t)AMQP_FRAME_MIN);
-    amqp_put_connection_tune_ok(&link->out, 0, &(struct amqp_connection_tune_ok){CHANNEL, b->frame_max, 0});
+    b->frame_max = amqp_link_put_tune(&link->out, &tune);
     amqp_put_connection_open(&link->out, 0,
                              &(struct amqp_connection_open){.virtual_host = slice_str(b->vhost)});
     if (!expect(b, link, AMQP_ID_connection_open_ok, NULL))

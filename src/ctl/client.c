@@ -15,6 +15,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "ctl/dev.h"
+#include "ctl/transfer.h"
 #include "ctl/tunnel.h"
 
 enum { CONNECT_MS = 5000, USUAL_PORT = 6379, PASSWORD_MAX = 1024 };
@@ -81,7 +82,8 @@ static redisContext *try_address(struct search *s)
     redisContext *c;
 
     if (address_parse(text, &a) < 0 && address_parse(full, &a) < 0) {
-        fprintf(stderr, "gomsgctl: -s is HOST, HOST:PORT or [::1]:PORT, not \"%s\"\n", text);
+        fprintf(stderr, "gomsgctl: %s is HOST, HOST:PORT or [::1]:PORT, not \"%s\"\n",
+                s->options->is_peer ? "the address" : "-s", text);
         exit(EXIT_USAGE);
     }
     mem_free(full);
@@ -156,6 +158,30 @@ static redisContext *reach(const struct ctl_options *o, bool quiet)
     }
     buf_fini(&s.tried);
     return c;
+}
+
+char *client_listener(const json_t *status, const char *protocol, const struct ctl_options *o)
+{
+    const json_t *listeners = json_object_get(json_object_get(status, "listeners"), protocol);
+    struct address at, asked;
+    json_t *item;
+    size_t i;
+
+    json_array_foreach (listeners, i, item) {
+        const char *text = json_is_string(item) ? json_string_value(item) : "", *named = strstr(text, "://"),
+                   *host = at.host;
+
+        if (address_parse(named == NULL ? text : named + 3, &at) != 0 || at.is_unix)
+            continue;
+        if (o->server != NULL && address_parse(o->server, &asked) != 0)
+            return mem_printf("%s:%u", o->server, at.port);
+        if (o->server != NULL && !asked.is_unix)
+            host = asked.host;
+        if (host[0] == '\0' || strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)
+            host = "localhost";
+        return mem_printf(strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, at.port);
+    }
+    return NULL;
 }
 
 /* ---- passwords ---- */
@@ -306,9 +332,16 @@ static int said_error(const redisContext *c, const redisReply *r, int ms)
     return r == NULL ? EXIT_UNREACHABLE : EXIT_REFUSED;
 }
 
+/* Of a Redis that keys move from or to; NULL: none. */
+static const char *peer_password(void)
+{
+    return getenv(TRANSFER_PASSWORD) != NULL ? getenv(TRANSFER_PASSWORD) : getenv("REDISCLI_AUTH");
+}
+
 struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int *ret_code)
 {
     int ms = o->timeout_ms != 0 ? o->timeout_ms : ANSWER_MS;
+    const char *password;
     redisContext *c;
     redisReply *r;
 
@@ -321,9 +354,11 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
     if (c == NULL)
         return NULL;
     redisSetTimeout(c, time_of(ms));
-    if (o->user == NULL)
+    password = o->is_peer ? peer_password() : o->user != NULL ? client_password(o) : NULL;
+    if (password == NULL)
         return c;
-    r = redisCommand(c, "AUTH %s %s", o->user, client_password(o));
+    r = o->user == NULL ? redisCommand(c, "AUTH %s", password)
+                        : redisCommand(c, "AUTH %s %s", o->user, password);
     if (r == NULL || r->type == REDIS_REPLY_ERROR) {
         *ret_code = quiet ? EXIT_REFUSED : said_error(c, r, ms);
         redisFree(c);

@@ -16,6 +16,9 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
 /* Sends `GOMSG words…` on a new connection. The JSON text (owned), with EXIT_DONE in *ret_code; else NULL,
  * and why was said unless `quiet`. */
 char *client_ask(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code);
+/* Of an answer to `status`, the first listener for the protocol, on the host by which the node was reached.
+ * Owned; NULL: it has none. */
+char *client_listener(const json_t *status, const char *protocol, const struct ctl_options *o);
 /* Of --user; found once and kept, since some verbs ask several times. Without one the program ends. */
 const char *client_password(const struct ctl_options *o);
 /* A new password (owned): typed twice on a terminal, else the first line of standard input. NULL: none, which

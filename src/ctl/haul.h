@@ -1,0 +1,64 @@
+/* Moving the messages of one queue from an AMQP server to another, a flight at a time. One thread. */
+#ifndef GM_CTL_HAUL_H
+#define GM_CTL_HAUL_H
+
+#include "ctl/journal.h"
+#include "ctl/parcel.h"
+#include "ctl/transfer.h"
+
+/* What a move declares on the servers begins so. */
+#define HAUL_PREFIX "gomsg.moving."
+
+enum haul_side { HAUL_SOURCE, HAUL_TARGET, HAUL_SIDES };
+
+struct haul {
+    struct amqp_door doors[HAUL_SIDES];
+    struct transfer *transfer; /* borrowed */
+    struct journal *journal;   /* borrowed */
+    bool target_deduplicates;  /* it is GoMsg */
+    uint64_t way, way_back;    /* in the ids of this move, and of one in the other direction */
+    uint64_t serial;           /* the next id; begins at random */
+    uint64_t moved;            /* messages, in this run */
+    bool given_up;             /* which was said */
+};
+
+struct haul_vhost { /* zero-initialised but for the name */
+    char *name;     /* owned */
+    struct amqp_link links[HAUL_SIDES];
+    uint64_t published; /* on the target's channel */
+    char *refusal;      /* owned: why a server does not let us in; NULL: it does */
+};
+
+struct haul_queue {
+    /* from the definitions */
+    struct haul_vhost *vhost; /* borrowed */
+    char *name, *key;         /* owned; the key names its page in the journal */
+    bool stream, auto_delete;
+    bool scrambles;     /* the target, the order of messages that are given back to it */
+    bool expires;       /* at the target, unless it is used */
+    int64_t length_max; /* at the target; -1: none is known */
+    /* what haul.c finds */
+    uint64_t depth[HAUL_SIDES]; /* messages that were ready at the last look */
+    char *note;                 /* owned: why messages stay at the source; NULL: no reason */
+    bool stuck;                 /* for the rest of this run */
+    /* its own */
+    size_t window;
+    unsigned exchanges; /* a bit for each kind that was declared */
+    uint64_t *recent;   /* owned: the hashes of the last flight */
+    size_t recent_count;
+    unsigned trickles;            /* small flights of a stream at the cut-over, after which more came */
+    uint64_t read_depth, read_us; /* of a stream, when it was last read to its end */
+};
+
+/* Sets the depth at one side. False: it is not known, and the note says why. */
+bool haul_look(struct haul *h, struct haul_queue *q, enum haul_side side);
+/* Moves one flight of at most `most` messages. Returns how many left the source, or were read of a stream.
+ * `last`: the cut-over, at which a stream is read whatever its depth says. */
+size_t haul_turn(struct haul *h, struct haul_queue *q, uint64_t most, bool last);
+/* The sum of this move's messages at the target. Those of a queue become redelivered. False: see the note. */
+bool haul_read_back(struct haul *h, struct haul_queue *q, uint64_t *ret_sum);
+/* Deletes an exchange of HAUL_PREFIX at the target, if it can. */
+void haul_delete_exchange(struct haul *h, struct haul_vhost *v, const char *name);
+void haul_set_note(struct haul_queue *q, const char *text); /* NULL: none */
+
+#endif

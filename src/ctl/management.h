@@ -1,0 +1,21 @@
+/* Definitions of RabbitMQ: read from and added to a peer by its management API, or this cluster by GOMSG.
+ * One thread. */
+#ifndef GM_CTL_MANAGEMENT_H
+#define GM_CTL_MANAGEMENT_H
+
+#include <jansson.h>
+
+#include "ctl/amqp_link.h"
+
+/* The door is that of the API; without an address, its options lead to a node of this cluster.
+ * Failures of both were said, and *ret_code is the exit code. */
+json_t *management_get(const struct amqp_door *door, int *ret_code); /* an object, the caller's */
+bool management_add(const struct amqp_door *door, const json_t *definitions, int *ret_code);
+
+/* What `from` defines and `to` lacks, as definitions; the caller's. `user` moves the messages to `to`: it
+ * gets all rights in the vhosts where it has none. */
+json_t *management_missing(const json_t *from, const json_t *to, const char *user);
+/* A member that is text without a NUL and fits a short string; else "". */
+const char *management_name(const json_t *item, const char *member);
+
+#endif
