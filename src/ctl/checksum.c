@@ -40,6 +40,7 @@ struct link {
 struct checksum {
     struct intake *intake; /* borrowed */
     const char *address;   /* borrowed */
+    const char *target;    /* borrowed */
     struct link *links;    /* owned */
     size_t links_count;
     struct reading readings[2 * CHECKSUM_KEYS_MAX]; /* there and here, key after key */
@@ -320,7 +321,7 @@ static bool read_keys(struct checksum *s, redisContext *redis, uint32_t db, cons
             break;
     }
     fprintf(stderr, "gomsgctl: the values of %s cannot be read for their checksums: %s\n",
-            s->failed->c == redis ? s->address : "this server", s->why);
+            s->failed->c == redis ? s->address : s->target, s->why);
     return false;
 }
 
@@ -359,12 +360,13 @@ bool checksum_keys(struct checksum *s, redisContext *redis, uint32_t db, struct 
     return true;
 }
 
-struct checksum *checksum_new(struct intake *m, const char *address)
+struct checksum *checksum_new(struct intake *m, const char *address, const char *target)
 {
     struct checksum *s = mem_calloc(1, sizeof(*s));
 
     s->intake = m;
     s->address = address;
+    s->target = target;
     return s;
 }
 

@@ -13,8 +13,8 @@ struct checksum_key {
     uint64_t there, here; /* 0: no such key; both, too, for one that differs as it expires */
 };
 
-/* The arguments are borrowed; `address` names the Redis in messages. */
-struct checksum *checksum_new(struct intake *m, const char *address);
+/* The arguments are borrowed; the last two name the sides in messages. */
+struct checksum *checksum_new(struct intake *m, const char *address, const char *target);
 void checksum_free(struct checksum *s);
 /* Sets the sums of up to CHECKSUM_KEYS_MAX keys, which it may reorder. `redis` has `db` selected. False: they
  * could not be read, which was said. */

@@ -1,10 +1,10 @@
-/* `gomsgctl import redis`: moves from a running Redis without a pause. One thread, and the replica's. */
+/* `gomsgctl import redis` and `export redis`: keys move between this cluster and a running Redis. One thread. */
 #ifndef GM_CTL_FOLLOW_H
 #define GM_CTL_FOLLOW_H
 
 #include "ctl/line.h"
+#include "ctl/verbs.h"
 
-/* argv behind "import redis": --once, --no-checksum, and HOST:PORT. Returns the exit code. */
-int import_redis_main(const struct ctl_options *o, int argc, char *const *argv);
+int follow_main(const struct ctl_line *l, const struct verb *v); /* the exit code */
 
 #endif

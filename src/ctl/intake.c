@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "ctl/render.h"
+#include "ctl/transfer.h"
 #include "kv/kv.h"
 
 enum { NAMES_MAX = 10 /* keys that are named for each reason */, NAME_MAX_BYTES = 200 };
@@ -147,6 +148,8 @@ bool intake_key(struct intake *m, const struct rdb_item *item)
         return true;
     }
     CHECK(rdb_kind_of(item->type, &kind) == 0);
+    if (m->pace != NULL)
+        transfer_pace(m->pace, item->key.len + item->value.len);
     return parts_are_for(item) ? send_in_parts(m, item, kind) : send_whole(m, item, kind);
 }
 

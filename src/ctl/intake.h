@@ -15,8 +15,9 @@
 enum { INTAKE_REASONS = 32 };
 
 struct intake {
-    struct nodes *nodes; /* owned */
-    bool replace;        /* keys that are here already, too */
+    struct nodes *nodes;   /* owned */
+    bool replace;          /* keys that are here already, too */
+    struct transfer *pace; /* borrowed: its rate holds; NULL: none */
     struct tally taken;
     uint64_t expired, existing;
     struct names left_out; /* of keys */

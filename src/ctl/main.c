@@ -26,6 +26,7 @@
 #include "ctl/listen.h"
 #include "ctl/logdump.h"
 #include "ctl/moves.h"
+#include "ctl/rabbit.h"
 #include "ctl/render.h"
 #include "ctl/schema.h"
 #include "ctl/verbs.h"
@@ -224,8 +225,6 @@ static int run_verb(struct call *c)
         return restore_main(o, arguments[0], arguments[1]);
     if (is(v, "import rdb"))
         return import_rdb_main(o, count, arguments);
-    if (is(v, "import redis"))
-        return import_redis_main(o, count, arguments);
     if (is(v, "export rdb"))
         return export_rdb_main(o, arguments[0]);
     if (verb_is_of(v, "definitions"))
@@ -265,6 +264,10 @@ static int run(const struct ctl_line *l)
         code = help_unknown(n, plain);
     else if (is(c.verb, "top") || is(c.verb, "stat"))
         code = watch_main(l, c.verb);
+    else if (is(c.verb, "import redis") || is(c.verb, "export redis"))
+        code = follow_main(l, c.verb);
+    else if (is(c.verb, "import rabbitmq") || is(c.verb, "export rabbitmq"))
+        code = rabbit_main(l, c.verb);
     else if (verb_is_of(c.verb, "bench"))
         code = bench_main(l, c.verb);
     else

@@ -12,15 +12,15 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/address.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "ctl/client.h"
 #include "ctl/fetch.h"
 
-enum { CONNECT_S = 5, SILENCE_S = 60, ACK_US = 1000000, PIECE = 256 << 10, USUAL_PORT = 6379 };
+enum { ACK_US = 1000000, PIECE = 256 << 10, RESUME_MS = 200, ID_BYTES = 40 };
 
 /* Where the keys of a command are, as COMMAND tells. */
 struct command {
@@ -30,7 +30,8 @@ struct command {
 };
 
 struct replica {
-    const char *address; /* borrowed */
+    const struct ctl_options *options; /* borrowed */
+    char id[ID_BYTES + 1];             /* of the history that a Redis sends */
     redisContext *stream, *asked;
     struct command *commands; /* owned array, by name */
     size_t commands_count;
@@ -44,7 +45,11 @@ struct replica {
     struct names changed;
     int64_t offset;
     char *trouble; /* owned */
-    bool functions;
+    bool functions, emptied;
+    int64_t mark_offset; /* of a Redis, if `marked` */
+    char *mark_key;      /* of a node; owned */
+    unsigned mark_pings; /* of a node that takes no write: so many more signs of life */
+    bool marked, reached;
 };
 
 /* ---- connecting ---- */
@@ -55,38 +60,28 @@ static bool said(const char *address, const char *why)
     return false;
 }
 
-redisContext *replica_connect(const char *address)
+const char *replica_name(const struct ctl_options *o)
 {
-    const char *password = getenv("REDISCLI_AUTH");
-    char *full = mem_printf("%s:%d", address, USUAL_PORT);
-    struct address a;
-    redisContext *c = NULL;
-    redisReply *r;
+    return o->server != NULL ? o->server : "this server";
+}
 
-    if ((address_parse(address, &a) < 0 && address_parse(full, &a) < 0) || a.is_unix || a.host[0] == '\0')
-        said(address, "not HOST:PORT");
-    else
-        c = redisConnectWithTimeout(a.host, a.port, (struct timeval){CONNECT_S, 0});
-    mem_free(full);
-    if (c == NULL)
-        return NULL;
-    if (c->err == 0) {
-        redisSetTimeout(c, (struct timeval){SILENCE_S, 0});
-        r = password != NULL ? redisCommand(c, "AUTH %s", password) : redisCommand(c, "PING");
-        if (r != NULL && r->type != REDIS_REPLY_ERROR) {
-            freeReplyObject(r);
-            return c;
-        }
-        said(address, r != NULL ? r->str : c->errstr);
-        freeReplyObject(r);
-    } else {
-        said(address, c->errstr);
-    }
+redisContext *replica_connect(const struct ctl_options *o, bool quiet)
+{
+    int code;
+    redisContext *c = client_connect(o, quiet, &code);
+    redisReply *r = c == NULL ? NULL : redisCommand(c, "PING");
+    bool ok = r != NULL && r->type != REDIS_REPLY_ERROR;
+
+    if (c != NULL && !ok && !quiet)
+        said(replica_name(o), r != NULL ? r->str : c->errstr);
+    freeReplyObject(r);
+    if (ok)
+        return c;
     redisFree(c);
     return NULL;
 }
 
-int replica_renew(const char *address, redisContext **c)
+int replica_renew(const struct ctl_options *o, redisContext **c)
 {
     redisReply *r = redisCommand(*c, "PING");
     redisContext *other;
@@ -95,7 +90,7 @@ int replica_renew(const char *address, redisContext **c)
         freeReplyObject(r);
         return 0;
     }
-    other = replica_connect(address);
+    other = replica_connect(o, false);
     if (other == NULL)
         return ERR_CLOSED;
     redisFree(*c);
@@ -140,15 +135,20 @@ static bool ask_commands(struct replica *r, const char *address)
 
 /* ---- the file ---- */
 
+static bool ask_to_sync(int fd, const char *ask, char *line, size_t size)
+{
+    return send(fd, ask, strlen(ask), MSG_NOSIGNAL) >= 0 && (line == NULL || fetch_line(fd, line, size));
+}
+
 static bool receive(struct replica *r, const char *address, int file)
 {
-    static const char ask[] = "PSYNC ? -1\r\n";
+    bool redis = r->options->is_peer;
     int fd = r->stream->fd;
     char line[256];
 
-    if (send(fd, ask, sizeof(ask) - 1, MSG_NOSIGNAL) < 0 || !fetch_line(fd, line, sizeof(line)))
+    if (!ask_to_sync(fd, redis ? "PSYNC ? -1\r\n" : "SYNC\r\n", redis ? line : NULL, sizeof(line)))
         return said(address, "the connection broke");
-    if (sscanf(line, "+FULLRESYNC %*40s %" SCNd64, &r->offset) != 1)
+    if (redis && sscanf(line, "+FULLRESYNC %40s %" SCNd64, r->id, &r->offset) != 2)
         return said(address, line[0] == '-' ? line + 1 : "it does not know PSYNC");
     fprintf(stderr, "gomsgctl: %s writes its file\n", address);
     if (!fetch_line(fd, line, sizeof(line)))
@@ -160,18 +160,19 @@ static bool receive(struct replica *r, const char *address, int file)
     return true;
 }
 
-struct replica *replica_open(const char *address, int *ret_file)
+struct replica *replica_open(const struct ctl_options *o, int *ret_file)
 {
+    const char *address = replica_name(o);
     const char *dir = getenv("TMPDIR") != NULL ? getenv("TMPDIR") : "/var/tmp";
     struct replica *r = mem_zalloc(sizeof(*r));
 
     pthread_mutex_init(&r->lock, NULL);
-    r->address = address;
+    r->options = o;
     *ret_file = file_open_unnamed(dir);
     if (*ret_file < 0)
         said(dir, err_text(*ret_file));
-    if (*ret_file >= 0 && (r->asked = replica_connect(address)) != NULL && ask_commands(r, address) &&
-        (r->stream = replica_connect(address)) != NULL && receive(r, address, *ret_file))
+    if (*ret_file >= 0 && (r->asked = replica_connect(o, false)) != NULL && ask_commands(r, address) &&
+        (r->stream = replica_connect(o, false)) != NULL && receive(r, address, *ret_file))
         return r;
     if (*ret_file >= 0)
         close(*ret_file);
@@ -192,7 +193,10 @@ static void give_up(struct replica *r, const char *why)
 static void note(struct replica *r, uint32_t db, const redisReply *key)
 {
     pthread_mutex_lock(&r->lock);
-    names_add_key(&r->changed, db, slice_of(key->str, key->len));
+    if (r->mark_key != NULL && slice_eq(slice_of(key->str, key->len), slice_str(r->mark_key)))
+        r->reached = true;
+    else
+        names_add_key(&r->changed, db, slice_of(key->str, key->len));
     pthread_mutex_unlock(&r->lock);
 }
 
@@ -211,7 +215,7 @@ static void note_asked(struct replica *r, const redisReply *command)
         lens[i + 2] = command->element[i]->len;
     }
     keys = redisCommandArgv(r->asked, (int)n, argv, lens);
-    if (keys == NULL && replica_renew(r->address, &r->asked) > 0)
+    if (keys == NULL && replica_renew(r->options, &r->asked) > 0)
         keys = redisCommandArgv(r->asked, (int)n, argv, lens);
     if (keys == NULL)
         give_up(r, r->asked->errstr);
@@ -246,7 +250,14 @@ static void hear(struct replica *r, const redisReply *c)
         r->db = (uint32_t)strtoul(c->element[1]->str, NULL, 10);
         return;
     }
-    if (is_one_of(wanted.name, "ping replconf multi exec publish spublish script"))
+    if (strcasecmp(wanted.name, "ping") == 0) {
+        pthread_mutex_lock(&r->lock);
+        if (r->mark_pings != 0 && --r->mark_pings == 0)
+            r->reached = true;
+        pthread_mutex_unlock(&r->lock);
+        return;
+    }
+    if (is_one_of(wanted.name, "replconf multi exec publish spublish script"))
         return;
     if (strcasecmp(wanted.name, "function") == 0) {
         pthread_mutex_lock(&r->lock);
@@ -255,6 +266,7 @@ static void hear(struct replica *r, const redisReply *c)
         return;
     }
     if (is_one_of(wanted.name, "flushall flushdb swapdb")) {
+        __atomic_store_n(&r->emptied, true, __ATOMIC_RELAXED);
         give_up(r, "its databases were emptied or swapped meanwhile: begin again");
         return;
     }
@@ -281,13 +293,34 @@ static void acknowledge(struct replica *r)
     uint64_t now = clock_mono_us();
     int n;
 
-    if (now - r->acked_us < ACK_US)
+    if (!r->options->is_peer || now - r->acked_us < ACK_US)
         return;
     r->acked_us = now;
     n = snprintf(digits, sizeof(digits), "%lld", (long long)r->offset);
     n = snprintf(text, sizeof(text), "*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$%d\r\n%s\r\n", n, digits);
-    if (send(r->stream->fd, text, (size_t)n, MSG_NOSIGNAL) != n)
-        give_up(r, "the connection broke");
+    (void)send(r->stream->fd, text, (size_t)n, MSG_NOSIGNAL); /* a broken one shows when it is read */
+}
+
+/* A Redis that still has what was missed in its backlog goes on at that byte. */
+static bool resume(struct replica *r)
+{
+    uint64_t until_us =
+        clock_mono_us() + (uint64_t)(r->options->timeout_ms != 0 ? r->options->timeout_ms : ANSWER_MS) * 1000;
+    struct pollfd end = {.fd = r->end[0], .events = POLLIN};
+    redisContext *c;
+    char ask[128], line[256];
+
+    while ((c = replica_connect(r->options, true)) == NULL)
+        if (clock_mono_us() > until_us || poll(&end, 1, RESUME_MS) > 0)
+            return false;
+    redisFree(r->stream);
+    r->stream = c;
+    snprintf(ask, sizeof(ask), "PSYNC %s %lld\r\n", r->id, (long long)r->offset + 1);
+    if (!ask_to_sync(c->fd, ask, line, sizeof(line)) || strncmp(line, "+CONTINUE", 9) != 0)
+        return false;
+    fprintf(stderr, "gomsgctl: %s: the connection broke; it goes on where it was\n",
+            replica_name(r->options));
+    return true;
 }
 
 static void *run(void *arg)
@@ -307,6 +340,10 @@ static void *run(void *arg)
         if (fds[1].revents != 0)
             break;
         n = recv(r->stream->fd, piece, PIECE, 0);
+        if (n <= 0 && r->options->is_peer && resume(r)) {
+            fds[0].fd = r->stream->fd;
+            continue;
+        }
         if (n <= 0) {
             give_up(r, "the connection broke");
             break;
@@ -335,18 +372,65 @@ bool replica_follow(struct replica *r)
     return true;
 }
 
-int64_t replica_take(struct replica *r, struct names *changed)
+static bool mark_offset(struct replica *r, redisContext *c)
+{
+    redisReply *info = redisCommand(c, "INFO replication");
+    const char *at = info == NULL || info->str == NULL ? NULL : strstr(info->str, "master_repl_offset:");
+
+    if (at == NULL)
+        said(replica_name(r->options), info == NULL ? c->errstr : "INFO does not tell its offset");
+    pthread_mutex_lock(&r->lock);
+    r->marked = at != NULL;
+    r->mark_offset = at == NULL ? 0 : strtoll(strchr(at, ':') + 1, NULL, 10);
+    pthread_mutex_unlock(&r->lock);
+    freeReplyObject(info);
+    return at != NULL;
+}
+
+/* A node that is full, or a user who may only read: the first sign of life may be an old one. */
+static bool mark_by_key(struct replica *r, redisContext *c, const char *key)
+{
+    redisReply *set;
+    bool answered;
+
+    pthread_mutex_lock(&r->lock);
+    r->mark_key = mem_strdup(key);
+    pthread_mutex_unlock(&r->lock);
+    set = redisCommand(c, "SET %s 1 PX 60000", key);
+    answered = set != NULL;
+    if (answered && set->type == REDIS_REPLY_ERROR) {
+        pthread_mutex_lock(&r->lock);
+        r->mark_pings = 2;
+        pthread_mutex_unlock(&r->lock);
+    }
+    freeReplyObject(set);
+    if (answered)
+        freeReplyObject(redisCommand(c, "DEL %s", key));
+    return answered || said(replica_name(r->options), c->errstr);
+}
+
+bool replica_mark(struct replica *r, redisContext *c, const char *key)
+{
+    return r->options->is_peer ? mark_offset(r, c) : mark_by_key(r, c, key);
+}
+
+bool replica_take(struct replica *r, struct names *changed)
 {
     struct names none = *changed;
-    int64_t offset;
+    bool reached;
 
     CHECK(changed->n == 0);
     pthread_mutex_lock(&r->lock);
-    offset = r->offset;
+    reached = r->reached || (r->marked && r->offset >= r->mark_offset);
     *changed = r->changed;
     r->changed = none;
     pthread_mutex_unlock(&r->lock);
-    return offset;
+    return reached;
+}
+
+bool replica_was_emptied(struct replica *r)
+{
+    return __atomic_load_n(&r->emptied, __ATOMIC_RELAXED);
 }
 
 const char *replica_trouble(struct replica *r)
@@ -386,5 +470,6 @@ void replica_free(struct replica *r)
     names_fini(&r->changed);
     pthread_mutex_destroy(&r->lock);
     mem_free(r->trouble);
+    mem_free(r->mark_key);
     mem_free(r);
 }

@@ -1,0 +1,108 @@
+#!/usr/bin/env python3
+"""gomsgctl export redis, and import redis over broken connections, against redis-server."""
+
+import shutil
+import sys
+from typing import Any
+
+from amqp_cluster import formed, node_id
+from moving_tools import Move, Relay
+from node import Node, eventually, run_tests
+from redis_data_test import LIBRARY, Redis, all_databases, fill
+from wire import Resp
+
+SMALL = "--node.threads=1", "--cluster.total_partitions=2"
+
+
+def port_of(r: Resp) -> int:
+    return int(r.sock.getpeername()[1])
+
+
+def an_export_follows_until_the_cut_over() -> None:
+    with Redis() as redis, Node(*SMALL).start() as node:
+        ours = Resp(node.ports["resp"])
+        fill(ours)
+        ours.call("FUNCTION", "LOAD", "REPLACE", LIBRARY)
+        ours.call("SET", "stays", 1)
+        redis.call("CONFIG", "SET", "requirepass", "word")
+        where = "export", "redis", f"127.0.0.1:{port_of(redis)}"
+        assert Move(node, *where, "--once").end(3) is None
+        with Move(node, *where, "--rate", "100m", REDISCLI_AUTH="word") as moving:
+            moving.wait_for("changes from now on")
+            ours.call("DEL", "text", "words")
+            ours.call("RENAME", "list", "renamed")
+            ours.call("SELECT", 5)
+            ours.pipeline([("INCR", f"n:{i % 500}") for i in range(5000)])
+            ours.call("SELECT", 0)
+            total = moving.cut_over()[-1]
+        assert total["there"] == total["here"] > 500 and total["there_checksum"] == total["here_checksum"], total
+        assert all_databases(redis) == all_databases(ours) and redis.call("FCALL", "seven", 0) == 7
+        with Move(node, *where, REDISCLI_AUTH="word") as moving:
+            moving.wait_for("changes from now on")
+            redis.call("DEL", "stays")
+            total = moving.cut_over(1)[-1]
+        assert total["there"] == total["here"] - 1 and total["differing"] == 1, total
+
+
+def an_import_goes_on_after_a_broken_connection() -> None:
+    with Redis("--repl-diskless-sync-delay", "0", "--repl-backlog-size", "16384") as redis, Node(*SMALL).start() as node:
+        ours, relay = Resp(node.ports["resp"]), Relay(port_of(redis))
+        redis.call("MSET", "a", 1, "b", 2, "c", 3)
+        ours.call("SET", "ours", 1)
+
+        def unheard(*commands: tuple[object, ...]) -> None:
+            relay.closed = True
+            relay.cut()
+            for command in commands:
+                redis.call(*command)
+            relay.closed = False
+
+        with Move(node, "import", "redis", relay.address) as moving:
+            moving.wait_for("changes from now on")
+            unheard(("DEL", "a"), ("SET", "d", 4))
+            eventually(lambda: ours.call("MGET", "a", "d") == [None, b"4"])
+            assert "beginning again" not in moving.said()
+            unheard(("DEL", "b", "d"), *[("SET", "large", "x" * 50000)] * 30)  # beyond the backlog
+            moving.wait_for("changes from now on", 2)
+            assert sorted(ours.call("KEYS", "*")) == [b"c", b"large", b"ours"]
+            unheard(*[("SET", "large", "x" * 50000)] * 30, ("FLUSHALL",))
+            assert moving.end(1) is None and "came back without keys" in moving.said()
+        assert ours.call("DBSIZE") == 3
+
+
+def a_cluster_is_exported_through_a_handover_and_a_kill() -> None:
+    def write(keys: range, *command: object) -> None:
+        for i in keys:
+            eventually(lambda i=i: any(done(node, (command[0], f"k:{i}", *command[1:])) for node in cluster.living()), 30)
+
+    def done(node: Any, command: tuple[object, ...]) -> bool:
+        return not isinstance(node.resp().pipeline([command])[0], Exception)
+
+    with Redis() as redis, formed(kv_ack="quorum") as cluster:
+        door = cluster.nodes[1]
+        write(range(60), "SET", "old")
+        with Move(door, "export", "redis", f"127.0.0.1:{port_of(redis)}") as moving:
+            moving.wait_for("changes from now on")
+            partition = next(x for x in door.ctl("cluster", "partitions") if x["leader"] != node_id(cluster, door))
+            door.ctl("cluster", "transfer-leader", partition["partition"], node_id(cluster, door))
+            write(range(20), "DEL")
+            cluster.nodes[2].kill()
+            cluster.nodes[2].start().wait_ready()
+            write(range(40, 80), "SET", "new")
+            cluster.wait_healthy()
+            total = moving.cut_over()[-1]
+            assert total["here"] == total["there"] == 60, (total, moving.said())
+        assert redis.call("MGET", *[f"k:{i}" for i in range(80)]) == [None] * 20 + [b"old"] * 20 + [b"new"] * 40
+
+
+if __name__ == "__main__":
+    if shutil.which("redis-server") is None:
+        print("SKIP: redis-server is not installed (Debian package: redis-server)")
+        sys.exit(77)
+    run_tests(
+        [
+            an_export_follows_until_the_cut_over,
+            an_import_goes_on_after_a_broken_connection,
+            a_cluster_is_exported_through_a_handover_and_a_kill,
+        ]
+    )
