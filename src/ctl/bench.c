@@ -92,7 +92,7 @@ static uint64_t send_due(struct run *r, uint64_t now_ns)
     return LOOK_NS;
 }
 
-static struct bench_link *link_at(struct bench *b, unsigned i)
+static struct wire *link_at(struct bench *b, unsigned i)
 {
     return i % 2 == 0 ? &b->lanes[i / 2].writer : &b->lanes[i / 2].reader;
 }
@@ -104,7 +104,7 @@ static void exchange(struct run *r, uint64_t wait_ns)
     unsigned count = 2 * b->lane_count;
 
     for (unsigned i = 0; i < count; i++) {
-        struct bench_link *link = link_at(b, i);
+        struct wire *link = link_at(b, i);
 
         if (link->c != NULL && !bench_transfer(b, link, false))
             return;
@@ -114,7 +114,7 @@ static void exchange(struct run *r, uint64_t wait_ns)
     (void)ppoll(fds, count, &(struct timespec){.tv_nsec = (long)wait_ns}, NULL);
     for (unsigned i = 0; i < count && b->code == EXIT_DONE; i++) {
         struct bench_lane *lane = &b->lanes[i / 2];
-        struct bench_link *link = link_at(b, i);
+        struct wire *link = link_at(b, i);
         uint64_t before = under_way(lane);
 
         if ((fds[i].revents & ~POLLOUT) != 0 && bench_transfer(b, link, true))
@@ -245,7 +245,7 @@ static int finish(struct run *r)
         (void)bench_fail(b, "the server refused a request: %s", b->first_error);
     code = b->code;
     for (unsigned i = 0; i < 2 * BENCH_LANES_MAX; i++)
-        bench_hang_up(link_at(b, i));
+        wire_close(link_at(b, i));
     b->code = EXIT_DONE;
     if (b->made && !r->protocol->close(b)) {
         fprintf(stderr, "gomsgctl: what is called %s* could not be deleted\n", b->name);
