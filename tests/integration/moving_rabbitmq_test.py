@@ -100,7 +100,10 @@ def peer_server() -> Iterator[Any]:
 
 
 def define(server: Any, queues: dict[str, Any], **more: Any) -> None:
-    rows = [{"vhost": "shop", "name": n, "durable": True, "auto_delete": n == "brief", "arguments": a} for n, a in queues.items()]
+    rows = [
+        {"vhost": "shop", "name": n, "durable": True, "auto_delete": n == "brief", "arguments": a}
+        for n, a in queues.items()
+    ]
     rights = [{"user": "boss", "vhost": "shop", **ALL}]
     api(server)("POST", "/definitions", {"vhosts": [{"name": "shop"}], "permissions": rights, "queues": rows, **more})
 
@@ -174,7 +177,11 @@ def all_moves_in_and_out_again() -> None:
             define(peer, {"late": {}})
             send(peer, "late", [b"late"])
             rows = by_queue(moving.cut_over())
-        assert {q: r["moved"] for q, r in rows.items()} == {"orders": 4, "late": 1, **dict.fromkeys(("brief", "log", "safe"), len(bodies))}
+        assert {q: r["moved"] for q, r in rows.items()} == {
+            "orders": 4,
+            "late": 1,
+            **dict.fromkeys(("brief", "log", "safe"), len(bodies)),
+        }
         assert all(r["source_checksum"] == r["target_checksum"] != "0" * 16 for r in rows.values()), rows
         assert [depth(peer, q) for q in ("orders", "brief", "safe")] == [0, 0, 0] and depth(node, "copy") == 0
         assert Api(node.ports["http"], "ada", "hers").get("/whoami") and api(node).get("/policies/shop/p")
@@ -186,7 +193,9 @@ def all_moves_in_and_out_again() -> None:
         move(node, "export", peer, "--once", "--verify").end()
         first = api(peer).take("shop", "orders", count=1)[0]
         got = first["properties"].pop("headers")
-        assert (first["payload"], first["routing_key"], first["properties"]) == ("first", "order.new", properties), first
+        assert (first["payload"], first["routing_key"], first["properties"]) == ("first", "order.new", properties), (
+            first
+        )
         assert got.pop("x-deduplication-header") and got == {**headers, "x-moved-from-exchange": "events"}, got
         assert drain(peer, "orders") == [*numbered(3), b"last"] and drain(peer, "ours") == [b"ours"]
         got = {"safe": drain(peer, "safe"), "brief": drain(peer, "brief"), "log": stream(peer, "log")}
@@ -258,7 +267,11 @@ def what_cannot_move_stays_and_is_named() -> None:
         c.delivery()
         rows = by_queue(move(node, "import", peer, "--once").end(1))
         assert set(rows) == {"busy", "short", "small"} and rows["busy"]["moved"] == 0, rows
-        assert "consumers" in rows["busy"]["note"] and "full" in rows["short"]["note"] and "refuses" in rows["small"]["note"]
+        assert (
+            "consumers" in rows["busy"]["note"]
+            and "full" in rows["short"]["note"]
+            and "refuses" in rows["small"]["note"]
+        )
         for queue in "short", "small":
             eventually(lambda queue=queue: depth(peer, queue) == 10 - rows[queue]["moved"])
             assert drain(node, queue) + drain(peer, queue) == numbered(10)
@@ -294,7 +307,9 @@ def logins_tls_and_strange_answers() -> None:
         wrong = Move(node, "import", "rabbitmq", *plain, "--peer-user", "boss", GOMSG_PEER_PASSWORD="no")
         assert wrong.end(1) is None and "401" in wrong.said()
         secured = "--management", "127.0.0.1:%d" % peer.ports["http_tls"], "--peer-cacert", ca.file("ca.crt")
-        move(node, "import", peer, "--once", "--rate", "1m", *secured, address="127.0.0.1:%d" % peer.ports["amqp_tls"]).end()
+        move(
+            node, "import", peer, "--once", "--rate", "1m", *secured, address="127.0.0.1:%d" % peer.ports["amqp_tls"]
+        ).end()
         assert drain(node, "q") == [b"secret"] and not glob.glob(node.root + "/*.journal")
         for answer in b"\1\0\0\xff\xff\xff\xff", b"\1\0\0\0\0\0\2ab\xce", b"HTTP/1.1 400 \x1b[2J\r\n\r\n":
             with socket.create_server(("127.0.0.1", 0)) as listener:

@@ -45,7 +45,10 @@ def an_export_follows_until_the_cut_over() -> None:
 
 
 def an_import_goes_on_after_a_broken_connection() -> None:
-    with Redis("--repl-diskless-sync-delay", "0", "--repl-backlog-size", "16384") as redis, Node(*SMALL).start() as node:
+    with (
+        Redis("--repl-diskless-sync-delay", "0", "--repl-backlog-size", "16384") as redis,
+        Node(*SMALL).start() as node,
+    ):
         ours, relay = Resp(node.ports["resp"]), Relay(port_of(redis))
         redis.call("MSET", "a", 1, "b", 2, "c", 3)
         ours.call("SET", "ours", 1)
@@ -73,7 +76,9 @@ def an_import_goes_on_after_a_broken_connection() -> None:
 def a_cluster_is_exported_through_a_handover_and_a_kill() -> None:
     def write(keys: range, *command: object) -> None:
         for i in keys:
-            eventually(lambda i=i: any(done(node, (command[0], f"k:{i}", *command[1:])) for node in cluster.living()), 30)
+            eventually(
+                lambda i=i: any(done(node, (command[0], f"k:{i}", *command[1:])) for node in cluster.living()), 30
+            )
 
     def done(node: Any, command: tuple[object, ...]) -> bool:
         return not isinstance(node.resp().pipeline([command])[0], Exception)
