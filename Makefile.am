@@ -18,7 +18,7 @@ EXTRA_DIST = bootstrap CONTRIBUTING.md ARCHITECTURE.md README.md LICENSE \
 	docs/access.md docs/backup.md docs/cluster.md docs/compatibility.md docs/console.md \
 	docs/dead-letters.md docs/decisions.md docs/durability.md docs/examples docs/examples.md \
 	docs/exchanges.md docs/gomsgctl.md docs/install.md docs/kafka.md docs/limits.md docs/management.md \
-	docs/monitoring.md docs/moving.md docs/on-disk.md docs/performance.md docs/policies.md \
+	docs/monitoring.md docs/moving.md docs/moving-rabbitmq.md docs/on-disk.md docs/performance.md docs/policies.md \
 	docs/recipes.md docs/replication.md docs/rules.md docs/security.md docs/streams.md docs/tls.md \
 	docs/transactions.md
 dist_man_MANS =

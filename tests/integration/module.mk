@@ -60,6 +60,8 @@ integration_tests = \
 	%D%/kafka_producer_test.py \
 	%D%/compaction_test.py \
 	%D%/redis_data_test.py \
+	%D%/moving_redis_test.py \
+	%D%/moving_rabbitmq_test.py \
 	%D%/resp_server_test.py \
 	%D%/redis_follower_test.py \
 	%D%/resp_debugger_test.py \
@@ -69,5 +71,5 @@ TESTS += $(integration_tests)
 EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/logins.py %D%/node.py %D%/run %D%/secure.py %D%/wire.py
 EXTRA_DIST += %D%/alerts_cases.yml %D%/metrics_traffic.py
 EXTRA_DIST += %D%/access_wire.py %D%/ctl_schema_1.json %D%/kafka_flexible.py
-EXTRA_DIST += %D%/backup_load.py %D%/backup_v1.tar.gz
+EXTRA_DIST += %D%/moving_tools.py %D%/backup_load.py %D%/backup_v1.tar.gz
 EXTRA_DIST += %D%/share_wire.py %D%/txn_wire.py %D%/txn_lists.py
