@@ -2,6 +2,8 @@ bin_PROGRAMS += gomsgctl
 gomsgctl_SOURCES = %D%/checksum.c %D%/checksum.h %D%/client.c %D%/client.h %D%/definitions.c %D%/definitions.h %D%/dev.c %D%/dev.h %D%/export.c %D%/export.h %D%/fetch.c %D%/fetch.h %D%/follow.c %D%/follow.h %D%/import.c %D%/import.h %D%/intake.c %D%/intake.h %D%/line.c %D%/line.h %D%/listen.c %D%/listen.h %D%/logdump.c %D%/logdump.h %D%/main.c %D%/names.c %D%/names.h %D%/nodes.c %D%/nodes.h \
 	%D%/parts.c %D%/parts.h %D%/progress.c %D%/progress.h %D%/render.c %D%/render.h %D%/replica.c %D%/replica.h %D%/tally.c %D%/tally.h \
 	%D%/transfer.c %D%/transfer.h %D%/wire.c %D%/wire.h \
+	%D%/amqp_link.c %D%/amqp_link.h %D%/haul.c %D%/haul.h %D%/journal.c %D%/journal.h \
+	%D%/management.c %D%/management.h %D%/parcel.c %D%/parcel.h %D%/rabbit.c %D%/rabbit.h \
 	%D%/moves.c %D%/moves.h \
 	%D%/sink_wait.c %D%/sink_wait.h \
 	%D%/backup.c %D%/backup.h %D%/backup_nodes.c %D%/backup_nodes.h \
