@@ -98,8 +98,10 @@ struct scan {
     const struct move_topic *topic;
     struct progress progress;
     uint64_t read; /* records, of all topics */
-    bool compacted, of_source;
+    bool of_source;
     int64_t expired_before_ms; /* the target may have deleted such records */
+    uint64_t expired;          /* how many of them it has deleted that the source has not */
+    uint64_t keyless;          /* records of the source, if the topic is compacted */
     /* Owned arrays with an element a partition. */
     struct cursor *cursors, **each;
     struct side_part **parts;
@@ -117,14 +119,18 @@ static void add_record(void *arg, size_t which, const struct record *r)
 
     transfer_pace(&c->m->transfer, r->key.len + r->value.len + r->headers.len);
     progress_look(&c->progress, c->read++, 0);
-    if (offset < c->target_starts[which] && r->timestamp < c->expired_before_ms)
+    if (offset < c->target_starts[which] && r->timestamp < c->expired_before_ms) {
+        c->expired++;
         return;
+    }
     hash = move_hash(move_hash(hash, r->value), r->headers);
-    if (c->compacted && r->key.data != NULL) {
-        add_last(&c->lasts, (struct last){key, r->value.data == NULL ? 0 : hash | 1, offset});
-    } else if (!c->compacted) { /* a cleaner drops records without a key */
+    if (!c->topic->compacted) {
         c->sum.count++;
         c->sum.sum += hash;
+    } else if (r->key.data != NULL) {
+        add_last(&c->lasts, (struct last){key, r->value.data == NULL ? 0 : hash | 1, offset});
+    } else { /* a cleaner drops it */
+        c->keyless += c->of_source;
     }
 }
 
@@ -170,7 +176,7 @@ static bool sum_up(struct scan *c, bool of_source, struct move_sum *ret)
     c->sum = (struct move_sum){0};
     fine = fine && cursors_read(of_source ? &c->m->source : &c->m->target, c->each, (size_t)t->count,
                                 move_fetch_bytes(c->m), add_record, c);
-    *ret = c->compacted ? thin_out(&c->lasts) : c->sum;
+    *ret = t->compacted ? thin_out(&c->lasts) : c->sum;
     buf_fini(&c->lasts.all);
     c->lasts.sorted_bytes = 0;
     for (int32_t i = 0; i < t->count; i++)
@@ -195,6 +201,7 @@ static bool sum_up_both(struct scan *c, struct move_sum *ret_source, struct move
         c->expired_before_ms = move_setting(c->topic, "retention.bytes", -1) >= 0 ? INT64_MAX
                                : kept_ms >= 0                                     ? clock_wall_ms() - kept_ms
                                                                                   : INT64_MIN;
+        c->expired = c->keyless = 0;
         if (!sum_up(c, true, ret_source) || !sum_up(c, false, ret_target))
             return false;
         if (ret_source->sum == ret_target->sum)
@@ -205,13 +212,11 @@ static bool sum_up_both(struct scan *c, struct move_sum *ret_source, struct move
 
 static bool compare_topic(struct scan *c, const struct move_topic *t, json_t *rows)
 {
-    const char *policy = json_string_value(json_object_get(t->settings, "cleanup.policy"));
     struct move_sum source = {0}, target = {0};
     size_t n = (size_t)t->count;
     bool fine, same = true;
 
     c->topic = t;
-    c->compacted = policy != NULL && strstr(policy, "compact") != NULL;
     c->cursors = mem_calloc(n, sizeof(struct cursor));
     c->each = mem_calloc(n, sizeof(struct cursor *));
     c->parts = mem_calloc(n, sizeof(struct side_part *));
@@ -220,6 +225,12 @@ static bool compare_topic(struct scan *c, const struct move_topic *t, json_t *ro
     fine = sum_up_both(c, &source, &target);
     for (size_t i = 0; i < n; i++)
         same &= trail_keeps_offsets(&t->lanes[i]->trail);
+    if (fine && c->expired != 0)
+        side_warn(&c->m->target, "topic %s: retention has taken %llu records there that %s still has",
+                  t->from->name, (unsigned long long)c->expired, c->m->source.options.server);
+    if (fine && c->keyless != 0)
+        side_warn(&c->m->source, "topic %s is compacted, so its %llu records without a key are left out",
+                  t->from->name, (unsigned long long)c->keyless);
     if (fine)
         json_array_append_new(rows, move_row(c->m, "topic", slice_str(t->from->name), source, target, same));
     mem_free(c->cursors);
@@ -228,6 +239,30 @@ static bool compare_topic(struct scan *c, const struct move_topic *t, json_t *ro
     mem_free(c->source_starts);
     mem_free(c->target_starts);
     return fine;
+}
+
+/* The sums end where the copy ended, so they cannot show a producer that has not stopped. */
+static bool note_latecomers(struct move *m, json_t *rows)
+{
+    if (!side_offsets(&m->source, m->source_parts, m->count, SIDE_END))
+        return false;
+    for (size_t i = 0, n = 0; i < m->topic_count; i++) {
+        const struct move_topic *t = m->topics[i];
+        json_t *row = t == NULL ? NULL : json_array_get(rows, n++);
+        bool written = false;
+
+        for (int32_t k = 0; t != NULL && k < t->count; k++)
+            written |= t->from->parts[k]->offset > t->lanes[k]->from.next;
+        if (!written)
+            continue;
+        side_warn(&m->source, "topic %s was written after the copy had ended; the next run brings the rest",
+                  t->from->name);
+        if (!m->transfer.once) {
+            json_object_set_new(row, "state", json_string("BEHIND"));
+            m->differs = true;
+        }
+    }
+    return true;
 }
 
 bool move_compare(struct move *m, json_t *rows)
@@ -242,5 +277,5 @@ bool move_compare(struct move *m, json_t *rows)
     for (size_t i = 0; fine && i < m->topic_count; i++)
         fine = m->topics[i] == NULL || compare_topic(&c, m->topics[i], rows);
     progress_end(&c.progress);
-    return fine;
+    return fine && note_latecomers(m, rows);
 }

@@ -21,9 +21,16 @@ static bool refuse(struct move *m, const struct lane *lane, int64_t end)
             "topic %s, partition %d: it ends at offset %lld, but %lld were copied to it; delete the "
             "topic there to begin again",
             topic, lane->to->index, (long long)end, (long long)lane->trail.target);
+    if (lane->returns)
+        return side_fail(
+            &m->target,
+            "topic %s, partition %d was written after it had been copied to %s (it ends at offset "
+            "%lld, not %lld); finish that move first, or leave the topic out with --topics",
+            topic, lane->to->index, m->source.options.server, (long long)end, (long long)lane->trail.target);
     return side_fail(&m->target,
                      "topic %s, partition %d holds records that are not from %s (it ends at offset %lld, not "
-                     "%lld); delete the topic there, or leave it out with --topics",
+                     "%lld); leave it out with --topics, or, if nobody needs them and no second run is at "
+                     "work, delete the topic there",
                      topic, lane->to->index, m->source.options.server, (long long)end,
                      (long long)lane->trail.target);
 }
@@ -111,10 +118,21 @@ static bool pack(struct move *m, struct lane *lane, enum batch_codec codec)
                      lane->to->topic->name, lane->to->index, (long long)lane->from.next);
 }
 
+/* A topic may hold records without a key from before it was compacted; no target takes those. */
+static const struct record *look(struct move *m, struct lane *lane)
+{
+    const struct record *r;
+
+    while ((r = cursor_look(&m->source, &lane->from)) != NULL && r->key.data == NULL &&
+           lane->topic->compacted)
+        cursor_pass(&lane->from);
+    return r;
+}
+
 /* Of at least one record, if the lane has any, and else at most `room` bytes. */
 static bool make_batch(struct move *m, struct lane *lane, size_t room)
 {
-    const struct record *r = cursor_look(&m->source, &lane->from);
+    const struct record *r = look(m, lane);
     uint16_t codec = lane->from.header.attributes & BATCH_ATTR_CODEC;
     struct trail_draft draft = {0};
     struct buf body = {0};
@@ -130,7 +148,7 @@ static bool make_batch(struct move *m, struct lane *lane, size_t room)
         add_record(&m->builder, r, &body);
         trail_draft_add(&draft, r->offset);
         cursor_pass(&lane->from);
-        r = cursor_look(&m->source, &lane->from);
+        r = look(m, lane);
     } while (r != NULL && draft.runs.len < RUNS_BYTES &&
              m->builder.bytes.len + RECORD_OVERHEAD + r->key.len + r->value.len + r->headers.len <= room);
     buf_fini(&body);

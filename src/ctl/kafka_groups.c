@@ -20,7 +20,8 @@ struct group {
     struct slice name;
     struct buf offsets; /* struct offset; each lane knows the place of its own */
     size_t count;
-    bool same; /* no offset changes */
+    bool same;    /* no offset changes */
+    int16_t code; /* the first error about one of its offsets */
 };
 
 static struct offset *offset_at(const struct group *g, size_t i)
@@ -49,14 +50,19 @@ static bool is_fine(struct side *s, const struct group *g, int16_t code)
 static void take_offset(struct group *g, struct lane *lane, struct kin *in, bool of_source)
 {
     int64_t committed = kin_i64(in, "CommittedOffset", -1);
+    struct slice metadata = kin_string(in, "Metadata");
     struct offset *known = offset_of(g, lane), added = {.lane = lane, .theirs = -1};
 
+    if (g->code == 0)
+        g->code = kin_i16(in, "ErrorCode", 0);
     if (!of_source && known != NULL)
         known->theirs = committed;
     if (!of_source || known != NULL || committed < 0)
         return;
     added.wanted = trail_translate(&lane->trail, committed);
-    buf_put_slice(&added.metadata, kin_string(in, "Metadata"));
+    /* In front of the log's start a consumer would be reset, by default to its end. */
+    added.wanted = MAX_OF(added.wanted, lane->to->offset);
+    buf_put_slice(&added.metadata, metadata);
     buf_put(&g->offsets, &added, sizeof(added));
     lane->in_group = g->count++;
     g->same &= added.wanted == committed;
@@ -89,7 +95,7 @@ static bool read_offsets(struct move *m, struct side *s, struct group *g)
                 take_offset(g, lane, &in, s == &m->source);
         }
     }
-    return true;
+    return is_fine(s, g, g->code);
 }
 
 /* ---- writing ---- */
@@ -163,6 +169,7 @@ static void add_offset(struct move_sum *sum, const struct lane *lane, int64_t of
 static json_t *row_of(struct move *m, const struct group *g)
 {
     struct move_sum source = {0}, target = {0};
+    size_t further = 0;
 
     for (size_t i = 0; i < g->count; i++) {
         const struct offset *x = offset_at(g, i);
@@ -170,7 +177,11 @@ static json_t *row_of(struct move *m, const struct group *g)
         add_offset(&source, x->lane, x->wanted);
         if (x->theirs >= 0)
             add_offset(&target, x->lane, MIN_OF(x->theirs, x->wanted));
+        further += x->theirs > x->wanted;
     }
+    if (further != 0)
+        side_warn(&m->target, "group %.*s is further there in %zu partitions, and stays so", (int)g->name.len,
+                  (const char *)g->name.data, further);
     return move_row(m, "group", g->name, source, target, g->same);
 }
 
@@ -216,12 +227,24 @@ static bool list_groups(struct move *m, int32_t broker, json_t *names)
     return true;
 }
 
+/* No broker lists the groups of a partition that has no leader. */
+static bool has_all_coordinators(struct side *s)
+{
+    const struct side_topic *t = side_topic(s, SLICE_LIT("__consumer_offsets"));
+
+    for (int32_t i = 0; t != NULL && t->listed && i < t->count; i++)
+        if (t->parts[i]->leader < 0)
+            return side_trouble(s, "not all groups can be listed: partition %d of %s has no leader", i,
+                                t->name);
+    return true;
+}
+
 /* A group may move to a broker that has been asked already. So all are asked until that brings no news. */
 static bool list_all_groups(struct move *m, json_t *names)
 {
     for (int passes = 0; passes < PASSES_MAX;) {
         size_t before = json_object_size(names);
-        bool fine = true;
+        bool fine = side_refresh(&m->source) && has_all_coordinators(&m->source);
 
         for (size_t i = 0; fine && i < m->source.broker_count; i++)
             fine = list_groups(m, m->source.brokers[i].id, names);
@@ -237,7 +260,7 @@ static bool list_all_groups(struct move *m, json_t *names)
 bool move_groups(struct move *m, json_t *rows)
 {
     json_t *names = json_object();
-    bool fine = list_all_groups(m, names);
+    bool fine = list_all_groups(m, names) && side_offsets(&m->target, m->target_parts, m->count, SIDE_START);
 
     for (void *at = json_object_iter(names); fine && at != NULL; at = json_object_iter_next(names, at)) {
         if (json_is_true(json_object_iter_value(at)))

@@ -86,6 +86,7 @@ bool move_read_journals(struct move *m)
             continue;
         /* Others have written in between if it went the other way, so the sequence begins again. */
         lane->producer = producers + (lane->reverse.source & UINT32_MAX);
+        lane->returns = lane->reverse.begun;
         trail_add_reverse(&lane->trail, &lane->reverse);
         trail_fini(&lane->reverse);
     }

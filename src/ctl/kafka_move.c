@@ -150,8 +150,7 @@ static bool run(struct move *m, const struct ctl_options *o, const struct verb *
         return side_fail(&m->target, "that is the same cluster as %s", m->source.options.server);
     if (!catch_up(m))
         return false;
-    if (m->count == 0)
-        side_warn(&m->source, "no topic matches %s", m->topic_patterns);
+    move_name_idle_patterns(m);
     return (m->transfer.once || follow(m)) && finish(m, o, v);
 }
 

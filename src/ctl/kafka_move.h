@@ -28,11 +28,13 @@ struct lane {
     size_t in_group; /* kafka_groups.c */
     bool fresh;      /* the journal has not been read for it */
     bool unsure;     /* whether its last batch has arrived */
+    bool returns;    /* it was copied the other way before */
 };
 
 struct move_topic {
     struct side_topic *from, *to; /* borrowed */
     json_t *settings;             /* owned: those that the target is to have, as texts */
+    bool compacted;               /* by those */
     bool lenient;                 /* the target has the settings for the copy */
     struct lane **lanes;          /* owned, by partition */
     int32_t count;
@@ -58,6 +60,7 @@ int move_kafka_main(const struct ctl_line *l, const struct verb *v); /* the exit
 
 /* kafka_topics.c */
 bool move_matches(const char *patterns, struct slice name); /* globs with commas between them */
+void move_name_idle_patterns(const struct move *m);         /* those of --topics that match nothing */
 /* Takes up the topics and partitions that the source's metadata has and that have no lanes yet. */
 bool move_take_topics(struct move *m);
 /* Gives the target the settings that the source has now, also those that would hinder the copy. */

@@ -25,17 +25,38 @@ static const struct link_setting lenient[] = {{"message.timestamp.type", "Create
 
 /* ---- looking up ---- */
 
+/* The first of the `patterns`. */
+static bool first_matches(const char *patterns, struct slice name)
+{
+    bool hidden = name.len >= 2 && memcmp(name.data, "__", 2) == 0 && strncmp(patterns, "__", 2) != 0;
+
+    return !hidden && slice_glob(slice_of(patterns, strcspn(patterns, ",")), name, false);
+}
+
+static const char *rest_of(const char *patterns)
+{
+    const char *comma = strchr(patterns, ',');
+
+    return comma == NULL ? NULL : comma + 1;
+}
+
 bool move_matches(const char *patterns, struct slice name)
 {
-    for (const char *p = patterns;; p++) {
-        size_t len = strcspn(p, ",");
-        bool hidden = name.len >= 2 && memcmp(name.data, "__", 2) == 0 && strncmp(p, "__", 2) != 0;
-
-        if (!hidden && slice_glob(slice_of(p, len), name, false))
+    for (const char *p = patterns; p != NULL; p = rest_of(p))
+        if (first_matches(p, name))
             return true;
-        p += len;
-        if (*p == '\0')
-            return false;
+    return false;
+}
+
+void move_name_idle_patterns(const struct move *m)
+{
+    for (const char *p = m->topic_patterns; p != NULL; p = rest_of(p)) {
+        bool used = false;
+
+        for (size_t i = 0; !used && i < m->topic_count; i++)
+            used = m->topics[i] != NULL && first_matches(p, slice_str(m->topics[i]->from->name));
+        if (!used)
+            side_warn(&m->source, "no topic matches '%.*s'", (int)strcspn(p, ","), p);
     }
 }
 
@@ -111,6 +132,22 @@ static json_t *settings_of(struct side *s, const char *topic, bool all)
     return settings;
 }
 
+/* As side_is_fine, with the broker's own words, which name what it does not take. */
+static bool is_taken(struct side *s, int16_t code, const struct link_api *api, struct kin *in,
+                     const char *what, const char *topic)
+{
+    struct slice why;
+
+    if (code == 0 || code == SIDE_FAILED)
+        return code == 0;
+    (void)kin_array(in, api->path[0]);
+    why = kin_item(in) ? kin_string(in, "ErrorMessage") : (struct slice){0};
+    if (why.len == 0)
+        why = slice_str(kafka_error_text(code));
+    return side_fail(s, "topic %s: %s (%s): %.*s", topic, what, kafka_error_name(code), (int)why.len,
+                     (const char *)why.data);
+}
+
 static bool set(struct side *s, const char *topic, const char *name, const char *value, bool quiet)
 {
     struct link_request r;
@@ -132,8 +169,12 @@ static bool set(struct side *s, const char *topic, const char *name, const char 
     kout_bool(o, "ValidateOnly", false);
     code = side_ask(s, SIDE_CONTROLLER, &r, &in);
     if ((code != KAFKA_ERR_INVALID_CONFIG && code != KAFKA_ERR_POLICY_VIOLATION) ||
-        is_among(slice_str(name), vital, ARRAY_LEN(vital)))
-        return side_is_fine(s, code, "a setting cannot be changed of topic ", topic);
+        is_among(slice_str(name), vital, ARRAY_LEN(vital))) {
+        char what[200];
+
+        snprintf(what, sizeof(what), "the setting %s=%s is not taken there", name, value);
+        return is_taken(s, code, &alter, &in, what, topic);
+    }
     if (!quiet)
         side_warn(s, "topic %s: the setting %s=%s is not taken there, and is left out", topic, name, value);
     return true;
@@ -165,8 +206,12 @@ static bool apply_settings(struct move *m, const struct move_topic *t, bool copy
 
 static bool read_settings(struct move *m, struct move_topic *t)
 {
+    const char *policy;
+
     json_decref(t->settings);
     t->settings = settings_of(&m->source, t->from->name, false);
+    policy = json_string_value(json_object_get(t->settings, "cleanup.policy"));
+    t->compacted = policy != NULL && strstr(policy, "compact") != NULL;
     return t->settings != NULL;
 }
 
@@ -215,7 +260,7 @@ static bool create(struct side *s, const char *topic, int32_t partitions, const 
                     s->options.timeout_ms / 2);
     code = side_ask(s, SIDE_CONTROLLER, &r, &in);
     return code == KAFKA_ERR_TOPIC_ALREADY_EXISTS ||
-           side_is_fine(s, code, "there is no way to make topic ", topic);
+           is_taken(s, code, &link_create_topics, &in, "it cannot be made", topic);
 }
 
 /* With the settings that must be in force before the first record comes. */
@@ -260,7 +305,7 @@ static bool add_partitions(struct side *s, const char *topic, int32_t count)
     code = side_ask(s, SIDE_CONTROLLER, &r, &in);
     /* It has them already if the request was sent twice. */
     return (code == KAFKA_ERR_INVALID_PARTITIONS ||
-            side_is_fine(s, code, "no more partitions for topic ", topic)) &&
+            is_taken(s, code, &grow, &in, "it gets no more partitions", topic)) &&
            await_partitions(s, topic, count);
 }
 

@@ -196,6 +196,16 @@ def a_compacted_topic_is_compared_by_its_last_records():
         assert pair.once()[0][topic]["target"] == 19
 
 
+@in_both_directions
+def records_without_a_key_do_not_hold_up_a_compacted_topic(pair, source, target, topic):
+    source.create(topic, 1, {"min.compaction.lag.ms": "3600000"})
+    source.put(topic, 0, [Record(None, b"a"), Record(b"k", b"b"), Record(None, b"c"), Record(b"l", b"d")])
+    source.alter(topic, "cleanup.policy", "compact")
+    source.commit("g" + topic, topic, 2)
+    assert "its 2 records without a key are left out" in pair.once()[1]
+    assert target.values(topic) == [b"b", b"d"] and target.offset("g" + topic, topic) == (0, 1)
+
+
 def a_throttled_copy_is_killed_and_goes_on():
     with nodes() as (here, there):
         pair = Pair(here, address(there), "import")
@@ -286,6 +296,46 @@ def a_server_that_talks_nonsense_gets_an_error():
         assert "--rate is a size" in once(here, "import", address(there), "--rate", "fast", code=2)[1]
         api, spoil = 2, lambda a: None
         assert "closed the connection" in once(here, "import", between.address, "--timeout", "300ms", code=3)[1]
+
+
+def what_the_sums_do_not_cover_is_said():
+    def hook(request, forward):
+        if request[1] == 16 and late:  # the groups are listed when the copy has ended
+            source.put("t", 0, late.pop())
+        return spoil.get(request[1], bytes)(forward(request))
+
+    def without_coordinator(answer):
+        if next(looks, None) is None:
+            return answer
+        at = answer.index(b"a_consumer_offsets")
+        return answer[:at] + b"_" + answer[at + 1 : at + 42] + b"\xff" * 4 + answer[at + 46 :]
+
+    with nodes() as (here, there):
+        source, target = Side([there.ports["kafka"]]), Side([here.ports["kafka"]])
+        late, spoil, peer = [numbered(0, 1)], {}, Between(there.ports["kafka"], hook).address
+        source.create("t", 1, {"retention.ms": "86400000"})
+        source.put("t", 0, [Record(b"k", b"old", 1)] * 5 + numbered(0, 1))
+        with Move(here, "import", peer) as move:
+            assert move.cut_over(code=1)["t"]["state"] == "BEHIND"
+        assert "finish that move first" in once(here, "export", peer, code=1)[1]
+        target.cut("t", 0, 5)  # as retention does with a segment of old records
+        source.commit("slow", "t", 2)
+        source.commit("tried", "t", 5)
+        target.commit("tried", "t", 6)
+        late.append(numbered(0, 1))
+        said = once(here, "import", peer, "--topics", "t,typo")[1]
+        for text in ("has taken 5 records", "tried is further", "matches 'typo'", "written after the copy"):
+            assert text in said, said
+        assert target.offset("slow", "t") == (0, 5)
+        spoil = {9: lambda a: a.replace(b"a note\0\0", b"a note\0\x1d")}
+        assert "TOPIC_AUTHORIZATION_FAILED" in once(here, "import", peer, code=1)[1]
+        source.create("a_consumer_offsets")
+        spoil, looks = {3: without_coordinator}, iter(range(7))
+        assert "slow" in once(here, "import", peer)[0]
+        assert not list(looks), "it has not waited for the coordinator"
+        source.create("s", 1, {"cleanup.policy": "compact"})
+        target.create("s", 1, {"redis.stream": "true"})
+        assert "cleanup.policy=compact is not taken" in once(here, "import", address(there), code=1)[1]
 
 
 def tls_and_logins():
@@ -382,12 +432,14 @@ CONTENT = [
     groups_go_on_where_they_were_among_gaps,
     it_follows_until_the_cut_over_and_there_is_a_way_back,
     foreign_records_are_refused_and_missing_ones_are_seen,
+    records_without_a_key_do_not_hold_up_a_compacted_topic,
 ]
 OTHERS = [
     a_compacted_topic_is_compared_by_its_last_records,
     a_throttled_copy_is_killed_and_goes_on,
     a_batch_that_is_late_or_unanswered_comes_once,
     a_server_that_talks_nonsense_gets_an_error,
+    what_the_sums_do_not_cover_is_said,
     tls_and_logins,
     nothing_is_lost_or_doubled_under_faults,
 ]

@@ -84,6 +84,15 @@ class Side(Brokers):  # type: ignore[misc]
 
         assert self.insist(None, request) == [0]
 
+    def alter(self, topic: str, name: str, value: str) -> None:
+        def request(k: Any) -> list[int]:
+            setting = k.string(name) + b"\0" + k.string(value)
+            k.request(44, 0, b"\0\0\0\1\2" + k.string(topic) + b"\0\0\0\1" + setting + b"\0")
+            return list(struct.unpack_from(">h", k.response(), 8))
+
+        assert self.insist(None, request) == [0]
+        eventually(lambda: self.settings(topic)[name] == value)
+
     def settings(self, topic: str) -> dict[str, str]:
         def request(k: Any) -> Any:
             k.request(32, 2, b"\0\0\0\1\2" + k.string(topic) + struct.pack(">ib", -1, 0))
