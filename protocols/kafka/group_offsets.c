@@ -50,7 +50,7 @@ static void store_offsets(struct kafka_session *s, const struct kafka_request *r
     while (kafka_walk_next(&w)) {
         struct group_offset o;
 
-        if (!kafka_offset_read(s, &w, g->kv.now_ms, &o))
+        if (!kafka_offset_read(s, &w, g->fx.now_ms, &o))
             continue;
         group_offset_put(&g->kv, group, w.topic->name, (uint32_t)w.index, &o);
         if (contested)

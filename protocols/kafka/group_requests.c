@@ -249,7 +249,7 @@ int kafka_group_leave(struct kafka_front *f, struct partition_guard *g, uint32_t
     struct kafka_group_part *part = &f->parts[partition];
 
     if (group != NULL) {
-        group_save(&g->kv, group, g->kv.now_ms);
+        group_save(&g->kv, group, g->fx.now_ms);
         note_deadline(part, group);
     }
     return leave_and_mail(part, g);
@@ -317,7 +317,7 @@ static void tick_group(struct group *g, void *arg)
     struct tick *t = arg;
 
     group_tick(&t->part->groups, g, t->now_ms);
-    group_save(t->kv, g, t->kv->now_ms);
+    group_save(t->kv, g, t->kv->fx->now_ms);
     t->next_ms = MIN_OF(t->next_ms, group_deadline(g));
 }
 

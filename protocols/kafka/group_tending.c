@@ -32,7 +32,7 @@ static void store_offsets(struct kv_ctx *kv, struct slice id, bool share, struct
     struct errand_order o;
 
     while (next_offset(&r, &o)) {
-        struct group_offset at = {o.target.topic_id, o.offset, -1, kv->now_ms, SLICE_LIT("")};
+        struct group_offset at = {o.target.topic_id, o.offset, -1, kv->fx->now_ms, SLICE_LIT("")};
 
         if (share) {
             share_topic_add(kv, id, o.target.topic_id, o.target.name);
@@ -70,10 +70,10 @@ int16_t group_errand_step(struct kafka_front *f, struct partition_guard *g, cons
     }
     store_offsets(&g->kv, order->id, share, order->target.name);
     if (share && order->kind == ERRAND_GROUP_RESET)
-        group_bar(group, now_ms, g->kv.now_ms);
+        group_bar(group, now_ms, g->fx.now_ms);
     else if (share)
         group_lift_bar(group);
-    group_save(&g->kv, group, g->kv.now_ms);
+    group_save(&g->kv, group, g->fx.now_ms);
     return 0;
 }
 

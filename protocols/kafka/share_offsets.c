@@ -147,7 +147,7 @@ static int16_t claim(struct kafka_session *s, struct entry *e)
     group_tick(&s->front->parts[partition_index(e->g.p)].groups, e->group, kafka_now_ms(s));
     if (e->group->member_count != 0)
         return KAFKA_ERR_NON_EMPTY_GROUP;
-    group_bar(e->group, kafka_now_ms(s), e->g.kv.now_ms);
+    group_bar(e->group, kafka_now_ms(s), e->g.fx.now_ms);
     kafka_ask_behind_commit(s, &e->g, slice_str(e->group->id));
     return 0;
 }

@@ -194,7 +194,7 @@ static void list_partition(struct kafka_session *s, struct partition_guard *g, s
         cursor = txn_scan(&g->kv, cursor, &ids);
     while (cursor != 0);
     for (struct reader r = reader_of(buf_slice(&ids)); reader_left(&r) != 0;) {
-        if (!kafka_txn_load(s->front, g, reader_lslice(&r), &t) || !passes(f, &t, g->kv.now_ms) ||
+        if (!kafka_txn_load(s->front, g, reader_lslice(&r), &t) || !passes(f, &t, g->fx.now_ms) ||
             !kafka_allows(s, RULE_TRANSACTIONAL_ID, MAY_DESCRIBE, t.id) || !matches(f, t.id))
             continue;
         kout_item(o);

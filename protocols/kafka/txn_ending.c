@@ -34,7 +34,7 @@ bool kafka_txn_load(const struct kafka_front *f, struct partition_guard *g, stru
 void kafka_txn_watch(struct kafka_front *f, struct partition_guard *g, const struct txn *t)
 {
     struct kafka_txn_part *part = &f->txn_parts[partition_index(g->p)];
-    int64_t due_ms = txn_is_decided(t) ? g->kv.now_ms + ERRAND_PATIENCE_MS : t->started_ms + t->timeout_ms;
+    int64_t due_ms = txn_is_decided(t) ? g->fx.now_ms + ERRAND_PATIENCE_MS : t->started_ms + t->timeout_ms;
 
     if (due_ms < part->due_ms)
         part->due_ms = due_ms;
@@ -163,7 +163,7 @@ static void gather_endings(struct kafka_front *f, struct partition_guard *g, uin
                            struct list *endings)
 {
     struct kafka_txn_part *part = &f->txn_parts[partition_index(g->p)];
-    struct look l = {.now_ms = g->kv.now_ms, .next_ms = INT64_MAX};
+    struct look l = {.now_ms = g->fx.now_ms, .next_ms = INT64_MAX};
     struct txn t;
 
     note_losses(f, g);
@@ -229,7 +229,7 @@ void kafka_txns_forget(struct kafka_front *f)
             partition_enter_background(p, KV_DB_INTERNAL, &g);
             cursor = 0;
             if (partition_role(p) == PARTITION_LEADER) {
-                (void)txn_offsets_forget(&g.kv, from, g.kv.now_ms - MARKERS_KEPT_MS);
+                (void)txn_offsets_forget(&g.kv, from, g.fx.now_ms - MARKERS_KEPT_MS);
                 cursor = txn_forget(&g.kv, from, max_idle_ms(f));
             }
             (void)partition_leave(&g);

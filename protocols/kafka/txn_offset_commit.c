@@ -50,7 +50,7 @@ static void store(struct kafka_session *s, const struct kafka_request *rq, struc
 
     kafka_walk_request(&w, rq, kafka_view(s), NULL);
     while (kafka_walk_next(&w))
-        if (kafka_offset_read(s, &w, g->kv.now_ms, &o))
+        if (kafka_offset_read(s, &w, g->fx.now_ms, &o))
             txn_offsets_put(&g->kv, c->order.target.name, c->order.marker.producer_id, w.topic->name,
                             (uint32_t)w.index, &o);
 }

@@ -354,9 +354,9 @@ void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, str
     int64_t now = w != NULL ? worker_wall_ms(w) : clock_wall_ms();
     int64_t left = w != NULL ? worker_wall_left_ms(w) : 0, seen = MAX_OF(left, p->floor_ms), keys_now = now;
 
-    /* Transactions and groups order their records by this time, so theirs is the log's. */
+    /* Whatever the database: any visit may come to expire keys. Transactions and groups order their records by the effects' time. */
     if (GM_UNLIKELY(now < seen))
-        keys_now = db == KV_DB_INTERNAL ? MAX_OF(now, p->floor_ms) : time_of_keys(p, seen, now);
+        keys_now = time_of_keys(p, seen, now);
     /* Rule 10: time in effects never goes back within a log. */
     now = MAX_OF(now, p->floor_ms);
     g->p = p;

@@ -325,7 +325,7 @@ int consumers_load(struct kv_ctx *c, struct slice key, struct group *g, uint64_t
     g->consumers->next_subscription = (uint32_t)reader_uvarint(&r);
     g->empty_since_ms = reader_varint(&r);
     if (reader_left(&r) != 0)
-        read_bar(&r, g->consumers, now_ms, c->now_ms);
+        read_bar(&r, g->consumers, now_ms, c->fx->now_ms);
     for (size_t i = 0; i < sizeof(passes); i++) {
         l.kind = passes[i];
         (void)kv_hash_each(c, key, read_field, &l);

@@ -87,7 +87,7 @@ static void save(struct kv_ctx *c, struct txn *t)
     uint8_t due[8];
     uint64_t removed;
 
-    t->used_ms = c->now_ms;
+    t->used_ms = c->fx->now_ms;
     buf_put_u8(&b, FORMAT);
     buf_put_u8(&b, (uint8_t)t->state);
     buf_put_u8(&b, t->renews);
@@ -139,7 +139,7 @@ bool txn_load(struct kv_ctx *c, struct slice id, int64_t max_idle_ms, struct txn
 
     ret->id = id;
     known = kv_hash_get(c, key_of(&key, id), SLICE_LIT("m"), &bytes) == 0 && decode(bytes, ret) &&
-            (is_incomplete(ret) || c->now_ms - ret->used_ms <= max_idle_ms);
+            (is_incomplete(ret) || c->fx->now_ms - ret->used_ms <= max_idle_ms);
     if (!known)
         *ret = (struct txn){.id = id, .producer = NOBODY, .last = NOBODY, .marked = NOBODY, .started_ms = -1};
     ret->doubted = known && ret->era != current_era(c);
@@ -247,7 +247,7 @@ static bool make_usable(struct txn *t, const struct txn_ids *ids)
 static void decide(struct kv_ctx *c, struct txn *t, bool commit, bool fence)
 {
     t->state = commit ? TXN_PREPARE_COMMIT : TXN_PREPARE_ABORT;
-    t->decided_ms = MAX_OF(c->now_ms, t->decided_ms + 1);
+    t->decided_ms = MAX_OF(c->fx->now_ms, t->decided_ms + 1);
     if (fence)
         t->producer.epoch++;
     t->marked = t->producer;
@@ -292,7 +292,7 @@ enum txn_error txn_begin(struct kv_ctx *c, struct txn *t, struct txn_producer by
     if (txn_is_decided(t))
         return TXN_ERR_BUSY;
     t->state = TXN_ONGOING;
-    t->started_ms = c->now_ms;
+    t->started_ms = c->fx->now_ms;
     t->renews = renews;
     t->last = NOBODY;
     save(c, t);

@@ -4,6 +4,7 @@ import time
 
 from rig import Cluster, Skip, eventually  # isort: skip (it makes the next one found)
 from node import run_tests
+from sink_test import INCR, keyed
 
 ONE_WORKER = {"node.threads": 1}
 
@@ -40,6 +41,24 @@ def after_a_clock_that_was_ahead():
             assert n.resp(15).call("MGET", "{a}until", "{a}short") == [b"v", None]
 
 
+def a_sink_goes_by_the_time_of_keys():
+    """It enters the partition by the internal database, as transactions and groups do."""
+    with Cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
+        n = c.nodes[1]
+        n.set_clock(0)
+        r = n.start().wait_ready().resp(15)
+        jump(n, 3600)
+        r.call("SET", "{a}ahead", "v")
+        jump(n, 0)
+        r.call("SET", "{a}count", 10, "EX", 1800)
+        kafka = n.kafka(15)
+        assert kafka.create_topic("t", 1) == 0
+        n.ctl("keys", "sink", "t")
+        assert kafka.produce("t", 0, keyed([("{a}count", "1", INCR)]))[0] == 0
+        eventually(lambda: r.call("GET", "{a}count") != b"10", 10)
+        assert r.call("GET", "{a}count") == b"11"
+
+
 def after_a_clock_that_was_behind():
     with Cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
         n = c.nodes[1]
@@ -58,4 +77,4 @@ if __name__ == "__main__":
     except Skip as why:
         print(f"skipped: {why}")
         raise SystemExit(77) from None
-    run_tests([after_a_clock_that_was_ahead, after_a_clock_that_was_behind])
+    run_tests([after_a_clock_that_was_ahead, a_sink_goes_by_the_time_of_keys, after_a_clock_that_was_behind])

@@ -34,7 +34,7 @@ static void begin(void)
     hash_seed(zero);
     fixture_init(&f, NULL);
     f.c.db = KV_DB_INTERNAL;
-    f.c.now_ms = 5000;
+    f.c.fx->now_ms = 5000;
     cr_assert_eq(txn_init(&f.c, loaded(), nobody, 100, &ids), TXN_OK);
 }
 
@@ -74,7 +74,7 @@ Test(txn, nobody_works_at_the_epoch_that_a_timeout_has_spent)
     struct txn_producer old = open_at_the_last_epoch(false);
 
     txn_time_out(&f.c, loaded());
-    txn_complete(&f.c, loaded(), f.c.now_ms);
+    txn_complete(&f.c, loaded(), f.c.fx->now_ms);
     cr_assert_eq(txn_begin(&f.c, loaded(), old, false), TXN_ERR_FENCED);
     cr_assert_eq(txn_begin(&f.c, loaded(), (struct txn_producer){0, INT16_MAX}, false), TXN_ERR_FENCED);
     cr_assert_eq(txn_init(&f.c, loaded(), nobody, 100, &ids), TXN_OK);
@@ -99,11 +99,11 @@ Test(txn, an_idle_id_is_forgotten_but_not_with_a_transaction)
     struct txn_producer p = t.producer;
 
     cr_assert_eq(txn_begin(&f.c, loaded(), p, false), TXN_OK);
-    f.c.now_ms += 2 * IDLE_MS;
+    f.c.fx->now_ms += 2 * IDLE_MS;
     cr_assert_eq(txn_forget(&f.c, 0, IDLE_MS), 0);
     cr_assert_eq(txn_end(&f.c, loaded(), p, false, false, &ids), TXN_OK);
-    txn_complete(&f.c, loaded(), f.c.now_ms);
-    f.c.now_ms += 2 * IDLE_MS;
+    txn_complete(&f.c, loaded(), f.c.fx->now_ms);
+    f.c.fx->now_ms += 2 * IDLE_MS;
     cr_assert_eq(txn_begin(&f.c, loaded(), p, false), TXN_ERR_UNKNOWN_PRODUCER);
     cr_assert_eq(txn_forget(&f.c, 0, IDLE_MS), 0);
     cr_assert_not(txn_load(&f.c, S("id"), INT64_MAX, &t));
