@@ -501,6 +501,16 @@ static void told_whether_removed(struct bus_call *call, int err, struct slice pa
     mem_free(c);
 }
 
+static struct bus_call *removed_call_new(struct topology_store *t)
+{
+    struct removed_call *c = mem_zalloc(sizeof(*c));
+
+    c->store = t;
+    c->call.worker = t->control;
+    c->call.done = told_whether_removed;
+    return &c->call;
+}
+
 void forming_ask_whether_removed(struct topology_store *t, uint64_t now_us)
 {
     struct raft_member *members;
@@ -508,19 +518,17 @@ void forming_ask_whether_removed(struct topology_store *t, uint64_t now_us)
 
     if (t->leader != 0 || t->led_us == 0)
         t->led_us = now_us;
-    if (now_us - MAX_OF(t->led_us, t->asked_removed_us) < LEADERLESS_US || t->failed < 0 || raft_config_decode(raft_config(t->raft), &members, &n) < 0)
+    if (now_us - MAX_OF(t->led_us, t->asked_removed_us) < LEADERLESS_US || t->failed < 0)
         return;
     t->asked_removed_us = now_us;
+    /* Who the members are was in the log. */
+    for (unsigned i = 0; i < t->o.seed_count && raft_is_repairing(t->raft); i++)
+        bus_call_to(t->o.bus, t->o.seeds[i], BUS_FORM_PROBE, SLICE_NONE, PROBE_TIMEOUT_MS, removed_call_new(t));
+    if (raft_config_decode(raft_config(t->raft), &members, &n) < 0)
+        return;
     for (size_t i = 0; i < n; i++) {
-        struct removed_call *c;
-
-        if (members[i].node.id == t->identity.node_id)
-            continue;
-        c = mem_zalloc(sizeof(*c));
-        c->store = t;
-        c->call.worker = t->control;
-        c->call.done = told_whether_removed;
-        bus_call(t->o.bus, members[i].node.id, BUS_FORM_PROBE, SLICE_NONE, PROBE_TIMEOUT_MS, &c->call);
+        if (members[i].node.id != t->identity.node_id)
+            bus_call(t->o.bus, members[i].node.id, BUS_FORM_PROBE, SLICE_NONE, PROBE_TIMEOUT_MS, removed_call_new(t));
     }
     mem_free(members);
 }

@@ -114,6 +114,10 @@ static void take_over(struct worker *w, void *arg)
     size_t n = 0;
 
     (void)w;
+    if (t->raft != NULL && raft_is_repairing(t->raft)) {
+        word->err = ERR_CORRUPT;
+        return;
+    }
     if (t->raft == NULL || t->failed < 0 || raft_config_decode(raft_config(t->raft), &members, &n) < 0) {
         word->err = ERR_INVALID;
         return;

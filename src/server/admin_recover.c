@@ -122,6 +122,12 @@ json_t *admin_cluster_recover(struct server *s, unsigned argc, const struct slic
         buf_put_str(why, "a majority of the voters is there: nothing is lost. gomsgctl partitions recover "
                          "opens single partitions, "
                          "gomsgctl cluster remove takes a lost node out");
+        if (topology_controller(s->topology) == 0)
+            buf_put_str(why, ". Voters with a damaged Raft log count as lost only when they are stopped");
+        return NULL;
+    case ERR_CORRUPT:
+        buf_put_str(why, "this node's Raft log was damaged: ask a node whose log is whole; "
+                         "if there is none, restore a backup");
         return NULL;
     case ERR_BUSY:
         buf_put_str(why, "a controller was heard a moment ago; ask again");

@@ -3,11 +3,12 @@
 import glob
 import os
 import re
+import sys
 
 from cluster_damage_test import ARGS, DamageCluster, check, fill, flip, whole
 from cluster_form_test import add_vhost, vhosts
 from node import Node, StartError, eventually, run_tests
-from wire import Resp, crc32c
+from wire import Resp, RespError, crc32c
 
 
 def raft_files(node, pattern):
@@ -91,6 +92,31 @@ def it_elects_nobody_who_lacks_what_it_had():
         assert put_aside(hurt, "log-*") == [damaged]
 
 
+def without_a_whole_majority_the_rest_goes_on_by_a_word():
+    with DamageCluster(2, *ARGS) as c:
+        last, hurt = c.members
+        add_vhost(last, "acknowledged", timeout=30)
+        hurt.kill()
+        damage(hurt)
+        hurt.begin()
+        eventually(lambda: "does not vote" in hurt.state(), timeout=30)
+        assert "ask a node whose log is whole" in refused(hurt, "cluster", "recover", "--accept-loss")
+        eventually(lambda: "only when they are stopped" in refused(last, "cluster", "recover"), timeout=30)
+        hurt.kill()
+        eventually(lambda: last.gomsg("cluster", "recover", "--accept-loss")["not_removed"] == [], timeout=30)
+        assert "acknowledged" in vhosts(last)
+        hurt.begin()
+        eventually(lambda: "was removed" in hurt.log(), timeout=30)
+        hurt.kill()
+
+
+def refused(node, *words):
+    try:
+        return str(node.gomsg(*words))
+    except RespError as e:
+        return str(e)
+
+
 def set_level(node, level):
     path = os.path.join(node.data, "node.id")
     with open(path) as f:
@@ -124,4 +150,5 @@ if __name__ == "__main__":
             it_elects_nobody_who_lacks_what_it_had,
             what_cannot_be_repaired_is_refused_and_left,
         ]
+        + [without_a_whole_majority_the_rest_goes_on_by_a_word] * ("--long" in sys.argv)
     )
