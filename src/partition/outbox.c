@@ -74,7 +74,11 @@ void outbox_set_host(struct partitions *ps, const struct outbox_host *host)
 
 void outbox_set_bound(struct partitions *ps, uint64_t bytes)
 {
-    ASTOREX(&ps->outbox_bound, bytes);
+    if (__atomic_exchange_n(&ps->outbox_bound, bytes, __ATOMIC_RELAXED) == bytes)
+        return;
+    /* New errands read every lane, also one whose target never answers. */
+    for (uint32_t i = 0; ALOAD(&ps->outbox_host) != NULL && i < partitions_count(ps); i++)
+        partition_wake_outbox(partitions_get(ps, i), NULL);
 }
 
 void outbox_draft_fini(struct outbox_draft *d)
@@ -293,9 +297,11 @@ bool outbox_parcel_read(const struct partition_guard *g, struct outbox_lane lane
 {
     struct kv_ctx c = internal(g);
     struct lane_name name;
+    struct slice key = key_of(lane, &name);
     size_t before = out->len;
 
-    (void)kv_list_walk(&c, key_of(lane, &name), KV_HEAD, pack, &(struct packing){out, before + max_bytes});
+    mark_fullness(g, &c, key); /* the bound may have changed */
+    (void)kv_list_walk(&c, key, KV_HEAD, pack, &(struct packing){out, before + max_bytes});
     return out->len != before;
 }
 

@@ -97,7 +97,8 @@ struct outbox_host {
                         struct outbox_draft *d);
     int (*draft_message)(void *arg, const struct topology *v, const struct outbox_message *m,
                          struct outbox_draft *d);
-    /* A lane has its first intent; NULL: this node has begun to lead, and any may have. May only post. */
+    /* A lane has its first intent; NULL: any may need a new errand, as when this node has begun to lead.
+     * May only post. */
     void (*wake)(void *arg, uint32_t partition, const struct outbox_lane *lane);
     void *arg;
 };
@@ -116,7 +117,7 @@ struct outbox_intent {
 };
 bool outbox_intent_next(struct reader *parcel, struct outbox_intent *ret); /* false: the end, or `bad` */
 
-/* Appends the first intents, one at least. False: the lane is empty. */
+/* Appends the first intents, one at least, and holds the lane against the bound. False: it is empty. */
 bool outbox_parcel_read(const struct partition_guard *g, struct outbox_lane lane, size_t max_bytes,
                         struct buf *out);
 /* The target has committed the intents below `end`. INT64_MAX: it was deleted. Returns how many went. */

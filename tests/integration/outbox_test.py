@@ -232,6 +232,10 @@ def a_full_target_holds_up_only_what_goes_there():
         assert "OUTBOXFULL" in refusal(r, "FCALL", "f", 1, "{k}script") and not r.call("EXISTS", "{k}script")
         assert "is full" in ctl(node, "why", "outbox")[0]["finding"]
 
+        for bound, state in (("1MiB", "open"), ("64KiB", "full")):
+            ctl(node, "config", "set", "kv.outbox_max_bytes", bound)
+            eventually(lambda state=state: {row["state"] for row in ctl(node, "outbox")} == {state})
+
         r.call("SWAPDB", 0, 1)
         r.call("FLUSHALL")
         r.call("SAVE")
