@@ -118,6 +118,7 @@ def records_mean_commands_or_are_counted_as_skipped():
         s = Sunk(n.start(), "k*")
         field, ttl = {"redis-field": "f"}, {"redis-ttl-ms": "900000"}
         s.settled(("k1", "x", ttl), ("k2", "x"), ("k2", None), ("k3", ""), ("kh", "4", field))
+        s.settled(("k2", "x"), ("k2", None, {"redis-op": "set"}))
         s.settled(("kh", "3", field | INCR), ("kh", "x", {"redis-field": "g"}), codec=1, pack=gzip.compress)
         assert s.redis("MGET", "k1", "k2", "k3") == [b"x", None, b""]
         assert 0 < s.redis("PTTL", "k1") <= 900000
@@ -137,7 +138,8 @@ def records_mean_commands_or_are_counted_as_skipped():
             assert why in s.settled(record)["error"], (record, s.row())
         assert "cannot be decoded" in s.settled(("k1", "no gzip"), codec=1)["error"]
         row = s.settled(("k4", "goes on"))
-        assert (row["applied"], row["skipped"], row["lost"]) == (10, len(bad) + 1, 0)
+        assert (row["applied"], row["skipped"], row["lost"]) == (12, len(bad) + 1, 0)
+        assert [n.metric(f"gomsg_sink_{what}_total") for what in ("applied", "skipped")] == [12, len(bad) + 1]
         assert s.redis("MGET", "k1", "k4", "other") == [b"y", b"goes on", None]
 
 
@@ -176,6 +178,7 @@ def it_waits_for_memory_and_pauses_and_tells_what_retention_took():
                 eventually(lambda: "OOM" in refusal(s.redis, "SET", "probe", "x"))
             s.produce(("n", "1", INCR))
             eventually(lambda why=why: why in s.row()["error"])
+            eventually(lambda: n.metric("gomsg_sink_lag_records") == n.metric("gomsg_sink_waiting") == 1)
             assert s.redis("GET", "n") == before
             s.redis(*release.split())
             assert s.settled()["skipped"] == 0
@@ -184,6 +187,22 @@ def it_waits_for_memory_and_pauses_and_tells_what_retention_took():
         assert ask(s.kafka, 21, 1, "[s[iq]]i", ([("t", [(0, 4)])], 5000), "i[s[iqh]]")[1][0][1][0][2] == 0
         s.admin("keys sink t")
         assert (s.settled()["lost"], s.redis("GET", "n")) == (2, b"102")
+        assert n.metric("gomsg_sink_lost_total") == 2
+        eventually(lambda: n.metric("gomsg_sink_lag_records") == n.metric("gomsg_sink_waiting") == 0)
+
+
+def it_waits_for_a_busy_script():
+    with Node(FEW) as n:
+        s, looping = Sunk(n.start()), Resp(n.ports["resp"])
+        s.settled()
+        s.redis("CONFIG", "SET", "busy-reply-threshold", 10)
+        looping.send(looping.encode("EVAL", "while true do end", 1, "n"))
+        eventually(lambda: "BUSY" in refusal(s.redis, "GET", "n"))
+        s.produce(*[(key, "1", INCR) for key in "nabc"])
+        eventually(lambda: n.metric("gomsg_sink_lag_records") == 4)
+        assert n.metric("gomsg_sink_applied_total") == 0
+        s.redis("SCRIPT", "KILL")
+        assert (s.settled()["skipped"], s.redis("MGET", *"nabc")) == (0, [b"1"] * 4)
 
 
 def it_waits_for_room_on_the_disk():
@@ -442,6 +461,7 @@ if __name__ == "__main__":
             records_mean_commands_or_are_counted_as_skipped,
             clients_of_redis_see_these_writes,
             it_waits_for_memory_and_pauses_and_tells_what_retention_took,
+            it_waits_for_a_busy_script,
             it_waits_for_room_on_the_disk,
             only_administrators_make_sinks_and_a_later_topic_is_none,
             an_amqp_transaction_is_one_batch_that_sets_keys,

@@ -114,7 +114,7 @@ static int visit(struct applying *a, struct partition_guard *g)
     const struct share_head *h = &a->head;
     struct resp_front *resp = a->all->server->resp;
     struct sink_mark before = sink_store_mark(&g->kv, h->topic_id, h->index), mark = before;
-    struct sink_counts counts = sink_store_counts(&g->kv, h->topic_id);
+    struct sink_counts was = sink_store_counts(&g->kv, h->topic_id), counts = was;
     int err;
 
     /* What the visits before have done may be undone: the mark must not pass it. */
@@ -133,6 +133,8 @@ static int visit(struct applying *a, struct partition_guard *g)
     if (sink_mark_before(before, mark)) {
         sink_store_set_mark(&g->kv, h->topic_id, h->index, mark);
         sink_store_set_counts(&g->kv, h->topic_id, h->topic, &counts);
+        __atomic_fetch_add(&a->all->figures.applied, counts.applied - was.applied, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&a->all->figures.skipped, counts.skipped - was.skipped, __ATOMIC_RELAXED);
     }
     return err;
 }

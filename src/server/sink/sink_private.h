@@ -10,6 +10,12 @@
 
 enum { SINK_LEVEL = 6, SINK_PATTERN_MAX = 256 };
 
+/* Of this node, for Prometheus. All atomic. */
+struct sink_figures {
+    uint64_t applied, skipped, lost; /* since its start */
+    uint64_t lag, waiting;           /* of its pumps, a moment ago */
+};
+
 struct sinks {
     struct server *server;
     struct bus *bus; /* NULL: a node alone */
@@ -23,6 +29,7 @@ struct sinks {
     struct list applying;
     size_t applying_bytes;
     uint32_t sweep_at, sweep_left; /* partitions, for what deleted topics have left */
+    struct sink_figures figures;
 };
 
 /* ---- sinks.c ---- */

@@ -119,15 +119,16 @@ static int store_progress(struct pump *p)
 static void advance(struct pump *p)
 {
     int err = p->err != 0 ? p->err : store_progress(p);
+    uint64_t lost = p->window.progress.lost - p->progress.lost;
 
     if (err != 0) {
         rest(p, err);
         return;
     }
-    if (p->window.progress.lost != p->progress.lost)
+    __atomic_fetch_add(&p->all->figures.lost, lost, __ATOMIC_RELAXED);
+    if (lost != 0)
         DIAG_EVERY(DIAG_ERROR, "records were deleted before their sink had applied them",
-                   "topic=%s index=%u offsets=%" PRIu64, p->topic, p->place.index,
-                   p->window.progress.lost - p->progress.lost);
+                   "topic=%s index=%u offsets=%" PRIu64, p->topic, p->place.index, lost);
     p->progress = p->window.progress;
     p->placed = true;
     p->waits = 0;

@@ -45,8 +45,7 @@ static enum sink_fault read_record(const struct record *r, struct slice pattern,
     struct reader headers = reader_of(r->headers);
     struct slice name, value;
 
-    *ret = (struct key_write){
-        .op = r->value.data == NULL ? KEY_WRITE_DEL : KEY_WRITE_SET, .key = r->key, .value = r->value};
+    *ret = (struct key_write){.op = KEY_WRITE_SET, .key = r->key, .value = r->value};
     if (r->key.data == NULL)
         return SINK_NO_KEY;
     if (!slice_eq(pattern, SLICE_LIT("*")) && !slice_glob(pattern, r->key, false))
@@ -54,6 +53,8 @@ static enum sink_fault read_record(const struct record *r, struct slice pattern,
     while (stream_record_next_header(&headers, &name, &value))
         if (!read_header(name, value, ret))
             return SINK_BAD_HEADER;
+    if (ret->op == KEY_WRITE_SET && r->value.data == NULL) /* a tombstone, also with redis-op: set */
+        ret->op = KEY_WRITE_DEL;
     return headers.bad ? SINK_BAD_HEADER : SINK_FINE;
 }
 

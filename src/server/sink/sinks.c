@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/topology/commands.h"
+#include "metrics/metrics.h"
 #include "server/sink/sink_private.h"
 
 #define SETTING "keys.sink."
@@ -223,6 +224,48 @@ static void sweep(struct sinks *all, const struct topology *v)
     }
 }
 
+/* ---- metrics ---- */
+
+/* A scrape cannot wait for this worker, so the sums are made beforehand. */
+static void measure(struct sinks *all)
+{
+    uint64_t lag = 0, waiting = 0;
+
+    LIST_FOREACH (n, &all->list) {
+        const struct sink *k = LIST_ENTRY(n, struct sink, node);
+
+        for (uint32_t i = 0; i < k->count; i++) {
+            struct pump_state state = k->pumps[i] == NULL ? (struct pump_state){0} : pump_state(k->pumps[i]);
+
+            lag += (uint64_t)MAX_OF(state.end - state.next, (int64_t)0);
+            waiting += state.waits != 0;
+        }
+    }
+    __atomic_store_n(&all->figures.lag, lag, __ATOMIC_RELAXED);
+    __atomic_store_n(&all->figures.waiting, waiting, __ATOMIC_RELAXED);
+}
+
+static double read_figure(void *figure)
+{
+    return (double)__atomic_load_n((uint64_t *)figure, __ATOMIC_RELAXED);
+}
+
+static void register_metrics(struct sink_figures *f)
+{
+    metrics_gauge_register("gomsg_sink_lag_records", "Offsets that sinks have not passed, of topics led here",
+                           NULL, 0, read_figure, &f->lag);
+    metrics_gauge_register("gomsg_sink_waiting", "Topic partitions of sinks that an error holds up", NULL, 0,
+                           read_figure, &f->waiting);
+    metrics_gauge_register("gomsg_sink_applied_total", "Records that sinks have applied to keys", NULL, 1,
+                           read_figure, &f->applied);
+    metrics_gauge_register("gomsg_sink_skipped_total", "Records that sinks have skipped", NULL, 1,
+                           read_figure, &f->skipped);
+    metrics_gauge_register("gomsg_sink_lost_total", "Offsets that were deleted before their sink read them",
+                           NULL, 1, read_figure, &f->lost);
+}
+
+/* ---- start and stop ---- */
+
 static void look(struct worker *w, struct io_timer *t)
 {
     struct sinks *all = CONTAINER_OF(t, struct sinks, timer);
@@ -235,9 +278,8 @@ static void look(struct worker *w, struct io_timer *t)
         follow(all, v);
     }
     sweep(all, v);
+    measure(all);
 }
-
-/* ---- start and stop ---- */
 
 struct sinks *sinks_new(struct server *s)
 {
@@ -252,6 +294,7 @@ struct sinks *sinks_new(struct server *s)
     list_init(&all->waiting);
     list_init(&all->applying);
     io_timer_init(&all->timer, look);
+    register_metrics(&all->figures);
     if (all->bus != NULL)
         sink_apply_listen(all);
     return all;
