@@ -6,6 +6,7 @@
 enum {
     FLUSH_KEYS_MAX = 100000, /* their records are made while all partitions are held */
     SCAN_KEYS = 1024,
+    WEIGHED_BYTES = 64 << 10, /* for less the targets are not counted */
 };
 #define COMMAND_BYTES_MAX (128u << 20) /* with its records it fits into one batch */
 
@@ -26,15 +27,47 @@ static uint32_t database_written(const struct exec *x, const struct command *c)
     return c != x->cmd || c->id == COMMAND_MOVE || c->id == COMMAND_COPY ? KV_DB_ANY : x->s->db;
 }
 
-static bool is_too_large(const struct slice *argv, uint32_t argc, struct buf *why)
+/* The value that these write is no argument. */
+static uint64_t bytes_copied(struct exec *x, const struct command *c, const struct slice *argv)
 {
+    bool copies = c->id == COMMAND_RENAME || c->id == COMMAND_RENAMENX || c->id == COMMAND_COPY ||
+                  c->id == COMMAND_MOVE;
+    struct kv *from = copies ? keyspace_of(x, argv[1]) : NULL;
+    struct kv_ctx kv = kv_onlooker(from, x->s->db);
+    uint64_t bytes;
+
+    return from != NULL && kv_key_bytes(&kv, argv[1], &bytes) == 0 ? bytes : 0;
+}
+
+static bool is_too_much(struct exec *x, uint32_t db, struct slice key, uint64_t bytes, struct buf *why)
+{
+    struct kv *kv = keyspace_of(x, key);
+    uint32_t copies = kv == NULL ? 0 : kv_tap_copies(kv, db, key);
+
+    if (bytes * copies <= COMMAND_BYTES_MAX)
+        return false;
+    buf_printf(why, "a command may send 128 MiB to the targets of captures, not %u times %llu bytes", copies,
+               (unsigned long long)bytes);
+    return true;
+}
+
+static bool is_too_large(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc,
+                         const struct command_keys *keys, struct buf *why)
+{
+    uint32_t db = database_written(x, c);
+    struct slice last = SLICE_NONE; /* to which a value is copied */
     uint64_t bytes = 0;
 
     for (uint32_t i = 0; i < argc; i++)
         bytes += argv[i].len;
-    if (bytes > COMMAND_BYTES_MAX)
-        buf_put_str(why, "a command that writes captured keys may have 128 MiB at most");
-    return bytes > COMMAND_BYTES_MAX;
+    EACH_KEY(i, keys)
+    {
+        last = argv[i];
+        if (bytes >= WEIGHED_BYTES && is_too_much(x, db, last, bytes, why))
+            return true;
+    }
+    bytes = bytes_copied(x, c, argv);
+    return bytes >= WEIGHED_BYTES && is_too_much(x, db, last, bytes, why);
 }
 
 bool captured_refusal(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc,
@@ -56,7 +89,7 @@ bool captured_refusal(struct exec *x, const struct command *c, const struct slic
             return true;
         wanted = true;
     }
-    return wanted && is_too_large(argv, argc, why);
+    return wanted && is_too_large(x, c, argv, argc, &keys, why);
 }
 
 static bool answer(struct exec *x, bool refused, struct buf *why)

@@ -177,9 +177,9 @@ static bool serve_one(struct kv_ctx *c, struct kv_name *n)
         }
         /* Unlinked first: once satisfied, its owner may free it. One that declines has changed nothing and keeps its place. */
         list_remove(p);
-        if (GM_UNLIKELY(c->kv->tap != NULL))
-            c->kv->tap->settle(c->kv->tap);
+        kv_tap_command_begin();
         how = b->serve(c, b, key);
+        kv_tap_command_end();
         if (how != KV_SERVE_NO)
             return how == KV_SERVE_DONE;
         next = before->next;

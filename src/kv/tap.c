@@ -51,6 +51,11 @@ bool kv_tap_wants(const struct kv *kv, uint32_t db, struct slice key)
     return kv->tap != NULL && kv->tap->wants(kv->tap, db, key);
 }
 
+uint32_t kv_tap_copies(const struct kv *kv, uint32_t db, struct slice key)
+{
+    return kv_tap_wants(kv, db, key) ? kv->tap->copies(kv->tap, db, key) : 0;
+}
+
 void kv_tap_writing(struct kv *kv, uint32_t db, struct slice key)
 {
     if (kv_tap_wants(kv, db, key)) {

@@ -12,8 +12,10 @@
 #define KV_DB_ANY UINT32_MAX
 
 struct kv_tap {
-    /* The next three are called only for keys that this one wants. */
+    /* The next four are called only for keys that this one wants. */
     bool (*wants)(const struct kv_tap *t, uint32_t db, struct slice key);
+    /* How many times a change of the key is written down. It may have to route a message. */
+    uint32_t (*copies)(const struct kv_tap *t, uint32_t db, struct slice key);
     /* The key is looked up for writing; perhaps nothing comes of it. */
     void (*writing)(struct kv_tap *t, uint32_t db, struct slice key);
     /* The key, or with KV_LAPSE_FIELDS fields of it, are about to go without a command. */
@@ -21,16 +23,15 @@ struct kv_tap {
     /* True: it cannot take a change of this key now, and a sentence was appended to `why`. */
     bool (*refuses)(struct kv_tap *t, uint32_t db, struct slice key, struct buf *why);
     void (*flushing)(struct kv_tap *t, uint32_t db);
-    /* What has been written so far is complete: the next write is another change. */
-    void (*settle)(struct kv_tap *t);
     /* The last moment at which the batch takes effects. */
     void (*leaving)(struct kv_tap *t);
 };
 
 void kv_set_tap(struct kv *kv, struct kv_tap *tap); /* borrowed; NULL: none */
 void kv_tap_leave(struct kv *kv);
-/* `db` may be KV_DB_ANY in both. */
+/* `db` may be KV_DB_ANY in these. */
 bool kv_tap_wants(const struct kv *kv, uint32_t db, struct slice key);
+uint32_t kv_tap_copies(const struct kv *kv, uint32_t db, struct slice key); /* 0: it is not wanted */
 bool kv_tap_refuses(struct kv *kv, uint32_t db, struct slice key, struct buf *why);
 /* The same for a writer that waits, and tells nobody why. */
 bool kv_tap_holds_back(struct kv *kv, uint32_t db, struct slice key);

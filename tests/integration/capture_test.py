@@ -10,6 +10,7 @@ import sys
 from capture_mirror import Mirror, any_command, state_of
 from dead_letter_test import count, table
 from node import BUILD, Node, StartError, eventually, run_tests
+from stream_queue_test import STREAM
 from wire import Amqp, Kafka, Resp, RespError, longstr, shortstr
 
 LONG = "--long" in sys.argv
@@ -96,6 +97,11 @@ def each_way_that_a_key_changes_is_a_record():
         eventually(lambda: b"blocked_clients:2" in r.call("INFO", "clients"))
         r.call("RPUSH", "user:q", "a", "b")
         assert [c[3:] for c in news(node, m)] == [(None, ["a", "b"]), (["a", "b"], ["b"]), (["b"], None)]
+
+        waiters[0].send(r.encode("BLMOVE", "user:ring", "user:ring", "LEFT", "RIGHT", 0))
+        eventually(lambda: b"blocked_clients:1" in r.call("INFO", "clients"))
+        r.pipeline([("RPUSH", "user:ring", "a", "b"), ("DEL", "user:ring")])
+        assert [c[4] for c in news(node, m)] == [["a", "b"], ["b", "a"], None]
 
         r.pipeline([("HSET", "user:1", "x", "y"), ("HPEXPIRE", "user:1", 1, "FIELDS", 1, "x")])
         eventually(lambda: settled(node, m) or len(m.changes) == 3)
@@ -231,6 +237,59 @@ def an_exchange_gets_them_and_a_full_outbox_refuses():
         assert eventually(lambda: r.pipeline([("INCR", "{u}:n")]) == [done + 1])
 
 
+def limit_messages(node, topic, size):
+    k = Kafka(node.ports["kafka"])
+    setting = struct.pack(">i", 1) + k.string("max.message.bytes") + b"\0" + k.string(str(size))
+    k.request(44, 0, struct.pack(">ib", 1, 2) + k.string(topic) + setting + b"\0")
+    k.response()
+
+
+def a_stream_queue_of_the_exchange_is_waited_for_and_closes_no_loop():
+    with alone("--kv.outbox_max_bytes=4KiB") as node:
+        r, c = Resp(node.start().ports["resp"]), Amqp(node.ports["amqp"])
+        ctl(node, "cdc", "enable", "--match", "*", "--exchange", "keys")
+        settled(node)
+        c.declare("s", arguments=STREAM)
+        bind(c, "s", "keys", "set.#")
+        ctl(node, "keys", "sink", "s")
+        r.call("SET", "k", 1)
+        eventually(lambda: ctl(node, "keys", "sinks")[0]["skipped"] == 1)
+        assert r.call("KEYS", "*") == [b"k"]
+        ctl(node, "keys", "unsink", "s")
+
+        burst = [("MULTI",), ("SET", "k", "v" * 5000), ("EXEC",)] * 5
+        eventually(lambda: "a queue of its exchange is too far behind" in str(r.pipeline(burst)))
+        settled(node)
+
+        limit_messages(node, "s", 2000)
+        assert "a stream queue of its exchange" in refusal(r, "SET", "k", "w" * 5000)
+        ctl(node, "cdc", "enable", "--match", "k", "--topic", "again", "--exchange", "keys")
+        ctl(node, "cdc", "enable", "--match", "k", "--topic", "later")
+        eventually(lambda: any(x["name"] == "later" and x["state"] == "live" for x in ctl(node, "cdc", "list")))
+        limit_messages(node, "s", 1000000)
+        settled(node)
+        assert [x["lost"] for x in ctl(node, "cdc", "list")] == [0, 0, 0]
+
+
+def what_would_make_too_many_records_is_refused():
+    with alone() as node:
+        r = Resp(node.start().ports["resp"])
+        r.call("SETRANGE", "k:large", 2 << 20, "x")
+        c = Amqp(node.ports["amqp"])
+        c.declare("q")
+        bind(c, "q", "amq.topic", "set.k.*")
+        for n in range(32):
+            enable(node, "k:*", "t", "--exchange", "amq.topic", "--name", n, "--no-snapshot")
+        assert "32 captures" in refusal(Resp(node.control), "GOMSG", "cdc", "enable", "--match=k:*", "--topic=u")
+        assert "not 64 times" in refusal(r, "SET", "k:1", "v" * (2 << 20))
+        assert r.call("RENAME", "k:large", "large") == b"OK"
+        for command in ("RENAME", "RENAMENX", "COPY"):
+            assert "128 MiB" in refusal(r, command, "large", "k:1")
+        if LONG:
+            endless = "while true do redis.call('incr', KEYS[1]) end"
+            assert "256 MiB of records" in refusal(r, "EVAL", endless, 1, "k:n")
+
+
 def a_deleted_topic_begins_again_and_bad_captures_are_refused():
     with alone("--kv.captures=--match a:* --topic a; --match b:* --exchange b --name bees") as node:
         r, admin = Resp(node.start().ports["resp"]), Resp(node.control)
@@ -296,6 +355,8 @@ if __name__ == "__main__":
             large_values_go_in_parts_and_small_writes_stay_small,
             a_long_transaction_stops_repeating_the_value,
             an_exchange_gets_them_and_a_full_outbox_refuses,
+            a_stream_queue_of_the_exchange_is_waited_for_and_closes_no_loop,
+            what_would_make_too_many_records_is_refused,
             a_deleted_topic_begins_again_and_bad_captures_are_refused,
             a_flush_of_too_many_is_refused,
         ]

@@ -64,8 +64,23 @@ static void put_text(struct buf *out, struct slice s)
     buf_advance(out, (size_t)(p - start));
 }
 
+/* ASCII that needs no escape, as most keys and many values are. */
+static bool is_plain(struct slice s)
+{
+    for (size_t i = 0; i < s.len; i++)
+        if (s.data[i] < ' ' || s.data[i] > '~' || s.data[i] == '"' || s.data[i] == '\\')
+            return false;
+    return true;
+}
+
 void image_put_bytes(struct buf *out, struct slice bytes)
 {
+    if (is_plain(bytes)) {
+        buf_put_u8(out, '"');
+        buf_put_slice(out, bytes);
+        buf_put_u8(out, '"');
+        return;
+    }
     if (is_text(bytes)) {
         put_text(out, bytes);
         return;

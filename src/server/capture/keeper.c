@@ -85,6 +85,14 @@ static struct capture_set *set_new(struct listing *l, const struct capture_set *
 
 /* ---- targets ---- */
 
+/* Each captured write asks, and few topics have settings. */
+bool capture_topic_is_narrow(const struct server *s, const struct topo_topic *t)
+{
+    if (t->configs.len == 0)
+        return CONFIG_GET(s->config, kafka_message_max_bytes) < RECORD_MAX;
+    return kafka_topic_number(s->config, t, "max.message.bytes") < RECORD_MAX;
+}
+
 bool capture_lacks_target(const struct server *s, const struct topology *v, const struct topo_capture *c,
                           struct buf *why)
 {
@@ -93,7 +101,7 @@ bool capture_lacks_target(const struct server *s, const struct topology *v, cons
 
     if (c->topic.len != 0 && topic == NULL)
         buf_put_str(why, "its topic is missing");
-    else if (topic != NULL && kafka_topic_number(s->config, topic, "max.message.bytes") < RECORD_MAX)
+    else if (topic != NULL && capture_topic_is_narrow(s, topic))
         buf_printf(why, "its topic's max.message.bytes is below %d", RECORD_MAX);
     else if (c->exchange.len != 0 && topo_exchange_find(v, c->vhost, c->exchange) == NULL)
         buf_put_str(why, "its exchange is missing");

@@ -42,7 +42,8 @@ struct captures {
     struct capture_tap **taps; /* owned, by partition and under its lock; NULL: not visited yet */
     uint32_t tap_count;
     struct capture_set *set; /* counted; atomic, and replaced under `lock` */
-    struct mutex lock;       /* behind the partitions' */
+    uint64_t narrow;   /* atomic: the index of a view, twice, plus 1 if it has a topic below RECORD_MAX */
+    struct mutex lock; /* behind the partitions' */
     pthread_cond_t news;
     bool ready GUARDED_BY(lock), runs GUARDED_BY(lock), stirred GUARDED_BY(lock);
     bool stop; /* atomic */
@@ -56,6 +57,7 @@ void capture_set_unref(struct capture_set *set);
 const struct capture *capture_set_find(const struct capture_set *set, uint64_t id); /* NULL: none */
 /* Makes what is missing of topic and exchange, and waits for it. False: a sentence is in `why`. */
 bool capture_make_targets(struct server *s, const struct topo_capture *c, struct buf *why);
+bool capture_topic_is_narrow(const struct server *s, const struct topo_topic *t); /* below RECORD_MAX */
 /* True: a target is missing or would not take the records, which `why` is told. */
 bool capture_lacks_target(const struct server *s, const struct topology *v, const struct topo_capture *c,
                           struct buf *why);
@@ -72,6 +74,7 @@ struct capture_tap {
     struct list open;          /* of struct open_key, owned, in the order of their first write */
     struct table open_by_name;
     struct buf staged; /* records for the outbox: record.c */
+    struct buf part;   /* room in which one is made */
     uint32_t ordinal;  /* how many */
 };
 
@@ -121,6 +124,8 @@ bool record_stage_whole(const struct change *ch, struct kv_ctx *kv);
 /* Of ch->steps, which are freed. `more`: the next record goes on with this change. */
 void record_stage_steps(struct change *ch, bool more);
 void records_send(struct capture_tap *t);
+/* How many times a write of this key goes into the outbox; 1 at least, for the record is made. */
+uint32_t records_copies(const struct capture_tap *t, const struct capture *c, struct slice key);
 /* True: the outbox takes no record of this key now, which `why` is told. */
 bool records_refused(struct capture_tap *t, const struct capture *c, struct slice key, struct buf *why);
 

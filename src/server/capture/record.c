@@ -4,9 +4,15 @@
  *
  *   uvarint place of the capture in the set | u8 op | lslice routing key | lslice key | lslice value */
 #include "base/diag.h"
+#include "cluster/topology/stream_queue.h"
+#include "protocols/amqp/route.h"
 #include "server/capture/private.h"
 
-enum { ROUTING_KEY_MAX = 255, STAGED_KEPT = 64 << 10 };
+enum {
+    ROUTING_KEY_MAX = 255,
+    STAGED_KEPT = 64 << 10,
+    STAGED_MAX = 256 << 20, /* of a visit: a script without end must not take all memory */
+};
 
 static void put_routing_key(struct buf *out, const char *event, struct slice key)
 {
@@ -68,21 +74,19 @@ static void stage_part(struct capture_tap *t, struct buf *part)
 void record_stage(const struct change *ch, struct slice after)
 {
     struct capture_tap *t = ch->tap;
-    struct buf part = {0};
+    struct buf *part = &t->part;
 
-    (void)buf_reserve(&part, 512 + ch->before.len + after.len);
     buf_put_uvarint(&t->staged, (uint64_t)(ch->capture - t->set->all));
     buf_put_u8(&t->staged, (uint8_t)ch->op);
-    put_routing_key(&part, ch->event, ch->key);
-    stage_part(t, &part);
-    buf_put_str(&part, "{\"key\":");
-    image_put_key(&part, ch->key);
-    buf_put_u8(&part, '}');
-    stage_part(t, &part);
-    put_envelope(&part, ch, after);
-    stage_part(t, &part);
+    put_routing_key(part, ch->event, ch->key);
+    stage_part(t, part);
+    buf_put_str(part, "{\"key\":");
+    image_put_key(part, ch->key);
+    buf_put_u8(part, '}');
+    stage_part(t, part);
+    put_envelope(part, ch, after);
+    stage_part(t, part);
     t->ordinal++;
-    buf_fini(&part);
 }
 
 bool record_stage_whole(const struct change *ch, struct kv_ctx *kv)
@@ -114,14 +118,18 @@ void record_stage_steps(struct change *ch, bool more)
 
 /* ---- into the outbox ---- */
 
+/* A sink skips records with a header of this prefix, or they could be changes again, without end. */
 static int draft_message(const struct capture_tap *t, const struct topology *v, const struct capture *c,
                          struct slice routing_key, struct slice body, struct outbox_draft *d)
 {
     const struct slice properties[] = {SLICE_LIT("content-type"), SLICE_LIT("application/json")};
+    const struct slice headers[] = {SLICE_LIT("redis-capture"), c->spec.name};
     struct outbox_message m = {.vhost = c->spec.vhost,
                                .exchange = c->spec.exchange,
                                .routing_key = routing_key,
                                .body = body,
+                               .headers = headers,
+                               .header_count = 1,
                                .properties = properties,
                                .property_count = 1};
 
@@ -177,41 +185,128 @@ void records_send(struct capture_tap *t)
     buf_clear(&t->staged);
     if (t->staged.cap > STAGED_KEPT)
         buf_fini(&t->staged);
+    if (t->part.cap > STAGED_KEPT)
+        buf_fini(&t->part);
 }
 
-/* Only the queues that a change of this key would go to count. */
-static bool has_full_queue(struct capture_tap *t, const struct topology *v, const struct capture *c,
-                           struct slice key)
+/* ---- refusals ---- */
+
+uint32_t records_copies(const struct capture_tap *t, const struct capture *c, struct slice key)
 {
-    static const char *const events[] = {"set", "del", "expired", "evicted"};
+    struct topology_store *topology = t->all->server->topology;
+    uint32_t copies = c->spec.topic.len != 0;
     struct outbox_draft d = {0};
     struct buf routing_key = {0};
-    bool full = false;
 
-    for (size_t i = 0; i < ARRAY_LEN(events) && !full; i++) {
-        buf_clear(&routing_key);
-        put_routing_key(&routing_key, events[i], key);
-        full = draft_message(t, v, c, buf_slice(&routing_key), SLICE_LIT(""), &d) == 0 &&
-               !outbox_has_room(t->g, &d);
-    }
+    if (c->spec.exchange.len == 0)
+        return copies;
+    put_routing_key(&routing_key, "set", key);
+    if (draft_message(t, topology_pin(topology), c, buf_slice(&routing_key), SLICE_LIT(""), &d) == 0)
+        copies += d.answer;
+    topology_unpin(topology);
     buf_fini(&routing_key);
+    outbox_draft_fini(&d);
+    return MAX_OF(copies, 1u);
+}
+
+struct search {
+    const struct server *server;
+    bool found;
+};
+
+static bool look_for_narrow(const struct topo_topic *topic, void *arg)
+{
+    struct search *s = arg;
+
+    s->found = capture_topic_is_narrow(s->server, topic);
+    return !s->found;
+}
+
+/* Without such a topic no write has to be routed beforehand. The topics of a view are looked at once. */
+static bool may_have_narrow_topic(struct captures *all, const struct topology *v)
+{
+    uint64_t known = __atomic_load_n(&all->narrow, __ATOMIC_RELAXED);
+    struct search s = {all->server, false};
+
+    if (CONFIG_GET(all->server->config, kafka_message_max_bytes) < RECORD_MAX)
+        return true;
+    if (known / 2 == v->index)
+        return known % 2 != 0;
+    topo_each_topic(v, look_for_narrow, &s);
+    __atomic_store_n(&all->narrow, 2 * v->index + s.found, __ATOMIC_RELAXED);
+    return s.found;
+}
+
+typedef bool route_test(struct capture_tap *t, const struct topology *v, const struct capture *c,
+                        struct slice routing_key);
+
+/* A message that one stream queue refuses goes to no queue at all. */
+static bool has_narrow_stream(struct capture_tap *t, const struct topology *v, const struct capture *c,
+                              struct slice routing_key)
+{
+    const struct server *s = t->all->server;
+    struct amqp_routed m = {.vhost = c->spec.vhost,
+                            .exchange = c->spec.exchange,
+                            .routing_key = routing_key,
+                            .properties = &(struct amqp_properties){0},
+                            .node = topology_node_id(s->topology),
+                            .inside = true};
+    struct amqp_route *route;
+    bool narrow = false;
+
+    if (amqp_route_message(v, &m, &route) != 0)
+        return false;
+    for (const struct amqp_target *q = route->targets; q < route->targets + route->count && !narrow; q++) {
+        const struct topo_topic *topic =
+            q->stream ? topo_stream_topic(v, topo_queue_by_id(v, q->queue_id)) : NULL;
+
+        narrow = topic != NULL && capture_topic_is_narrow(s, topic);
+    }
+    amqp_route_free(route);
+    return narrow;
+}
+
+static bool has_full_queue(struct capture_tap *t, const struct topology *v, const struct capture *c,
+                           struct slice routing_key)
+{
+    struct outbox_draft d = {0};
+    bool full = draft_message(t, v, c, routing_key, SLICE_LIT(""), &d) == 0 && !outbox_has_room(t->g, &d);
+
     outbox_draft_fini(&d);
     return full;
 }
 
-static bool is_behind(struct capture_tap *t, const struct topology *v, const struct capture *c,
-                      struct slice key, struct buf *why)
+/* Only the queues that a change of this key would go to count. */
+static bool some_route(route_test *test, struct capture_tap *t, const struct topology *v,
+                       const struct capture *c, struct slice key)
 {
-    const char *which;
+    static const char *const events[] = {"set", "del", "expired", "evicted"};
+    struct buf routing_key = {0};
+    bool found = false;
 
-    if (c->spec.topic.len != 0 && outbox_is_full(t->g, topo_topic_find(v, c->spec.topic)->id))
-        which = "its topic";
-    else if (c->spec.exchange.len != 0 && outbox_is_full(t->g, 0) && has_full_queue(t, v, c, key))
-        which = "a queue of its exchange";
-    else
-        return false;
-    buf_printf(why, "%s is too far behind (kv.outbox_max_bytes)", which);
-    return true;
+    for (size_t i = 0; i < ARRAY_LEN(events) && !found; i++) {
+        buf_clear(&routing_key);
+        put_routing_key(&routing_key, events[i], key);
+        found = test(t, v, c, buf_slice(&routing_key));
+    }
+    buf_fini(&routing_key);
+    return found;
+}
+
+static bool has_no_room(struct capture_tap *t, const struct topology *v, const struct capture *c,
+                        struct slice key, struct buf *why)
+{
+    bool routed = c->spec.exchange.len != 0;
+
+    if (t->staged.len > STAGED_MAX)
+        buf_printf(why, "a script or pipeline has made %d MiB of records", STAGED_MAX >> 20);
+    else if (c->spec.topic.len != 0 && outbox_is_full(t->g, topo_topic_find(v, c->spec.topic)->id))
+        buf_put_str(why, "its topic is too far behind (kv.outbox_max_bytes)");
+    else if (routed && outbox_has_full_lane(t->g) && some_route(has_full_queue, t, v, c, key))
+        buf_put_str(why, "a queue of its exchange is too far behind (kv.outbox_max_bytes)");
+    else if (routed && may_have_narrow_topic(t->all, v) && some_route(has_narrow_stream, t, v, c, key))
+        buf_printf(why, "a stream queue of its exchange has a max.message.bytes below %d", RECORD_MAX);
+    return why->len != 0;
 }
 
 bool records_refused(struct capture_tap *t, const struct capture *c, struct slice key, struct buf *why)
@@ -219,7 +314,7 @@ bool records_refused(struct capture_tap *t, const struct capture *c, struct slic
     const struct server *s = t->all->server;
     const struct topology *v = topology_pin(s->topology);
     struct buf reason = {0};
-    bool refused = capture_lacks_target(s, v, &c->spec, &reason) || is_behind(t, v, c, key, &reason);
+    bool refused = capture_lacks_target(s, v, &c->spec, &reason) || has_no_room(t, v, c, key, &reason);
 
     topology_unpin(s->topology);
     if (refused)

@@ -268,7 +268,8 @@ static void add_lane(const struct outbox_backlog *lane, void *arg)
 {
     struct backlog *b = arg;
 
-    if (lane->lane.index == OUTBOX_QUEUE ? b->c->spec.exchange.len != 0 : lane->lane.id == b->topic_id)
+    /* An exchange may lead to any lane: a stream queue has that of its topic. */
+    if (b->c->spec.exchange.len != 0 || lane->lane.id == b->topic_id)
         b->bytes = MAX_OF(b->bytes, lane->bytes);
 }
 
@@ -302,12 +303,26 @@ static bool tell_key(struct capture_snapshot *s, struct capture_tap *t, const st
     return !more;
 }
 
-static void tell(struct capture_snapshot *s, struct capture_tap *t, const struct capture *c, size_t room)
+static bool is_refused(struct capture_tap *t, const struct capture *c, struct slice key)
+{
+    struct buf why = {0};
+    bool refused = records_refused(t, c, key, &why);
+
+    buf_fini(&why);
+    return refused;
+}
+
+/* False: the next key has to wait. */
+static bool tell(struct capture_snapshot *s, struct capture_tap *t, const struct capture *c, size_t room)
 {
     uint64_t since_us = clock_mono_us();
     size_t from = s->next;
+    bool refused = false;
 
-    while (s->next < s->count && tell_key(s, t, c, room)) {
+    while (s->next < s->count) {
+        refused = is_refused(t, c, s->sorted[s->next]);
+        if (refused || !tell_key(s, t, c, room))
+            break;
         s->next++;
         s->within = (struct steps_cursor){0};
         if (t->staged.len >= room || !may_hold(t->g, since_us))
@@ -316,6 +331,7 @@ static void tell(struct capture_snapshot *s, struct capture_tap *t, const struct
     if (s->next != from || s->count == 0)
         write_note(s, t->g);
     records_send(t);
+    return !refused;
 }
 
 /* ---- turns ---- */
@@ -377,8 +393,7 @@ static enum snapshot_pace hold(struct capture_snapshot *s, struct partition_guar
     room = allowance(s, c, g);
     if (room == 0)
         return SNAPSHOT_WAITS;
-    tell(s, t, c, room);
-    return SNAPSHOT_GOES_ON;
+    return tell(s, t, c, room) ? SNAPSHOT_GOES_ON : SNAPSHOT_RESTS;
 }
 
 enum snapshot_pace capture_snapshot_turn(struct capture_snapshot *s, const struct capture *c)

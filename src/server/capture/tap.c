@@ -244,6 +244,17 @@ static bool wants(const struct kv_tap *tap, uint32_t db, struct slice key)
     return next_capture(tap_of(tap), NULL, (struct name){db, key}) != NULL;
 }
 
+static uint32_t copies(const struct kv_tap *tap, uint32_t db, struct slice key)
+{
+    const struct capture_tap *t = tap_of(tap);
+    struct name name = {db, key};
+    uint32_t n = 0;
+
+    EACH_CAPTURE(c, t, name)
+    n += records_copies(t, c, key);
+    return n;
+}
+
 static void writing(struct kv_tap *tap, uint32_t db, struct slice key)
 {
     struct capture_tap *t = tap_of(tap);
@@ -326,7 +337,7 @@ static struct capture_tap *tap_new(struct captures *all)
 {
     struct capture_tap *t = mem_zalloc(sizeof(*t));
 
-    t->tap = (struct kv_tap){wants, writing, lapsing, refuses, flushing, settle, leaving};
+    t->tap = (struct kv_tap){wants, copies, writing, lapsing, refuses, flushing, leaving};
     t->all = all;
     list_init(&t->open);
     table_init(&t->open_by_name, hash_of);
@@ -361,5 +372,6 @@ void capture_tap_free(struct capture_tap *t)
     forget_open_keys(t);
     capture_set_unref(t->set);
     buf_fini(&t->staged);
+    buf_fini(&t->part);
     mem_free(t);
 }
