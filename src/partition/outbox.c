@@ -196,7 +196,7 @@ static void look_for_topic(struct slice member, struct slice value, void *arg)
     struct search *s = arg;
 
     (void)value;
-    s->found |= s->topic_id == 0 ? lane.index == OUTBOX_QUEUE : lane.id == s->topic_id;
+    s->found |= lane.id == s->topic_id;
 }
 
 bool outbox_is_full(const struct partition_guard *g, uint64_t topic_id)

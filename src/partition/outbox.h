@@ -83,7 +83,7 @@ int outbox_draft_message(struct partitions *ps, const struct topology *v, const 
 size_t outbox_draft_bytes(const struct outbox_draft *d);
 /* None of its lanes has reached the bound. */
 bool outbox_has_room(const struct partition_guard *g, const struct outbox_draft *d);
-/* Some lane to this topic has reached the bound; with 0, some lane to a queue. One look-up, as a rule. */
+/* Some lane to this topic has reached the bound. One look-up, as a rule. */
 bool outbox_is_full(const struct partition_guard *g, uint64_t topic_id);
 bool outbox_has_full_lane(const struct partition_guard *g);
 /* Adds the intents to the guard's batch and wakes the courier. It does not look at the bound. Not from within

@@ -79,7 +79,7 @@ Test(outbox, a_lane_is_full_by_itself_until_it_has_shrunk)
     partition_enter_background(partitions_get(r.ps, 0), 0, &g);
     add(&g, other, 1);
     add(&g, lane, 100);
-    cr_assert(outbox_is_full(&g, lane.id) && !outbox_is_full(&g, 0) && !outbox_is_full(&g, 9));
+    cr_assert(outbox_is_full(&g, lane.id) && !outbox_is_full(&g, 9));
     cr_assert_eq(outbox_parcel_done(&g, lane, read_parcel(&g, 1, 1) + 90), 90);
     cr_assert_not(outbox_has_full_lane(&g));
     cr_assert_eq(partition_leave(&g), 0);
