@@ -88,6 +88,21 @@ static void take_position(struct round *r, struct log *l)
     r->unclean += !it->clean;
 }
 
+/* Of the dirty logs that are topics, or of the others; the rest stays dirty. */
+static void take_positions(struct round *r, bool topics)
+{
+    for (struct log *l = dirty_take(r->s), *next; l != NULL; l = next) {
+        next = l->dirty_next;
+        dirty_end(l); /* before the position: a later append stands in the stack again */
+        if ((l->kind == LOG_TOPIC) == topics) {
+            take_position(r, l);
+        } else {
+            log_mark_dirty(l);
+            log_unref(l);
+        }
+    }
+}
+
 /* Leaves round_mutex taken: it is given back when the round is over. */
 static void cut(struct round *r) ACQUIRE(r->s->round_mutex) NO_THREAD_SAFETY_ANALYSIS
 {
@@ -106,11 +121,9 @@ static void cut(struct round *r) ACQUIRE(r->s->round_mutex) NO_THREAD_SAFETY_ANA
     ASTORE(&s->round_began_us, r->began_us);
     mutex_lock(&s->round_mutex);
     r->number = __atomic_fetch_add(&s->round_open, 1, __ATOMIC_SEQ_CST);
-    for (struct log *l = dirty_take(s), *next; l != NULL; l = next) {
-        next = l->dirty_next;
-        dirty_end(l); /* before the position: a later append stands in the stack again */
-        take_position(r, l);
-    }
+    /* Topics last: the groups of a Redis stream are in a main log, and must not come back ahead of their topic. */
+    take_positions(r, false);
+    take_positions(r, true);
     mutex_lock(&s->mutex);
     list_splice(&r->sealed, &s->sealed);
     r->entries = s->pending;

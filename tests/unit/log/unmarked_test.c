@@ -1,5 +1,6 @@
 /* What the ledger has heard of a log between rounds, which no mark covers yet. */
 #include <criterion/criterion.h>
+#include <pthread.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -341,4 +342,36 @@ Test(unmarked, a_power_cut_ends_a_log_at_its_mark_though_its_start_had_passed_th
 {
     ends_at_its_mark(true);
     ends_at_its_mark(false);
+}
+
+static void *sync_store(void *store)
+{
+    (void)log_store_sync(store);
+    return NULL;
+}
+
+/* The round stands before the main log's position, which may yet come to speak of the topic's new records. */
+Test(unmarked, a_topic_is_marked_no_earlier_than_a_main_log)
+{
+    struct rig r;
+    struct log *keys, *topic;
+    pthread_t thread;
+
+    rig_init(&r);
+    keys = rig_log(&r, LOG_MAIN, dir, 1);
+    topic = rig_log(&r, LOG_TOPIC, "p-0001/topic/t-0", 2);
+    cr_assert_neq(log_stripe(keys), log_stripe(topic));
+    rig_append(&r, keys, 1, 100);
+    rig_append(&r, topic, 1, 100);
+    mutex_lock(log_stripe(keys));
+    cr_assert_eq(pthread_create(&thread, NULL, sync_store, r.s), 0);
+    while (ALOAD(&keys->dirty) != DIRTY_NOT)
+        usleep(1000);
+    rig_append(&r, topic, 1, 100);
+    mutex_unlock(log_stripe(keys));
+    pthread_join(thread, NULL);
+    cr_assert_eq(log_durable(topic), 2);
+    log_close(topic);
+    log_close(keys);
+    rig_fini(&r);
 }
