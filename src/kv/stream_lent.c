@@ -7,6 +7,7 @@
 struct place {
     struct kv_stream_id id;
     uint64_t pairs;
+    const uint8_t *names;
     size_t at; /* in `items` */
 };
 
@@ -20,9 +21,32 @@ size_t kv_window_count(const struct kv_window *w)
     return w->index.len / sizeof(struct place);
 }
 
+void kv_window_put(struct kv_window *w, struct kv_stream_id id, const struct kv_window_items *e)
+{
+    struct place *p = (void *)buf_reserve(&w->index, sizeof(*p));
+
+    p->id.ms = id.ms;
+    p->pairs = e->pairs;
+    p->names = e->names;
+    p->at = w->items.len;
+    p->id.seq = id.seq;
+    buf_advance(&w->index, sizeof(*p));
+    buf_put_slice(&w->items, e->items);
+}
+
 void kv_window_entry(struct kv_window *w, struct kv_stream_id id)
 {
-    buf_put(&w->index, &(struct place){.id = id, .at = w->items.len}, sizeof(struct place));
+    kv_window_put(w, id, &(struct kv_window_items){0});
+}
+
+void kv_window_drop(struct kv_window *w, size_t n)
+{
+    size_t bytes = n < kv_window_count(w) ? place_at(w, n)->at : w->items.len;
+
+    buf_consume(&w->index, n * sizeof(struct place));
+    buf_consume(&w->items, bytes);
+    for (size_t i = 0; i < kv_window_count(w); i++)
+        place_at(w, i)->at -= bytes;
 }
 
 void kv_window_pair(struct kv_window *w, struct slice name, struct slice value)
@@ -74,7 +98,10 @@ static bool entry_at(const struct kv_lent *l, size_t i, struct kv_stream_entry *
 
     if (p->pairs == 0 || p->id.seq < l->start)
         return false;
-    *ret = (struct kv_stream_entry){.id = p->id, .pairs = p->pairs, .at = l->window->items.data + p->at};
+    ret->id = p->id;
+    ret->pairs = p->pairs;
+    ret->names = p->names;
+    ret->at = l->window->items.data + p->at;
     return true;
 }
 

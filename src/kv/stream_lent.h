@@ -15,6 +15,15 @@ struct kv_window {
 /* Begins an entry behind the others. Without pairs it says that there is none of this id. */
 void kv_window_entry(struct kv_window *w, struct kv_stream_id id);
 void kv_window_pair(struct kv_window *w, struct slice name, struct slice value);
+/* A whole entry. An item is a uvarint of twice its length, and the bytes. `names` is static; where it is NULL
+ * they stand in `items`, each in front of its value. */
+struct kv_window_items {
+    uint64_t pairs;
+    const uint8_t *names;
+    struct slice items;
+};
+void kv_window_put(struct kv_window *w, struct kv_stream_id id, const struct kv_window_items *e);
+void kv_window_drop(struct kv_window *w, size_t n); /* the first n */
 size_t kv_window_count(const struct kv_window *w);
 size_t kv_window_find(const struct kv_window *w, struct kv_stream_id from); /* the first that is not below */
 struct kv_stream_id kv_window_id(const struct kv_window *w, size_t i);

@@ -24,6 +24,10 @@ struct kv_stream_id stream_entry_id(const uint8_t *batch);
 /* The reverse of stream_entry_add, for any record. */
 void stream_entry_pairs(const struct record *r, const struct batch_header *h, struct kv_window *out);
 
+/* The same for most records, and quicker: their bytes are items as they stand. Takes the iterator's next one.
+ * False: it is left for record_iter_next, be it unusual or damaged. */
+bool stream_entry_verbatim(struct record_iter *it, int64_t *ret_offset, struct kv_window_items *ret);
+
 /* ---- entries_read.c ---- */
 struct entries_wish {
     enum { ENTRIES_RANGE, ENTRIES_IDS, ENTRIES_EDGES, ENTRIES_SEEK } kind;

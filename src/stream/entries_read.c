@@ -98,18 +98,45 @@ static int seek(struct search *q, struct kv_stream_id id, int64_t *ret)
 
 /* ---- ranges ---- */
 
-static int take(struct search *q, const struct record *r, const struct batch_header *h)
+/* A record: verbatim, or with 0 pairs there, decoded. */
+struct found {
+    struct kv_stream_id id;
+    struct kv_window_items verbatim;
+    struct record decoded;
+};
+
+/* As record_iter_next. */
+static inline int find_next(struct record_iter *it, struct found *ret)
 {
+    int got = 1;
+
+    if (!stream_entry_verbatim(it, &ret->decoded.offset, &ret->verbatim)) {
+        ret->verbatim.pairs = 0;
+        got = record_iter_next(it, &ret->decoded);
+    }
+    if (got == 1)
+        ret->id = id_in(it->h, ret->decoded.offset);
+    return got;
+}
+
+static inline int take(struct search *q, const struct found *f, const struct batch_header *h)
+{
+    const struct record *r = &f->decoded;
     struct kv_window *window = &q->e->window;
-    size_t before = kv_window_bytes(window), more = r->key.len + r->value.len + r->headers.len;
+    size_t before = kv_window_bytes(window);
+    size_t more = f->verbatim.pairs != 0 ? f->verbatim.items.len : r->key.len + r->value.len + r->headers.len;
 
     if (before != 0 && before + more > ENTRIES_BYTES_MAX)
         return ERR_LIMIT;
     /* Memory for the entries and for their reply. */
     if ((before + more) / ENOUGH != before / ENOUGH && !budget_claim(2 * MAX_OF(more, (size_t)ENOUGH)))
         return ERR_NOMEM;
-    kv_window_entry(window, id_in(h, r->offset));
-    stream_entry_pairs(r, h, window);
+    if (f->verbatim.pairs != 0) {
+        kv_window_put(window, f->id, &f->verbatim);
+    } else {
+        kv_window_entry(window, f->id);
+        stream_entry_pairs(r, h, window);
+    }
     return 0;
 }
 
@@ -123,30 +150,29 @@ static int take_range(const struct batch_header *h, struct slice records, void *
 {
     struct search *q = arg;
     struct record_iter it;
-    struct record r;
+    struct found f;
     int got = spend(q, records.len);
 
     record_iter_init(&it, h, records);
-    while (got >= 0 && (got = record_iter_next(&it, &r)) == 1) {
-        if (r.offset < q->from)
+    while (got >= 0 && (got = find_next(&it, &f)) == 1) {
+        if ((int64_t)f.id.seq < q->from)
             continue;
-        if (kv_stream_id_cmp(id_in(h, r.offset), q->w->to) > 0)
+        if (kv_stream_id_cmp(f.id, q->w->to) > 0)
             return ERR_RANGE;
-        q->e->full = (q->w->some || has_its_count(q)) && kv_window_bytes(&q->e->window) >= ENOUGH;
-        got = q->e->full ? ERR_MORE : take(q, &r, h);
-        q->from = r.offset + 1; /* nobody has checked the order in a compressed batch */
+        q->e->full = kv_window_bytes(&q->e->window) >= ENOUGH && (q->w->some || has_its_count(q));
+        got = q->e->full ? ERR_MORE : take(q, &f, h);
+        q->from = (int64_t)f.id.seq + 1; /* nobody has checked the order in a compressed batch */
     }
     return got == 0 && has_its_count(q) && !q->w->some ? ERR_MORE : got;
 }
 
-/* Fills the window from an offset on. ERR_MORE: it has enough, and the range goes on. */
+/* Adds to the window from an offset on. ERR_MORE: it has enough, and the range goes on. */
 static int read_from(struct search *q, int64_t offset, int64_t end)
 {
     size_t step = MAX_OF(MIN_OF(q->w->count, (uint64_t)STEP_MAX) * ENTRY_GUESS,
                          (uint64_t)(q->w->some ? STEP_AHEAD : STEP_MIN));
     int err = 0;
 
-    kv_window_clear(&q->e->window);
     q->from = offset;
     while (err == 0 && offset < end && (err = spend(q, STEP_WORK)) == 0) {
         step = MIN_OF(step, (size_t)STEP_MAX);
@@ -158,11 +184,29 @@ static int read_from(struct search *q, int64_t offset, int64_t end)
     return err == ERR_RANGE ? 0 : err;
 }
 
-static int read_ahead(struct search *q)
+/* A reader that goes on within its window, or right behind it, keeps the rest and needs no search. Returns the
+ * offset to read from; -1: the window is of no use. */
+static int64_t keep_rest(struct search *q)
 {
     struct entries *e = q->e;
-    int64_t offset;
-    int err = seek(q, q->w->from, &offset);
+    size_t n = kv_window_count(&e->window), at = kv_window_find(&e->window, q->w->from);
+    struct kv_stream_id next;
+
+    if (e->has != ENTRIES_AHEAD || n == 0 || q->w->kind != ENTRIES_RANGE || !q->w->some)
+        return -1;
+    next = kv_window_id(&e->window, n - 1);
+    next.seq++;
+    if (kv_stream_id_cmp(q->w->from, e->from) < 0 || kv_stream_id_cmp(q->w->from, next) > 0 ||
+        (at < n ? kv_window_id(&e->window, at) : next).seq < (uint64_t)q->start)
+        return -1;
+    kv_window_drop(&e->window, at);
+    return (int64_t)next.seq;
+}
+
+static int read_ahead(struct search *q, int64_t offset)
+{
+    struct entries *e = q->e;
+    int err = offset < 0 ? seek(q, q->w->from, &offset) : 0;
 
     if (err == 0)
         err = read_from(q, offset, q->end);
@@ -194,6 +238,7 @@ static int read_behind(struct search *q)
         return err;
     do {
         at = low < high && reach < (uint64_t)(high - low) ? high - (int64_t)reach : low;
+        kv_window_clear(&e->window);
         err = read_from(q, at, high);
         reach *= 2;
     } while (err == 0 && at > low && kv_window_count(&e->window) < q->w->count);
@@ -218,19 +263,19 @@ static int take_ids(const struct batch_header *h, struct slice records, void *ar
 {
     struct search *q = arg;
     struct record_iter it;
-    struct record r;
+    struct found f;
     int got = spend(q, records.len);
 
     /* An id that was made up may point to a later batch, and must not make it pass the ids in between. */
     if (got != 0 || q->next == q->w->n || (uint64_t)h->max_timestamp != q->w->ids[q->next].ms)
         return got;
     record_iter_init(&it, h, records);
-    while (got >= 0 && q->next < q->w->n && (got = record_iter_next(&it, &r)) == 1) {
-        if (r.offset < q->from)
+    while (got >= 0 && q->next < q->w->n && (got = find_next(&it, &f)) == 1) {
+        if ((int64_t)f.id.seq < q->from)
             continue;
-        pass_ids(q, id_in(h, r.offset));
-        if (q->next < q->w->n && kv_stream_id_cmp(q->w->ids[q->next], id_in(h, r.offset)) == 0) {
-            got = take(q, &r, h);
+        pass_ids(q, f.id);
+        if (q->next < q->w->n && kv_stream_id_cmp(q->w->ids[q->next], f.id) == 0) {
+            got = take(q, &f, h);
             q->next++;
         }
     }
@@ -281,6 +326,7 @@ static int find_edge(struct search *q, bool last, struct kv_stream_id *ret)
 static int meet(struct search *q)
 {
     struct entries *e = q->e;
+    int64_t go_on;
     int err;
 
     if (q->w->kind == ENTRIES_SEEK) {
@@ -295,11 +341,13 @@ static int meet(struct search *q)
         e->has_edges = err == 0;
         return err;
     }
+    go_on = keep_rest(q);
     e->has = ENTRIES_NONE;
-    kv_window_clear(&e->window);
+    if (go_on < 0)
+        kv_window_clear(&e->window);
     e->full = false;
     e->end = q->end;
-    return q->w->kind == ENTRIES_IDS ? read_ids(q) : q->w->back ? read_behind(q) : read_ahead(q);
+    return q->w->kind == ENTRIES_IDS ? read_ids(q) : q->w->back ? read_behind(q) : read_ahead(q, go_on);
 }
 
 int entries_read(struct entries *e, struct stream *s, const struct entries_wish *w, int64_t end,

@@ -208,3 +208,86 @@ void stream_entry_pairs(const struct record *r, const struct batch_header *h, st
         kv_window_pair(out, name, i == o.key ? r->key : i == o.value ? r->value : get_sized(&in));
     }
 }
+
+/* ---- reading without decoding: Kafka's varint of a length is the head of an item ---- */
+
+/* Above all that is in a batch where there is none; so is -1. */
+static inline uint64_t get_length(struct reader *r)
+{
+    uint64_t v;
+
+    if (GM_LIKELY(reader_left(r) >= 2 && (r->p[0] & r->p[1]) < 0x80)) {
+        v = *r->p++;
+        if (v >= 0x80)
+            v = (v & 0x7f) | (uint64_t)*r->p++ << 7;
+    } else {
+        v = reader_uvarint(r);
+    }
+    return v >> 1 | v << 63;
+}
+
+static inline bool skip_null(struct reader *r)
+{
+    bool is_null = reader_left(r) != 0 && r->p[0] == 1;
+
+    r->p += is_null;
+    return is_null;
+}
+
+static inline bool get_item(struct reader *r, struct slice *ret)
+{
+    *ret = reader_slice(r, get_length(r));
+    return !r->bad;
+}
+
+/* Fields that are all headers, as XADD writes those of other names. The server's own begin with "x-". */
+static inline bool verbatim_headers(struct reader *r, struct kv_window_items *ret)
+{
+    struct slice name = SLICE_NONE, value;
+
+    ret->pairs = get_length(r);
+    ret->names = NULL;
+    ret->items = slice_of(r->p, reader_left(r));
+    for (uint64_t i = 0; i < ret->pairs; i++)
+        if (!get_item(r, &name) || !get_item(r, &value))
+            return false;
+    return ret->pairs != 0 && (name.len < 2 || memcmp(name.data, "x-", 2) != 0);
+}
+
+/* A value, perhaps a key, and no headers. */
+static inline bool verbatim_value(struct reader *r, bool has_key, struct kv_window_items *ret)
+{
+    static const uint8_t both[] = "\6key\12value", alone[] = "\12value";
+    const uint8_t *begin = r->p;
+    struct slice item;
+
+    if ((has_key && !get_item(r, &item)) || !get_item(r, &item))
+        return false;
+    ret->pairs = 1 + has_key;
+    ret->names = has_key ? both : alone;
+    ret->items = slice_of(begin, (size_t)(r->p - begin));
+    return reader_u8(r) == 0 && !r->bad;
+}
+
+bool stream_entry_verbatim(struct record_iter *it, int64_t *ret_offset, struct kv_window_items *ret)
+{
+    struct reader rest = it->r, r;
+    struct slice body;
+    uint64_t delta;
+    bool has_key;
+
+    if (it->left == 0 || !get_item(&rest, &body))
+        return false;
+    r = reader_of(body);
+    reader_u8(&r);  /* attributes */
+    get_length(&r); /* time */
+    delta = get_length(&r);
+    has_key = !skip_null(&r);
+    if (delta > (uint64_t)it->h->last_offset_delta ||
+        !(!has_key && skip_null(&r) ? verbatim_headers(&r, ret) : verbatim_value(&r, has_key, ret)))
+        return false;
+    *ret_offset = it->h->base_offset + (int64_t)delta;
+    it->r.p = rest.p;
+    it->left--;
+    return true;
+}

@@ -84,11 +84,17 @@ static int find_span(const struct stream_reader *r, int64_t offset, int64_t end,
                        : log_read_nowait(l, offset, r->hint, end, bytes, false, ret);
 }
 
-static int copy_span(const struct stream_reader *r, const struct log_span *span, struct buf *out)
+/* *ret lies in the log's mapping, or else in `copy`. */
+static int bytes_of(const struct stream_reader *r, const struct log_span *span, struct buf *copy,
+                    struct slice *ret)
 {
+    int err;
+
     if (!r->may_wait && (span->len > INLINE_MAX || !log_span_is_warm(span)))
         return ERR_AGAIN;
-    return log_span_copy(span, out);
+    err = span->data != NULL ? 0 : log_span_copy(span, copy);
+    *ret = slice_of(span->data != NULL ? span->data : copy->data, span->len);
+    return err;
 }
 
 int stream_read_batches(struct stream_reader *r, int64_t *offset, int64_t end, size_t bytes,
@@ -96,12 +102,13 @@ int stream_read_batches(struct stream_reader *r, int64_t *offset, int64_t end, s
 {
     struct log_span span = {.fd = -1};
     struct buf copy = {0};
+    struct slice data;
     int err = find_span(r, *offset, end, bytes, &span);
 
     if (err == 0 && span.len == 0)
         *offset = end; /* nothing but a hole */
-    else if (err == 0 && (err = copy_span(r, &span, &copy)) == 0)
-        err = tell_batches(r, &span, buf_slice(&copy), offset, fn, arg);
+    else if (err == 0 && (err = bytes_of(r, &span, &copy, &data)) == 0)
+        err = tell_batches(r, &span, data, offset, fn, arg);
     log_span_release(&span);
     buf_fini(&copy);
     return err;
@@ -111,14 +118,15 @@ int stream_read_header(struct stream_reader *r, int64_t offset, int64_t end, str
 {
     struct log_span span = {.fd = -1}, head;
     struct buf copy = {0};
+    struct slice data;
     int err = find_span(r, offset, end, 1, &span);
 
     head = span;
     head.len = BATCH_HEADER_SIZE;
     if (err == 0)
-        err = span.len == 0 ? ERR_NOT_FOUND : copy_span(r, &head, &copy);
+        err = span.len == 0 ? ERR_NOT_FOUND : bytes_of(r, &head, &copy, &data);
     if (err == 0)
-        err = batch_header_read(copy.data, copy.len, ret);
+        err = batch_header_read(data.data, data.len, ret);
     if (err == 0)
         r->hint = (struct log_place){span.segment, span.pos, ret->base_offset};
     log_span_release(&span);
