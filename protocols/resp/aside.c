@@ -44,7 +44,7 @@ bool aside_may(const struct exec *x)
 {
     /* Who tracks must not hear of a change before the reply. */
     return x->s->c != NULL && !x->s->readonly && x->s->track == NULL && !x->in_exec && !x->s->reply_off &&
-           !x->s->reply_skip;
+           !x->s->reply_skip && !topic_key_is_exec(x->s);
 }
 
 bool aside_takes_queued(const struct command *c)

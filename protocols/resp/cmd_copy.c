@@ -5,6 +5,7 @@
 #include "protocols/resp/databases.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
+#include "protocols/resp/topic_key.h"
 
 static void rename_key(struct exec *x, bool only_new)
 {
@@ -84,6 +85,8 @@ void cmd_copy(struct exec *x)
     }
     to = *exec_kv(x, x->argv[2]);
     to.db = db;
+    if (topic_key_refuse_target(x, &to, x->argv[2]))
+        return;
     err = kv_key_type(from, x->argv[1]) == KV_NONE || (!replace && kv_key_type(&to, x->argv[2]) != KV_NONE)
               ? ERR_NOT_FOUND
               : kv_key_copy(from, x->argv[1], &to, x->argv[2], exec_room(x, x->argv[2]));
@@ -110,6 +113,8 @@ void cmd_move(struct exec *x)
         reply_error(&x->r, "ERR source and destination objects are the same");
         return;
     }
+    if (topic_key_refuse_target(x, &to, x->argv[1]))
+        return;
     err = kv_key_type(&to, x->argv[1]) != KV_NONE
               ? ERR_NOT_FOUND
               : kv_key_copy(from, x->argv[1], &to, x->argv[1], exec_room(x, x->argv[1]));

@@ -159,6 +159,7 @@ libresp_a_SOURCES = \
 	%D%/topic_key.c \
 	%D%/topic_key.h \
 	%D%/topic_key_add.c \
+	%D%/topic_key_multi.c \
 	%D%/topic_key_private.h \
 	%D%/topic_key_read.c \
 	%D%/topic_key_wait.c \

@@ -5,6 +5,7 @@
 #include "protocols/resp/databases.h"
 #include "protocols/resp/topic_key_private.h"
 #include "protocols/resp/topic_streams.h"
+#include "protocols/resp/transaction.h"
 
 enum { USES_KEPT = 16 };
 
@@ -53,7 +54,7 @@ int64_t topic_key_setting(const struct topo_topic *t, const char *name, int64_t 
 
 /* ---- what a session keeps ---- */
 
-static struct topic_keys *keys_of(struct session *s)
+struct topic_keys *topic_keys_of(struct session *s)
 {
     if (s->topic_keys == NULL) {
         s->topic_keys = mem_zalloc(sizeof(*s->topic_keys));
@@ -156,6 +157,7 @@ void topic_keys_release(struct topic_keys *all)
     if (all->job != NULL || __atomic_load_n(&all->mailed, __ATOMIC_ACQUIRE))
         return;
     free_memory(all);
+    buf_fini(&all->multi.key);
     access_rights_free(all->rights);
     mem_free(all->user);
     mem_free(all);
@@ -207,7 +209,7 @@ static bool is_possible(struct exec *x, struct slice key, bool queued)
 bool topic_key_permits(struct exec *x, const struct topo_topic *t, uint32_t operation)
 {
     const struct topology *v = topology_view(x->w->front->o.topology);
-    struct topic_keys *all = keys_of(x->s);
+    struct topic_keys *all = topic_keys_of(x->s);
     const char *user = acl_name(x->s);
     struct access_question q = {.kind = RULE_TOPIC,
                                 .operations = operation,
@@ -236,13 +238,13 @@ bool topic_key_permits(struct exec *x, const struct topo_topic *t, uint32_t oper
 bool topic_key_fail(struct exec *x, int err)
 {
     if (err == ERR_NOT_LEADER && cluster_on(x->w->front))
-        cluster_refuse(x, x->slot, err, true);
+        cluster_refuse(x, x->in_exec ? placement_slot(x->argv[1]) : x->slot, err, !x->in_exec);
     else if (err == ERR_LIMIT)
         reply_errorf(&x->r, "ERR these entries of a topic take more than %d MiB: ask for fewer with COUNT",
                      ENTRIES_BYTES_MAX >> 20);
     else if (err != ERR_BUSY && err != ERR_NOT_FOUND)
         reply_err(&x->r, err);
-    else if (!cluster_retry_later(x)) /* the topic is being deleted, made again or taken over */
+    else if (x->in_exec || !cluster_retry_later(x)) /* the topic is being deleted, made again or taken over */
         reply_error(&x->r, "TRYAGAIN the topic is not ready");
     return false;
 }
@@ -307,9 +309,50 @@ static bool refuse_impossible(struct exec *x, const struct topology *v, bool que
     return key.data != NULL && !is_possible(x, key, queued);
 }
 
+bool topic_key_refuse_target(struct exec *x, struct kv_ctx *to, struct slice key)
+{
+    struct resp_front *f = x->w->front;
+    bool is_topic;
+
+    if (f->streams == NULL || !topo_may_be_redis_stream(key) || to->db != database_of(f, 0))
+        return false;
+    is_topic = topo_is_redis_stream(topo_topic_find(topology_pin(f->o.topology), key));
+    topology_unpin(f->o.topology);
+    return is_topic && kv_lent_may(to, key) && !refuse_command(x, key, "");
+}
+
+/* Only its partition knows whether an ordinary key hides the topic. */
+static bool refuse_queued_topic(struct exec *x, bool is_first)
+{
+    const struct topology *v = topology_view(x->w->front->o.topology);
+    struct command_keys keys;
+    bool refused = false;
+
+    CHECK(keys_to_look_at(x, &keys));
+    if (!exec_enter_keys(x, &keys))
+        return true;
+    if (is_first && x->cmd->id == COMMAND_XADD)
+        topic_multi_begin(x->s, first_topic(x, v));
+    else
+        refused = refuse_impossible(x, v, true);
+    (void)exec_leave(x); /* EXEC meets the same */
+    return refused;
+}
+
 bool topic_key_refuse_queued(struct exec *x)
 {
-    return is_suspected(x) && refuse_impossible(x, topology_view(x->w->front->o.topology), true);
+    bool is_first = transaction_count(x->s) == 0;
+
+    if (topic_multi_is_queued(x->s))
+        return topic_multi_refuse_other(x);
+    if (is_first)
+        topic_multi_begin(x->s, SLICE_NONE);
+    return topic_key_is_named(x) && refuse_queued_topic(x, is_first);
+}
+
+bool topic_key_is_exec(const struct session *s)
+{
+    return s->topic_keys != NULL && s->topic_keys->multi.left != 0;
 }
 
 /* ---- running ---- */
@@ -341,6 +384,8 @@ static bool find_log(struct exec *x, struct topic_use *u, const struct need *nee
         cluster_refuse(x, x->slot, ERR_NOT_LEADER, false);
         return false;
     }
+    if (x->in_exec) /* topic_key_multi.c has opened it */
+        return u->stream != NULL || topic_key_fail(x, ERR_BUSY);
     if (!topic_use_open(x, u) || (need->log != APPENDS && !is_readable(x, u)))
         return false;
     if (!u->bounded) {
@@ -348,6 +393,9 @@ static bool find_log(struct exec *x, struct topic_use *u, const struct need *nee
         u->lent.start = MIN_OF((uint64_t)stream_start(u->stream), u->lent.end);
         u->bounded = true;
     }
+    /* At level quorum no entry is shown that a power cut could take back. */
+    if (need->log != APPENDS && x->w->hold != NULL)
+        hold_note(x->w, stream_log(u->stream), (int64_t)u->lent.end, false);
     return (need->log != READS_EDGES && !asks_for_the_last(x)) ||
            topic_use_wish(x, u, &(struct entries_wish){.kind = ENTRIES_EDGES});
 }
@@ -356,7 +404,7 @@ static bool find_log(struct exec *x, struct topic_use *u, const struct need *nee
 static bool lend(struct exec *x, const struct topo_topic *t, struct slice key)
 {
     const struct need *need = &needs[x->cmd->id];
-    struct topic_keys *all = keys_of(x->s);
+    struct topic_keys *all = topic_keys_of(x->s);
     struct topic_use *u = use_for(all, t->id);
 
     all->running = all->recent = true;
@@ -415,6 +463,16 @@ static void take_back_all(struct exec *x)
     x->s->topic_keys->topics = 0;
 }
 
+bool topic_key_try(struct exec *x, bool *ret_has_topics)
+{
+    bool ok = lend_all(x, topology_view(x->w->front->o.topology));
+
+    *ret_has_topics = topic_key_used(x);
+    if (*ret_has_topics)
+        take_back_all(x);
+    return ok;
+}
+
 static void call_aside(struct exec *x)
 {
     struct topology_store *store = x->w->front->o.topology;
@@ -429,7 +487,7 @@ static void call_with_topics(struct exec *x)
 {
     const struct topology *v = topology_view(x->w->front->o.topology);
     bool tells_ttl = x->cmd->id == COMMAND_TTL || x->cmd->id == COMMAND_PTTL;
-    bool queued = x->in_exec || x->in_script;
+    bool queued = (x->in_exec || x->in_script) && !topic_key_is_exec(x->s);
     bool may_be_refused = queued || needs[x->cmd->id].operation == 0 || x->s->track != NULL;
 
     if ((!may_be_refused || !refuse_impossible(x, v, queued)) && lend_all(x, v)) {
@@ -444,7 +502,9 @@ static void call_with_topics(struct exec *x)
 
 void topic_key_call(struct exec *x)
 {
-    if (GM_LIKELY(!is_suspected(x)))
+    if (x->cmd->id == COMMAND_EXEC && topic_multi_is_queued(x->s))
+        topic_multi_exec(x);
+    else if (GM_LIKELY(!is_suspected(x)))
         x->cmd->handler(x);
     else if (x->s->c == NULL)
         call_aside(x);

@@ -3,10 +3,11 @@
  * entries it will need, behind its parsing and before it changes anything. When they are cold or compressed
  * the command is parked, and runs again once a background thread has read them.
  *
- *   topic_key        which commands may, who may, and finding the log
- *   topic_key_add    XADD and XTRIM
- *   topic_key_read   the entries that a handler needs
- *   topic_key_wait   BLOCK
+ *   topic_key         which commands may, who may, and finding the log
+ *   topic_key_add     XADD and XTRIM
+ *   topic_key_multi   a transaction of XADDs
+ *   topic_key_read    the entries that a handler needs
+ *   topic_key_wait    BLOCK
  *
  * On the session's worker. */
 #ifndef GM_RESP_TOPIC_KEY_H
@@ -28,8 +29,10 @@ static inline void topic_key_dispatch(struct exec *x)
     else
         x->cmd->handler(x);
 }
-/* Of a command that MULTI would queue; true: an error was written. */
+/* Of a command that MULTI would queue; true: an error was written, or it is parked. */
 bool topic_key_refuse_queued(struct exec *x);
+/* The EXEC under way adds to a topic, which it does on the worker however large it is. */
+bool topic_key_is_exec(const struct session *s);
 /* Those that follow are for sessions with `topic_keys`. The requests behind the next one may be added with it,
  * if they are the same XADD but for their fields; topic_key_taken says how many were. */
 void topic_key_offer(struct session *s, const struct request *behind, uint32_t n);
@@ -40,6 +43,9 @@ void topic_key_close(struct session *s);
 void topic_key_free_windows(struct resp_worker *w); /* it has stopped */
 
 /* ---- for handlers ---- */
+/* Of COPY and MOVE, whose target may lie in another database. True: it is a topic, and an error was written.
+ * Any thread. */
+bool topic_key_refuse_target(struct exec *x, struct kv_ctx *to, struct slice key);
 /* The command has a key that is a topic. Only then the others are called; they do nothing for other keys. */
 bool topic_key_is_lent(const struct exec *x);
 static inline bool topic_key_used(const struct exec *x)

@@ -30,6 +30,8 @@ static bool prepare_trim(struct exec *x, struct topic_use *u, const struct kv_st
 {
     if (how->refs != KV_REFS_KEEP)
         return topic_key_refuse(x, x->argv[1], "trimming with DELREF or ACKED");
+    if (how->by == KV_TRIM_ID && x->in_exec) /* finding the id may have to wait for the disk */
+        return topic_key_refuse(x, x->argv[1], "MINID in a transaction");
     if (how->by == KV_TRIM_ID)
         return topic_use_wish(x, u, &(struct entries_wish){.kind = ENTRIES_SEEK, .from = how->id});
     /* Their markers and aborted records have offsets, so fewer entries would stay than were asked for. */
@@ -166,6 +168,59 @@ static size_t bytes_of(const struct exec *x, uint32_t at)
     return bytes;
 }
 
+/* False: an error was written. */
+static bool add_entry(struct exec *x, struct batch_builder *b, uint32_t at, size_t max)
+{
+    bool fits = b->bytes.len + bytes_of(x, at) <= max;
+
+    if (fits)
+        stream_entry_add(b, x->argv + at, (x->argc - at) / 2);
+    if (fits && b->bytes.len <= max)
+        return true;
+    reply_errorf(&x->r, "ERR the %s is larger than the topic's max.message.bytes, %zu",
+                 x->in_exec ? "transaction" : "entry", max);
+    return false;
+}
+
+/* The trim that leaves fewest entries stands for all of a transaction's. */
+static void note_trim(struct topic_multi *m, struct kv_stream_trim how)
+{
+    how.length = MIN_OF(how.length + m->left, (uint64_t)INT64_MAX);
+    if (how.by != KV_TRIM_NONE && (m->trim.by == KV_TRIM_NONE || how.length < m->trim.length))
+        m->trim = how;
+}
+
+/* topic_key_multi.c. After one has failed, `left` does not come down to 0. */
+static void add_queued(struct exec *x, struct topic_use *u, const struct kv_stream_add *how, uint32_t at,
+                       size_t max)
+{
+    struct topic_multi *m = &u->all->multi;
+    struct batch_builder *b = &u->all->batch;
+    struct kv_stream_id id;
+    int64_t gone;
+    int err;
+
+    if (!m->began)
+        batch_begin(b, exec_now_ms(x));
+    m->began = true;
+    if (!may_add(x, u, how) || !add_entry(x, b, at, max))
+        return;
+    m->left--;
+    note_trim(m, how->trim);
+    if (m->left != 0)
+        return;
+    err = append(x, u, &id);
+    m->appended = err == 0;
+    if (err != 0) {
+        topic_key_fail(x, err);
+        return;
+    }
+    for (; id.seq < (uint64_t)u->wrote; id.seq++)
+        reply_stream_id(&x->r, id);
+    if (m->trim.by != KV_TRIM_NONE)
+        (void)trim(u, &m->trim, &gone);
+}
+
 void topic_key_add(struct exec *x, const struct kv_stream_add *how, uint32_t at)
 {
     struct topic_use *u = topic_use_of(x, x->argv[1]);
@@ -177,15 +232,13 @@ void topic_key_add(struct exec *x, const struct kv_stream_add *how, uint32_t at)
     int64_t gone;
     int err;
 
-    if (!may_add(x, u, how))
-        return;
-    batch_begin(b, exec_now_ms(x));
-    if (bytes_of(x, at) <= max)
-        stream_entry_add(b, x->argv + at, (x->argc - at) / 2);
-    if (batch_is_empty(b) || b->bytes.len > max) {
-        reply_errorf(&x->r, "ERR the entry is larger than the topic's max.message.bytes, %zu", max);
+    if (x->in_exec) {
+        add_queued(x, u, how, at, max);
         return;
     }
+    batch_begin(b, exec_now_ms(x));
+    if (!may_add(x, u, how) || !add_entry(x, b, at, max))
+        return;
     followers = add_followers(x, u->all, at, max);
     err = append(x, u, &id);
     if (err != 0) {

@@ -26,6 +26,14 @@ struct topic_use {
     bool lends, wished;
 };
 
+struct topic_multi {
+    struct buf key; /* the topic to which the transaction's first command adds; empty: none */
+    /* of its EXEC */
+    uint32_t left; /* XADDs that are not in the batch yet */
+    struct kv_stream_trim trim;
+    bool began, appended;
+};
+
 struct topic_keys {
     struct session *s; /* NULL: it has gone, and this waits for its job or mail */
     struct worker *worker;
@@ -41,6 +49,7 @@ struct topic_keys {
     const struct request *behind; /* borrowed during one command */
     uint32_t offered, taken;
     struct batch_builder batch;
+    struct topic_multi multi;
     /* topic_key_wait.c */
     struct buf ids;    /* struct kv_stream_id */
     uint64_t until_ms; /* 0: it has not waited yet */
@@ -52,6 +61,9 @@ struct topic_keys {
 };
 
 /* ---- topic_key.c ---- */
+struct topic_keys *topic_keys_of(struct session *s); /* made when it has none */
+/* All that precedes the handler. False: an error was written, or the command is parked. */
+bool topic_key_try(struct exec *x, bool *ret_has_topics);
 struct topic_use *topic_use_of(const struct exec *x, struct slice key); /* NULL: an ordinary key */
 /* "ERR `what` is not supported: …"; returns false. */
 bool topic_key_refuse(struct exec *x, struct slice key, const char *what);
@@ -62,6 +74,14 @@ bool topic_key_fail(struct exec *x, int err);
 int64_t topic_key_setting(const struct topo_topic *t, const char *name, int64_t unset);
 void topic_keys_release(
     struct topic_keys *all); /* of a session that has gone: frees it if nothing is under way */
+
+/* ---- topic_key_multi.c ---- */
+/* The first command of a transaction adds to this topic, or (empty) to none. */
+void topic_multi_begin(struct session *s, struct slice key);
+bool topic_multi_is_queued(const struct session *s);
+/* These two while it is. True: an error was written. */
+bool topic_multi_refuse_other(struct exec *x);
+void topic_multi_exec(struct exec *x); /* in place of the handler */
 
 /* ---- topic_key_read.c ---- */
 /* Both as topic_key_for_range. */

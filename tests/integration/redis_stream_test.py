@@ -15,6 +15,7 @@ from pathlib import Path
 
 from access_wire import PASSWORD, Admin, Client, Rabbit
 from amqp_cluster import formed, healthy, node_id
+from cluster_damage_test import cut_power
 from compaction_test import create, nullable
 from node import Node, eventually, run_tests
 from stream_queue_test import STREAM, consume, refusal, take
@@ -129,6 +130,18 @@ def three_clients_write_and_read_one_log():
         assert w.reply()[0][1][0][1] == [b"value", b"amqp"]
         assert take(consume(c, "s"), 8) == [b"v", b"", b"v", b"v", b"kafka", b"", b"v", b"amqp"]
         assert said(r, "DBSIZE") == 1 and b"first-entry" in said(r, "XINFO STREAM s")
+
+
+def records_of_every_shape_are_read():
+    texts = [None, b"", b"x-", b"." * 63, b"." * 64, b"." * 8192]
+    headers = [[], [(b"h", None)], [(b"", b"")], [(b"h", b"." * 64), (b"x-h", b"1")], [(b"h", b"1")] * 70]
+    records = [(key, value, h) for key in texts for value in texts for h in headers]
+    with Node() as n:
+        r, k = started(n, "s")
+        assert k.produce("s", 0, encoded(records)) == (0, 0)
+        for (_, fields), (key, value, more) in zip(said(r, "XRANGE s - +"), records, strict=True):
+            pairs = [pair for pair in ((b"key", key), (b"value", value)) if pair[1] is not None] + more
+            assert fields == [text or b"" for pair in pairs or [(b"value", b"")] for text in pair]
 
 
 def a_wait_ends_as_others_do():
@@ -303,9 +316,12 @@ def what_a_log_cannot_do_is_refused_by_name():
         said(r, "XREADGROUP GROUP g c STREAMS s >")
         assert r.pipeline([["MULTI"], ["SET", "a", 1], ["XACK", "s", "g", added], ["EXEC"]])[3] == [b"OK", 1]
         assert said(r, "XLEN s") == 1
-        assert r.pipeline([["SELECT", 1], ["SET", "s", "x"], ["SELECT", 0]]) == [b"OK"] * 3
+        assert r.pipeline([["SELECT", 1], ["SET", "s", "x"]]) == [b"OK"] * 2
+        assert "'copy'" in said(r, "COPY s s DB 0 REPLACE") and "'move'" in said(r, "MOVE s 0")
+        assert (said(r, "COPY s s DB 2"), said(r, "SELECT 0"), len(said(r, "XINFO GROUPS s"))) == (1, b"OK", 1)
 
         create(k, "a", {"redis.stream": "true"})
+        assert transaction(r, "GET a") == [b"1"]
         assert (said(r, "GET a"), said(r, "DEL a"), said(r, "TYPE a")) == (b"1", 1, b"stream")
         assert "one partition" in said(r, "GOMSG topics create b --redis-stream --partitions 2")
         assert k.create_topic("plain", 1) == 0
@@ -320,6 +336,50 @@ def what_a_log_cannot_do_is_refused_by_name():
             assert words in k.response()
         k.request(37, 0, struct.pack(">i", 1) + k.string("s") + struct.pack(">iiib", 2, -1, 5000, 0))
         assert b"has one partition" in k.response()
+
+
+def transaction(r, *lines):
+    reply = r.pipeline([["MULTI"], *(line.split() for line in lines), ["EXEC"]])[-1]
+    return str(reply) if isinstance(reply, RespError) else reply
+
+
+def a_transaction_of_xadds_is_one_batch_or_nothing():
+    add, large = "XADD s * value v", "XADD s * value " + "." * 600_000
+    with Node() as n:
+        r, k = started(n, "s", "t")
+        ids = transaction(r, *(f"XADD s * value {i}" for i in range(100)))  # it opens the log
+        assert said(r, "XRANGE s - +") == [[i, [b"value", b"%d" % at]] for at, i in enumerate(ids)]
+        assert [len(records) for _, records in fetched(k, "s")] == [100]
+        for lines, words in (
+            ([add, "XADD s 1-1 a 1", add], "an id other than *"),
+            (["XADD s * a 1 b", add], "wrong number of arguments"),
+            ([add, "XADD s MINID 1 * a 1"], "MINID in a transaction"),
+            ([large] * 2, "max.message.bytes"),
+            ([large] * 4, "max.message.bytes"),
+            ([add, "SET a 1"], "previous errors"),
+            ([add, "XADD t * a 1"], "previous errors"),
+            (["XADD plain * a 1", add], "previous errors"),
+        ):
+            reply = transaction(r, *lines)
+            assert reply.startswith("EXECABORT") and words in reply, (words, reply)
+        r.pipeline([["WATCH", "w"], ["SET", "w", 1]])
+        assert transaction(r, add) is None
+        r.pipeline([["MULTI"], add.split(), ["DISCARD"]])
+        assert transaction(r, "EXISTS a plain", "DEL w") == [0, 1]
+        assert (said(r, "XLEN s"), said(r, "XLEN t")) == (100, 0)
+        ids = transaction(r, add, "XADD s MAXLEN 1 * a 1", "XADD s MAXLEN 50 * a 1", add)
+        assert [i for i, _ in said(r, "XRANGE s - +")] == ids[1:]
+
+
+def a_power_cut_takes_nothing_that_was_read_at_level_quorum():
+    with Node("--kv.ack=quorum", "--log.fsync_interval=1h") as n:
+        r, k = started(n, "s")
+        said(r, "XADD s * value synced")
+        assert k.produce("s", 0, batch([b"not yet"]), acks=1) == (0, 1)
+        entries = said(r, "XRANGE s - +")
+        n.kill()
+        cut_power(n)
+        assert said(started(n)[0], "XRANGE s - +") == entries
 
 
 def a_key_is_no_way_around_its_topics_rules():
@@ -337,6 +397,7 @@ def a_key_is_no_way_around_its_topics_rules():
         admin("acl add bob read,write topic:pay")
         assert parts(said(bob, "XADD pay * a 1"))[1] == 1
         assert said(bob, "XADD pay MAXLEN 0 * a 1").startswith("NOPERM")
+        assert "NOPERM" in transaction(bob, "XADD pay * a 1", "XADD pay MAXLEN 0 * a 1")
         assert len(said(bob, "XRANGE pay - +")) == 2
         admin.call("ACL", "SETUSER", "bob", "resetkeys", "%R~*")
         assert said(bob, "XADD pay * a 1").startswith("NOPERM")
@@ -385,7 +446,11 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
     def add(r):
         texts = [b"%d" % next(numbers) for _ in range(5)]
         adds = [["XADD", "s", "*", "value", t] for t in texts]
+        in_multi = int(texts[0]) % 2
+        adds = [["MULTI"], *adds, ["EXEC"]] if in_multi else adds
         *ids, last = r.pipeline([*adds, ["XREVRANGE", "s", "+", "-", "COUNT", 1]])
+        if in_multi:
+            ids = ids[-1] if isinstance(ids[-1], list) else []
         added.update((i, text) for i, text in zip(ids, texts) if isinstance(i, bytes))
         if isinstance(last, RespError):
             raise last
@@ -458,12 +523,15 @@ if __name__ == "__main__":
     run_tests(
         [
             three_clients_write_and_read_one_log,
+            records_of_every_shape_are_read,
             a_wait_ends_as_others_do,
             ids_ascend_whatever_producers_say_and_stay_over_a_kill,
             only_committed_transactions_are_read,
             it_answers_as_an_ordinary_stream_with_the_same_entries,
             consumers_of_a_group_share_cold_and_compressed_batches,
             what_a_log_cannot_do_is_refused_by_name,
+            a_transaction_of_xadds_is_one_batch_or_nothing,
+            a_power_cut_takes_nothing_that_was_read_at_level_quorum,
             a_key_is_no_way_around_its_topics_rules,
             nothing_is_lost_or_doubled_through_kills_and_handovers,
             an_id_is_told_only_when_it_is_committed,
