@@ -51,6 +51,14 @@ static bool is_too_much(struct exec *x, uint32_t db, struct slice key, uint64_t 
     return true;
 }
 
+size_t captured_room(struct exec *x, struct slice key)
+{
+    struct kv *kv = keyspace_of(x, key);
+    uint32_t copies = kv == NULL ? 0 : kv_tap_copies(kv, database_written(x, x->cmd), key);
+
+    return copies == 0 ? SIZE_MAX : COMMAND_BYTES_MAX / copies;
+}
+
 static bool is_too_large(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc,
                          const struct command_keys *keys, struct buf *why)
 {

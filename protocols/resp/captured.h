@@ -13,6 +13,8 @@ bool captured_refusal(struct exec *x, const struct command *c, const struct slic
 bool captured_refuse(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc);
 /* Of FLUSHDB, and with KV_DB_ANY of FLUSHALL, which tell of each captured key. */
 bool captured_refuse_flush(struct exec *x, uint32_t db);
+/* How large a result that is stored at this key may be, for the sake of its records. */
+size_t captured_room(struct exec *x, struct slice key);
 void captured_run(struct exec *x);
 
 static inline void exec_run_handler(struct exec *x)

@@ -684,7 +684,9 @@ struct slice *exec_gathered(const struct buf *b, uint64_t *ret_n)
 
 size_t exec_room(struct exec *x, struct slice key)
 {
-    return partition_guard_room(x->guards_count == 1 ? x->guards : guard_of_key(x, key));
+    size_t room = partition_guard_room(x->guards_count == 1 ? x->guards : guard_of_key(x, key));
+
+    return kv_taps_exist() ? MIN_OF(room, captured_room(x, key)) : room;
 }
 
 bool exec_claim(struct exec *x, uint64_t bytes)

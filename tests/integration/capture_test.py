@@ -285,6 +285,9 @@ def what_would_make_too_many_records_is_refused():
         assert r.call("RENAME", "k:large", "large") == b"OK"
         for command in ("RENAME", "RENAMENX", "COPY"):
             assert "128 MiB" in refusal(r, command, "large", "k:1")
+        r.call("SADD", "set", "m" * (2 << 20))
+        for store in (("SUNIONSTORE", "k:1", "set"), ("ZUNIONSTORE", "k:1", 1, "set"), ("BITOP", "NOT", "k:1", "large")):
+            assert "large" in refusal(r, *store), store
         if LONG:
             endless = "while true do redis.call('incr', KEYS[1]) end"
             assert "256 MiB of records" in refusal(r, "EVAL", endless, 1, "k:n")
