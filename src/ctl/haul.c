@@ -9,7 +9,10 @@
  *
  * After a kill the source delivers the flight again. Its messages are known by their hashes: the confirmed
  * ones are only acknowledged, and the others get their ids again. GoMsg drops an id that a queue has had; a
- * stream is read for them. Only a queue of RabbitMQ may get them twice. */
+ * stream is read for them. Only a queue of RabbitMQ may get them twice.
+ *
+ * From phase 4 on that does not hold for the confirmed ones: the source may have dropped them, and what looks
+ * like one of them may be its twin. They are forgotten then, and counted as at risk of a repeat. */
 #include "ctl/haul.h"
 
 #include <inttypes.h>
@@ -161,7 +164,7 @@ static bool try_again(struct haul *h, struct haul_queue *q, enum haul_side side,
 
 /* ---- looking ---- */
 
-static bool ask_depth(struct haul_queue *q, enum haul_side side, uint32_t *ret_consumers)
+static bool ask_depth(struct haul_queue *q, enum haul_side side)
 {
     struct amqp_link *l = link_of(q, side);
     struct amqp_queue_declare_ok ok;
@@ -174,27 +177,21 @@ static bool ask_depth(struct haul_queue *q, enum haul_side side, uint32_t *ret_c
     if (amqp_get_queue_declare_ok(fields, &ok) != 0)
         return amqp_link_fail(l, "queue.declare-ok is malformed");
     q->depth[side] = ok.message_count;
-    if (ret_consumers != NULL)
-        *ret_consumers = ok.consumer_count;
+    q->consumers[side] = ok.consumer_count;
     return true;
 }
 
-static bool look(struct haul *h, struct haul_queue *q, enum haul_side side, uint32_t *ret_consumers)
+bool haul_look(struct haul *h, struct haul_queue *q, enum haul_side side)
 {
     struct patience patience = {0};
 
     while (reach_for(h, q, side)) {
-        if (ask_depth(q, side, ret_consumers))
+        if (ask_depth(q, side))
             return true;
         if (!try_again(h, q, side, &patience))
             break;
     }
     return false;
-}
-
-bool haul_look(struct haul *h, struct haul_queue *q, enum haul_side side)
-{
-    return look(h, q, side, NULL);
 }
 
 /* Streams of RabbitMQ keep messages in another form, in which only the body is sure to stay the same. */
@@ -219,7 +216,7 @@ static bool read_target(struct haul *h, struct haul_queue *q, uint64_t offset,
                                 !q->stream};
     const struct journal_page *page = journal_page(h->journal, q->key);
     struct amqp_link *l = link_of(q, HAUL_TARGET);
-    bool ok = ask_depth(q, HAUL_TARGET, NULL), more = true;
+    bool ok = ask_depth(q, HAUL_TARGET), more = true;
 
     while (ok && more) {
         struct parcels p = {0};
@@ -283,6 +280,7 @@ struct flight {
     struct haul_queue *queue;
     struct journal_page *page; /* entry i is of parcel i */
     struct parcels parcels;
+    bool given_back;                 /* before it began */
     bool unsure[JOURNAL_FLIGHT_MAX]; /* it was published, and nobody knows whether it arrived */
 };
 
@@ -297,36 +295,7 @@ static void confirm(struct flight *f, size_t i)
     f->haul->moved++;
 }
 
-static int by_value(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-    return x < y ? -1 : x > y;
-}
-
-/* Whether two messages of this flight and the last are equal. */
-static bool has_twins(const struct flight *f)
-{
-    struct haul_queue *q = f->queue;
-    uint64_t both[2 * JOURNAL_FLIGHT_MAX];
-    size_t n = f->parcels.n;
-
-    for (size_t i = 0; i < n; i++)
-        both[i] = f->parcels.all[i].hash;
-    for (size_t i = 0; i < q->recent_count; i++)
-        both[n++] = q->recent[i];
-    q->recent_count = f->parcels.n;
-    q->recent = mem_realloc(q->recent, q->recent_count * sizeof(both[0]));
-    memcpy(q->recent, both, q->recent_count * sizeof(both[0]));
-    qsort(both, n, sizeof(both[0]), by_value);
-    for (size_t i = 1; i < n; i++)
-        if (both[i] == both[i - 1])
-            return true;
-    return false;
-}
-
-/* The entry that a message had in the flight that broke off, which it uses up; NULL: it is new. When the
- * source may have dropped that flight and the queue has equal messages, a repeat is better than a loss. */
+/* The entry that a message had in the flight that broke off, which it uses up; NULL: it is new. */
 static struct journal_entry *known_as(struct flight *f, const struct parcel *m, bool *used)
 {
     struct journal_page *page = f->page;
@@ -335,10 +304,7 @@ static struct journal_entry *known_as(struct flight *f, const struct parcel *m, 
         if (used[i] || page->flight[i].hash != m->hash)
             continue;
         used[i] = true;
-        if (!page->acking || !page->twins || f->queue->stream)
-            return &page->flight[i];
-        page->maybe_twice++;
-        break;
+        return &page->flight[i];
     }
     return NULL;
 }
@@ -397,8 +363,6 @@ static bool enlist(struct flight *f)
     }
     if (page->n == 0)
         page->target_depth = q->depth[HAUL_TARGET];
-    else
-        q->recent_count = 0; /* the same messages are no twins */
     for (size_t i = 0; i < f->parcels.n; i++) {
         const struct parcel *m = &f->parcels.all[i];
         const struct journal_entry *known = known_as(f, m, used);
@@ -409,7 +373,9 @@ static bool enlist(struct flight *f)
             known != NULL ? *known : (struct journal_entry){m->hash, f->haul->serial++, came_from_there};
         f->unsure[i] = known != NULL && !known->confirmed;
     }
-    page->twins |= has_twins(f);
+    /* Higher priorities may have overtaken them: they come later, and nothing knows them then. */
+    for (size_t i = 0; i < page->n; i++)
+        page->maybe_twice += !used[i];
     page->acking = false;
     mem_free(page->flight);
     page->flight = entries;
@@ -419,7 +385,14 @@ static bool enlist(struct flight *f)
 
 static bool is_deduplicated(const struct flight *f, const struct parcel *m)
 {
-    return f->haul->target_deduplicates && !f->queue->stream && !m->own_id;
+    return f->haul->target_deduplicates && !f->queue->stream && !m->own_id && !m->task;
+}
+
+/* Consumers see the name of the exchange, and some publish to it again. The default one outlasts the move. */
+static bool goes_directly(const struct flight *f, const struct parcel *m)
+{
+    return m->task || (!is_deduplicated(f, m) && !m->copies && m->exchange.len == 0 &&
+                       slice_eq(buf_slice(&m->key), slice_str(f->queue->name)));
 }
 
 static void name_exchange(const struct haul_queue *q, bool deduplicating, char ret[EXCHANGE_TEXT])
@@ -534,7 +507,8 @@ static bool publish(struct flight *f)
     for (size_t i = 0; i < f->page->n; i++) {
         if (f->page->flight[i].confirmed)
             continue;
-        if (!declare_exchange(q, is_deduplicated(f, &f->parcels.all[i])))
+        if (!goes_directly(f, &f->parcels.all[i]) &&
+            !declare_exchange(q, is_deduplicated(f, &f->parcels.all[i])))
             return false;
         sent[n++] = i;
     }
@@ -543,11 +517,12 @@ static bool publish(struct flight *f)
     for (size_t k = 0; k < n; k++) {
         const struct parcel *m = &f->parcels.all[sent[k]];
         struct parcel_id id = {f->haul->way, f->page->mark, f->page->flight[sent[k]].id};
+        bool directly = goes_directly(f, m);
 
-        f->page->maybe_twice +=
-            f->unsure[sent[k]] && (m->own_id || !(q->stream || f->haul->target_deduplicates));
+        f->page->maybe_twice += f->unsure[sent[k]] && (q->stream ? m->own_id : !is_deduplicated(f, m));
         f->unsure[sent[k]] = true;
-        parcel_put(m, link_of(q, HAUL_TARGET), exchanges[is_deduplicated(f, m)], m->own_id ? NULL : &id);
+        parcel_put(m, link_of(q, HAUL_TARGET), directly ? "" : exchanges[is_deduplicated(f, m)],
+                   directly ? slice_str(q->name) : buf_slice(&m->key), m->own_id ? NULL : &id);
     }
     q->vhost->published += n;
     return hear_confirms(f, sent, n);
@@ -595,24 +570,41 @@ static bool tell_source(struct flight *f)
                 amqp_put_basic_ack(&l->wire.out, CHANNEL,
                                    &(struct amqp_basic_ack){f->parcels.all[i].tag, false});
     }
-    return ask_depth(f->queue, HAUL_SOURCE, NULL);
+    return ask_depth(f->queue, HAUL_SOURCE);
+}
+
+static void forget_confirmed(struct journal_page *page)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < page->n; i++)
+        if (!page->flight[i].confirmed)
+            page->flight[kept++] = page->flight[i];
+    page->n = kept;
 }
 
 /* Leaves in the page what a later run has to know again. */
 static void end_flight(struct flight *f)
 {
     struct journal_page *page = f->page;
-    size_t kept = 0;
 
     page->acking = false;
     if (f->queue->stream && count_confirmed(page) < page->n)
         return;
     if (f->queue->stream)
         page->next_offset = (uint64_t)f->parcels.all[page->n - 1].offset + 1;
-    for (size_t i = 0; i < page->n; i++)
-        if (!page->flight[i].confirmed)
-            page->flight[kept++] = page->flight[i];
-    page->n = kept;
+    forget_confirmed(page);
+}
+
+/* The bytes at the target are only estimated. If it has made room, it must not be made to again. */
+static void watch_for_drops(struct flight *f, uint64_t expected)
+{
+    struct haul_queue *q = f->queue;
+
+    if (q->limits.bytes >= 0 && !q->stuck && q->consumers[HAUL_TARGET] == 0 &&
+        haul_look(f->haul, q, HAUL_TARGET) && q->consumers[HAUL_TARGET] == 0 &&
+        q->depth[HAUL_TARGET] < expected)
+        stick(q, "messages have gone from the target without a consumer: it may drop them for its limit");
 }
 
 /* Phases 2 to 5. False: the source's link has failed. */
@@ -620,14 +612,16 @@ static bool fly(struct flight *f)
 {
     struct haul *h = f->haul;
     struct haul_queue *q = f->queue;
-    bool told = true;
+    bool told = true, fresh = f->page->n == 0;
 
     restore_order(f);
     h->given_up |= !enlist(f);
     if (!h->given_up)
         deliver(f);
+    if (!h->given_up && fresh)
+        watch_for_drops(f, q->depth[HAUL_TARGET] + count_confirmed(f->page));
     f->page->acking = true;
-    if (journal_write(h->journal, q->key, false)) {
+    if (journal_write(h->journal, q->key, !q->stream)) {
         told = tell_source(f);
         if (told)
             end_flight(f);
@@ -642,31 +636,80 @@ static bool fly(struct flight *f)
 
 /* ---- a turn ---- */
 
-/* How many to take now; 0: none, and the note may say why. */
-static size_t plan(struct haul *h, struct haul_queue *q, const struct journal_page *page, uint64_t most,
-                   bool last)
+/* The bytes that the target still takes, if its messages are as large as those that were moved. */
+static uint64_t bytes_free(const struct haul_queue *q, const struct journal_page *page, uint64_t first_size)
 {
-    uint32_t consumers = 0;
-    uint64_t ready;
+    double each = page->moved == 0 ? (double)first_size : (double)page->bytes / (double)page->moved;
+    double held = each * (double)q->depth[HAUL_TARGET] + 0.5;
 
-    if (!look(h, q, HAUL_SOURCE, &consumers))
+    return held >= (double)q->limits.bytes ? 0 : (uint64_t)q->limits.bytes - (uint64_t)held;
+}
+
+/* How many more the target takes before it drops its oldest. */
+static uint64_t room_of(const struct haul_queue *q, const struct journal_page *page)
+{
+    uint64_t room = UINT64_MAX, bytes;
+
+    if (q->limits.length >= 0)
+        room = (uint64_t)q->limits.length - MIN_OF((uint64_t)q->limits.length, q->depth[HAUL_TARGET]);
+    if (q->limits.bytes < 0)
+        return room;
+    bytes = bytes_free(q, page, q->too_large);
+    if (bytes < q->too_large)
         return 0;
-    haul_set_note(q, consumers != 0 && !q->stream ? "it has consumers at the source" : NULL);
+    if (page->moved == 0)
+        return MIN_OF(room, (uint64_t)1);
+    return MIN_OF(room, MAX_OF(bytes / (page->bytes / page->moved + 1), (uint64_t)1));
+}
+
+/* Whether the flight is within the target's limit of bytes. Else the next one will be. */
+static bool fits(struct flight *f)
+{
+    struct haul_queue *q = f->queue;
+    uint64_t bytes = q->limits.bytes < 0 ? UINT64_MAX : bytes_free(q, f->page, f->parcels.all[0].body.len);
+
+    for (size_t i = 0; i < f->parcels.n; i++) {
+        if (f->parcels.all[i].body.len > bytes) {
+            q->window = MAX_OF(i, (size_t)1);
+            q->too_large = i == 0 ? f->parcels.all[0].body.len : 0;
+            return false;
+        }
+        bytes -= f->parcels.all[i].body.len;
+    }
+    q->too_large = 0;
+    return true;
+}
+
+/* How many to take now; 0: none, and the note may say why. */
+static size_t plan(struct haul *h, struct haul_queue *q, struct journal_page *page, uint64_t most, bool last)
+{
+    uint64_t ready, room;
+
+    if (!haul_look(h, q, HAUL_SOURCE))
+        return 0;
+    haul_set_note(q, q->consumers[HAUL_SOURCE] != 0 && !q->stream ? HAUL_IN_USE : NULL);
     ready = q->note != NULL ? 0 : q->depth[HAUL_SOURCE];
     if (q->stream && ready > page->next_offset && ready != q->read_depth)
         ready -= page->next_offset;
     else if (q->stream) /* retention lowers the depth, and RabbitMQ's is late */
         ready = last || ready != q->read_depth || clock_mono_us() - q->read_us > STREAM_IDLE_US ? most : 0;
-    if ((ready == 0 && !q->expires) || !look(h, q, HAUL_TARGET, NULL) || ready == 0)
+    if ((ready == 0 && !q->expires) || !haul_look(h, q, HAUL_TARGET) || ready == 0)
         return 0;
-    if (page->n != 0)
-        return q->stream ? page->n : (size_t)MIN_OF(ready, (uint64_t)page->n);
-    if (q->length_max >= 0 && q->depth[HAUL_TARGET] >= (uint64_t)q->length_max) {
+    if (page->acking && !q->stream) {
+        page->maybe_twice += count_confirmed(page);
+        forget_confirmed(page);
+        page->acking = false;
+    }
+    room = room_of(q, page);
+    if (room == 0) {
         haul_set_note(q, "it is full at the target");
         return 0;
     }
-    if (q->length_max >= 0)
-        ready = MIN_OF(ready, (uint64_t)q->length_max - q->depth[HAUL_TARGET]);
+    ready = MIN_OF(ready, room);
+    if (page->n != 0 && q->limits.bytes >= 0 && q->window != 0)
+        ready = MIN_OF(ready, (uint64_t)q->window);
+    if (page->n != 0)
+        return q->stream ? page->n : (size_t)MIN_OF(ready, (uint64_t)page->n);
     return (size_t)MIN_OF(MIN_OF(ready, most), (uint64_t)(q->window != 0 ? q->window : WINDOW_FIRST));
 }
 
@@ -674,9 +717,9 @@ static void fit_window(const struct haul *h, struct haul_queue *q, const struct 
 {
     uint64_t rate = (uint64_t)h->transfer->rate;
     uint64_t bytes = rate == 0 ? FLIGHT_BYTES : MIN_OF((uint64_t)FLIGHT_BYTES, rate / FLIGHTS_A_SECOND);
-    uint64_t fits = MIN_OF(bytes * p->n / (p->bytes + 1), (uint64_t)JOURNAL_FLIGHT_MAX);
+    uint64_t most = MIN_OF(bytes * p->n / (p->bytes + 1), (uint64_t)JOURNAL_FLIGHT_MAX);
 
-    q->window = (size_t)MAX_OF((uint64_t)1, MIN_OF(fits, (uint64_t)MAX_OF(q->window, p->n) * 8));
+    q->window = (size_t)MAX_OF((uint64_t)1, MIN_OF(most, (uint64_t)MAX_OF(q->window, p->n) * 8));
 }
 
 static bool is_in_order(const struct flight *f)
@@ -720,6 +763,11 @@ static bool take_and_fly(struct flight *f, size_t count, bool last)
     }
     if (f->parcels.n == 0)
         return true;
+    if (!fits(f)) {
+        f->given_back = true;
+        amqp_link_close(link_of(q, HAUL_SOURCE));
+        return true;
+    }
     fit_window(f->haul, q, &f->parcels);
     return fly(f);
 }
@@ -739,9 +787,9 @@ size_t haul_turn(struct haul *h, struct haul_queue *q, uint64_t most, bool last)
         count = f.parcels.n;
         transfer_count(h->transfer, f.parcels.bytes);
         parcels_fini(&f.parcels);
-        if (ok)
+        if (ok && !f.given_back)
             return count;
-        if (!try_again(h, q, HAUL_SOURCE, &patience))
+        if (!ok && !try_again(h, q, HAUL_SOURCE, &patience))
             break;
     }
     return 0;

@@ -3,11 +3,13 @@
 #define GM_CTL_HAUL_H
 
 #include "ctl/journal.h"
+#include "ctl/management.h"
 #include "ctl/parcel.h"
 #include "ctl/transfer.h"
 
 /* What a move declares on the servers begins so. */
 #define HAUL_PREFIX "gomsg.moving."
+#define HAUL_IN_USE "it has consumers at the source"
 
 enum haul_side { HAUL_SOURCE, HAUL_TARGET, HAUL_SIDES };
 
@@ -34,18 +36,18 @@ struct haul_queue {
     struct haul_vhost *vhost; /* borrowed */
     char *name, *key;         /* owned; the key names its page in the journal */
     bool stream, auto_delete;
-    bool scrambles;     /* the target, the order of messages that are given back to it */
-    bool expires;       /* at the target, unless it is used */
-    int64_t length_max; /* at the target; -1: none is known */
+    bool scrambles;                  /* the target, the order of messages that are given back to it */
+    bool expires;                    /* at the target, unless it is used */
+    struct management_limits limits; /* at the target */
     /* what haul.c finds */
     uint64_t depth[HAUL_SIDES]; /* messages that were ready at the last look */
-    char *note;                 /* owned: why messages stay at the source; NULL: no reason */
-    bool stuck;                 /* for the rest of this run */
+    uint32_t consumers[HAUL_SIDES];
+    char *note; /* owned: why messages stay at the source; NULL: no reason */
+    bool stuck; /* for the rest of this run */
     /* its own */
     size_t window;
-    unsigned exchanges; /* a bit for each kind that was declared */
-    uint64_t *recent;   /* owned: the hashes of the last flight */
-    size_t recent_count;
+    unsigned exchanges;           /* a bit for each kind that was declared */
+    uint64_t too_large;           /* the bytes of the next message, which the target had no room for */
     unsigned trickles;            /* small flights of a stream at the cut-over, after which more came */
     uint64_t read_depth, read_us; /* of a stream, when it was last read to its end */
 };

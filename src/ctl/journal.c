@@ -21,7 +21,7 @@
 #include "base/mem.h"
 
 enum { HEAD = 12, SLACK = 4 << 20, FILE_MAX = 1 << 30 };
-enum { ACKING = 1, TWINS = 2, TARGET_HAD = 4 };
+enum { ACKING = 1, TARGET_HAD = 2 };
 
 struct journal {
     char *path, *whose; /* owned */
@@ -61,7 +61,7 @@ static void put_page(struct buf *out, const struct journal_page *p)
 
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         buf_put_uvarint(out, numbers[i]);
-    buf_put_u8(out, (uint8_t)(p->acking * ACKING | p->twins * TWINS | p->target_had * TARGET_HAD));
+    buf_put_u8(out, (uint8_t)(p->acking * ACKING | p->target_had * TARGET_HAD));
     buf_put_uvarint(out, p->n);
     for (size_t i = 0; i < p->n; i++) {
         buf_put_be64(out, p->flight[i].hash);
@@ -147,7 +147,6 @@ static bool read_page(struct reader *r, struct journal_page *p)
         *numbers[i] = reader_uvarint(r);
     flags = reader_u8(r);
     p->acking = flags & ACKING;
-    p->twins = flags & TWINS;
     p->target_had = flags & TARGET_HAD;
     n = reader_uvarint(r);
     if (n > JOURNAL_FLIGHT_MAX)

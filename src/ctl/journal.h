@@ -22,7 +22,6 @@ struct journal_page {
     uint64_t next_offset;         /* of a stream: the first one that is not wholly done */
     uint64_t target_depth;        /* before the flight */
     bool acking;                  /* the source may have been told to drop the flight */
-    bool twins;                   /* equal messages were seen close to each other */
     bool target_had;              /* messages, before the first was moved */
     struct journal_entry *flight; /* owned array */
     size_t n;

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "cluster/topology/pattern.h"
 #include "ctl/client.h"
 #include "ctl/haul.h"
 
@@ -241,4 +242,97 @@ json_t *management_missing(const json_t *from, const json_t *to, const char *use
         json_decref(seen);
     }
     return missing;
+}
+
+/* ---- limits ---- */
+
+struct management_policies {
+    size_t count;
+    struct rule {
+        const json_t *item, *body; /* borrowed; of an operator policy the body is the item's value */
+        struct pattern *pattern;   /* owned */
+    } all[];
+};
+
+static void add_rule(struct management_policies *p, const json_t *item, const json_t *body)
+{
+    const char *text = json_string_value(json_object_get(body, "pattern"));
+    struct pattern *pattern = text == NULL ? NULL : pattern_new(slice_str(text), NULL);
+
+    if (pattern != NULL)
+        p->all[p->count++] = (struct rule){item, body, pattern};
+}
+
+struct management_policies *management_policies_new(const json_t *definitions)
+{
+    const json_t *policies = json_object_get(definitions, "policies"), *item;
+    const json_t *parameters = json_object_get(definitions, "parameters");
+    size_t most = json_array_size(policies) + json_array_size(parameters), i;
+    struct management_policies *p = mem_zalloc(sizeof(*p) + most * sizeof(p->all[0]));
+
+    json_array_foreach (policies, i, item)
+        add_rule(p, item, item);
+    json_array_foreach (parameters, i, item)
+        if (strcmp(management_name(item, "component"), "operator_policy") == 0)
+            add_rule(p, item, json_object_get(item, "value"));
+    return p;
+}
+
+void management_policies_free(struct management_policies *p)
+{
+    for (size_t i = 0; i < p->count; i++)
+        pattern_free(p->all[i].pattern);
+    mem_free(p);
+}
+
+static bool concerns(const struct rule *r, const json_t *queue)
+{
+    const char *to = management_name(r->body, "apply-to");
+    bool quorum = begins(json_object_get(queue, "arguments"), "x-queue-type", "quorum");
+
+    return (to[0] == '\0' || strcmp(to, "all") == 0 || strcmp(to, "queues") == 0 ||
+            strcmp(to, quorum ? "quorum_queues" : "classic_queues") == 0) &&
+           json_equal(json_object_get(r->item, "vhost"), json_object_get(queue, "vhost")) &&
+           pattern_match(r->pattern, slice_str(management_name(queue, "name"))) == PATTERN_MATCHES;
+}
+
+/* The definition of the policy, or the operator policy, with the highest priority; NULL: none. */
+static const json_t *in_force(const struct management_policies *p, const json_t *queue, bool of_operator)
+{
+    const struct rule *best = NULL;
+
+    for (const struct rule *r = p->all; r < p->all + p->count; r++)
+        if ((r->body != r->item) == of_operator &&
+            (best == NULL || json_integer_value(json_object_get(r->body, "priority")) >
+                                 json_integer_value(json_object_get(best->body, "priority"))) &&
+            concerns(r, queue))
+            best = r;
+    return best == NULL ? NULL : json_object_get(best->body, "definition");
+}
+
+static void lower(int64_t *limit, const json_t *value)
+{
+    if (json_is_integer(value) && json_integer_value(value) >= 0 &&
+        (*limit < 0 || json_integer_value(value) < *limit))
+        *limit = json_integer_value(value);
+}
+
+struct management_limits management_limits_of(const struct management_policies *p, const json_t *queue)
+{
+    const json_t *tables[] = {json_object_get(queue, "arguments"), in_force(p, queue, false),
+                              in_force(p, queue, true)};
+    struct management_limits limits = {-1, -1};
+    bool refuses = false, drops = false;
+
+    for (size_t i = 0; i < ARRAY_LEN(tables); i++) {
+        const char *overflow = management_name(tables[i], i == 0 ? "x-overflow" : "overflow");
+
+        lower(&limits.length, json_object_get(tables[i], i == 0 ? "x-max-length" : "max-length"));
+        lower(&limits.bytes, json_object_get(tables[i], i == 0 ? "x-max-length-bytes" : "max-length-bytes"));
+        if (overflow[0] != '\0')
+            *(strcmp(overflow, "reject-publish") == 0 ? &refuses : &drops) = true;
+    }
+    if (refuses && !drops)
+        limits.bytes = -1;
+    return limits;
 }

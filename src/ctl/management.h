@@ -18,4 +18,16 @@ json_t *management_missing(const json_t *from, const json_t *to, const char *use
 /* A member that is text without a NUL and fits a short string; else "". */
 const char *management_name(const json_t *item, const char *member);
 
+/* Of a queue; -1: none. */
+struct management_limits {
+    int64_t length;
+    int64_t bytes; /* none, too, where the queue refuses what is beyond them */
+};
+
+/* The policies of those definitions, which they borrow. */
+struct management_policies *management_policies_new(const json_t *definitions);
+void management_policies_free(struct management_policies *p);
+/* What its arguments and the policies make of a queue of the definitions. */
+struct management_limits management_limits_of(const struct management_policies *p, const json_t *queue);
+
 #endif

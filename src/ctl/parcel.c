@@ -78,6 +78,9 @@ static void read_headers(struct parcel *m, struct amqp_properties *p, bool of_st
     if (of_stream && amqp_table_find(p->headers, "x-stream-offset", &v) && amqp_value_is_integer(&v))
         m->offset = v.i;
     m->partitioned = of_stream && amqp_table_find(p->headers, "x-stream-partition", &v);
+    m->copies = amqp_table_find(p->headers, "CC", &v) || amqp_table_find(p->headers, "BCC", &v);
+    m->task = !m->copies && !of_stream && amqp_table_find(p->headers, "task", &v) &&
+              amqp_table_find(p->headers, "id", &v) && amqp_table_find(p->headers, "lang", &v);
     if (amqp_table_find(p->headers, PARCEL_ID_HEADER, &v))
         m->own_id = !read_id(&v, &m->id);
     if (amqp_table_find(p->headers, EXCHANGE_HEADER, &v) && v.type == 'S' && v.bytes.len <= UINT8_MAX) {
@@ -100,7 +103,8 @@ static uint64_t with_bytes(uint64_t hash, const struct buf *b)
     return siphash13(b->len == 0 ? (const uint8_t *)"" : b->data, b->len, hash, 0);
 }
 
-void parcel_put(const struct parcel *m, struct amqp_link *l, const char *exchange, const struct parcel_id *id)
+void parcel_put(const struct parcel *m, struct amqp_link *l, const char *exchange, struct slice key,
+                const struct parcel_id *id)
 {
     struct buf headers = {0}, raw = {0};
     struct amqp_properties p;
@@ -112,14 +116,14 @@ void parcel_put(const struct parcel *m, struct amqp_link *l, const char *exchang
         snprintf(text, sizeof(text), ID_FORM, id->way, id->mark, id->serial);
         amqp_table_put_str(&headers, PARCEL_ID_HEADER, slice_str(text));
     }
-    amqp_table_put_str(&headers, EXCHANGE_HEADER, buf_slice(&m->exchange));
+    if (!slice_eq(slice_str(exchange), buf_slice(&m->exchange)))
+        amqp_table_put_str(&headers, EXCHANGE_HEADER, buf_slice(&m->exchange));
     p.headers = buf_slice(&headers);
     p.flags |= AMQP_HAS_headers;
     amqp_properties_write(&p, &raw);
-    amqp_put_basic_publish(&l->wire.out, CHANNEL,
-                           &(struct amqp_basic_publish){.exchange = slice_str(exchange),
-                                                        .routing_key = buf_slice(&m->key),
-                                                        .mandatory = true});
+    amqp_put_basic_publish(
+        &l->wire.out, CHANNEL,
+        &(struct amqp_basic_publish){.exchange = slice_str(exchange), .routing_key = key, .mandatory = true});
     amqp_put_content(&l->wire.out, CHANNEL, l->frame_max, buf_slice(&raw), buf_slice(&m->body));
     buf_fini(&headers);
     buf_fini(&raw);
@@ -136,7 +140,7 @@ static bool read_content(struct parcel *m, struct amqp_link *l, bool of_stream)
     if (ok && amqp_properties_read(buf_slice(&raw), &p) == 0) {
         read_headers(m, &p, of_stream, &room);
         amqp_properties_write(&p, &m->properties);
-        m->hash = with_bytes(with_bytes(with_bytes(0, &m->key), &m->properties), &m->body);
+        m->hash = with_bytes(with_bytes(m->task ? 0 : with_bytes(0, &m->key), &m->properties), &m->body);
     } else if (ok) {
         ok = amqp_link_fail(l, "the properties of a message are malformed");
     }

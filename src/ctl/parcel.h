@@ -24,7 +24,9 @@ struct parcel {
     int64_t offset;      /* in a stream; else -1 */
     struct parcel_id id; /* of an earlier move; else zeros */
     bool redelivered;
-    bool own_id;      /* the application uses the header itself */
+    bool own_id; /* the application uses the header itself */
+    bool copies; /* its headers name more routing keys */
+    bool task;   /* of Celery, which sends a retry where the delivery came from; the key is not in its hash */
     bool partitioned; /* of a topic with several partitions */
 };
 
@@ -50,7 +52,7 @@ void parcels_fini(struct parcels *p); /* it is empty and valid again */
 
 uint64_t parcel_bytes(const struct parcel *m);
 /* Appends a mandatory publish to l's output. Without `id` the message has none but its own. */
-void parcel_put(const struct parcel *m, struct amqp_link *l, const char *exchange,
+void parcel_put(const struct parcel *m, struct amqp_link *l, const char *exchange, struct slice key,
                 const struct parcel_id *id);
 
 #endif

@@ -111,19 +111,20 @@ static bool may_expire_queues(const json_t *definitions)
     return false;
 }
 
-static void take_limits(struct haul_queue *q, const json_t *item, bool by_policy, bool to_gomsg)
+static void take_limits(struct haul_queue *q, const json_t *item, const struct management_policies *policies,
+                        bool by_policy, bool to_gomsg)
 {
     const json_t *arguments = json_object_get(item, "arguments");
-    const json_t *length = json_object_get(arguments, "x-max-length");
 
     q->scrambles = !to_gomsg && strcmp(management_name(arguments, "x-queue-type"), "quorum") == 0;
     q->expires = by_policy || json_object_get(arguments, "x-expires") != NULL;
-    q->length_max = json_is_integer(length) ? json_integer_value(length) : -1;
+    q->limits = q->stream ? (struct management_limits){-1, -1} : management_limits_of(policies, item);
 }
 
 static void take_queues(struct rabbit *r, const json_t *source, const json_t *target)
 {
     bool by_policy = may_expire_queues(source) || may_expire_queues(target);
+    struct management_policies *policies = management_policies_new(target);
     const json_t *item;
     struct row *row;
     size_t i;
@@ -136,17 +137,18 @@ static void take_queues(struct rabbit *r, const json_t *source, const json_t *ta
         row->defined = true;
         row->queue.stream = is_stream(item);
         row->queue.auto_delete = json_is_true(json_object_get(item, "auto_delete"));
-        take_limits(&row->queue, item, by_policy, r->haul.target_deduplicates);
+        take_limits(&row->queue, item, policies, by_policy, r->haul.target_deduplicates);
     }
     json_array_foreach (json_object_get(target, "queues"), i, item) {
         if ((row = row_of(r, item, false)) == NULL)
             continue;
-        take_limits(&row->queue, item, by_policy, r->haul.target_deduplicates);
+        take_limits(&row->queue, item, policies, by_policy, r->haul.target_deduplicates);
         if (is_stream(item) != row->queue.stream) {
             haul_set_note(&row->queue, "it is a stream on one side only");
             row->queue.stuck = true;
         }
     }
+    management_policies_free(policies);
 }
 
 static void say_added(const json_t *missing)
@@ -173,8 +175,12 @@ static bool define(struct rabbit *r)
     bool ok = missing != NULL &&
               (json_object_size(missing) == 0 || management_add(&r->apis[HAUL_TARGET], missing, &r->code));
 
-    if (ok && json_object_size(missing) != 0)
+    if (ok && json_object_size(missing) != 0) { /* new policies concern old queues, too */
         say_added(missing);
+        json_decref(target);
+        target = management_get(&r->apis[HAUL_TARGET], &r->code);
+        ok = target != NULL;
+    }
     if (ok) {
         r->haul.target_deduplicates = strcmp(management_name(target, "product_name"), "GoMsg") == 0;
         take_queues(r, source, target);
@@ -277,15 +283,19 @@ static void follow(struct rabbit *r)
                 "gomsgctl: the backlog has moved, and so does what comes from now on; when the applications "
                 "have left the source: Ctrl-C, or kill -INT %d\n",
                 (int)getpid());
-    while (goes_on(r, false)) {
+    for (int nap_ms = 1; goes_on(r, false);) {
         uint64_t began_us = clock_mono_us();
 
         if (began_us >= r->define_us)
-            (void)define(r);                /* the cut-over insists */
-        if (!take_round(r, false, NULL, 0)) /* many idle queues must not keep the source busy */
-            (void)poll(NULL, 0,
-                       NAP_MS +
-                           (int)MIN_OF((clock_mono_us() - began_us) / 1000 / IDLE_SHARE, (uint64_t)5000));
+            (void)define(r); /* the cut-over insists */
+        if (take_round(r, false, NULL, 0)) {
+            nap_ms = 1;
+            continue;
+        }
+        /* More is likely soon after a message; many idle queues must not keep the source busy. */
+        (void)poll(NULL, 0,
+                   nap_ms + (int)MIN_OF((clock_mono_us() - began_us) / 1000 / IDLE_SHARE, (uint64_t)5000));
+        nap_ms = MIN_OF(nap_ms + 1, (int)NAP_MS);
     }
 }
 
@@ -303,8 +313,12 @@ static json_t *examine(struct rabbit *r, struct row *row, bool *well)
     const struct journal_page *page = journal_page(r->haul.journal, q->key);
     bool seen = !row->defined || haul_look(&r->haul, q, HAUL_SOURCE), read = false;
     uint64_t left = !row->defined || (q->stream && q->note == NULL) ? 0 : waiting_in(r, q), sum = 0;
+    /* What consumers hold is not in the depth, and returns to the source when they go. */
+    bool in_use = row->defined && !q->stream && q->consumers[HAUL_SOURCE] != 0;
     json_t *line;
 
+    if (!q->stuck && seen && (in_use || left == 0))
+        haul_set_note(q, in_use ? HAUL_IN_USE : NULL);
     if (page->moved != 0 && haul_look(&r->haul, q, HAUL_TARGET) &&
         (q->stream || (r->verify && !q->scrambles))) {
         read = haul_read_back(&r->haul, q, &sum);
@@ -314,7 +328,7 @@ static json_t *examine(struct rabbit *r, struct row *row, bool *well)
         haul_set_note(q, "the target has other messages than were moved");
     else if (left != 0 && q->note == NULL)
         haul_set_note(q, "messages still come to the source");
-    if (!seen || q->stuck || left != 0 || (read && sum != page->sum)) {
+    if (!seen || q->stuck || in_use || left != 0 || (read && sum != page->sum)) {
         say_of(q, q->note != NULL ? q->note : "it cannot be read");
         *well = false;
     }
@@ -451,7 +465,6 @@ static void rabbit_fini(struct rabbit *r)
         mem_free(r->rows[i]->queue.name);
         mem_free(r->rows[i]->queue.key);
         mem_free(r->rows[i]->queue.note);
-        mem_free(r->rows[i]->queue.recent);
         mem_free(r->rows[i]);
     }
     for (size_t i = 0; i < r->vhost_count; i++) {

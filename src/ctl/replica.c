@@ -20,7 +20,7 @@
 #include "ctl/client.h"
 #include "ctl/fetch.h"
 
-enum { ACK_US = 1000000, PIECE = 256 << 10, RESUME_MS = 200, ID_BYTES = 40 };
+enum { ACK_US = 1000000, PIECE = 256 << 10, RESUME_MS = 200, SILENCE_S = 60, ID_BYTES = 40 };
 
 /* Where the keys of a command are, as COMMAND tells. */
 struct command {
@@ -69,9 +69,14 @@ redisContext *replica_connect(const struct ctl_options *o, bool quiet)
 {
     int code;
     redisContext *c = client_connect(o, quiet, &code);
-    redisReply *r = c == NULL ? NULL : redisCommand(c, "PING");
-    bool ok = r != NULL && r->type != REDIS_REPLY_ERROR;
+    redisReply *r;
+    bool ok;
 
+    /* A Redis that prepares its file is silent for seconds, however short the timeout is meant to be. */
+    if (c != NULL && o->timeout_ms < SILENCE_S * 1000)
+        redisSetTimeout(c, (struct timeval){SILENCE_S, 0});
+    r = c == NULL ? NULL : redisCommand(c, "PING");
+    ok = r != NULL && r->type != REDIS_REPLY_ERROR;
     if (c != NULL && !ok && !quiet)
         said(replica_name(o), r != NULL ? r->str : c->errstr);
     freeReplyObject(r);

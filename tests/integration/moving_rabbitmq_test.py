@@ -203,10 +203,20 @@ def all_moves_in_and_out_again() -> None:
         assert got == {"safe": bodies, "brief": bodies, "log": [*bodies, b"new"]}, shown
 
 
-def kills_at_each_step_lose_and_repeat_nothing() -> None:
+def kills_at_each_step_lose_nothing_and_count_repeats() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
         source, target = Relay(peer.ports["amqp"]), Relay(node.ports["amqp"])
+
+        def drain_after(moving: Move) -> tuple[list[bytes], int]:
+            twice = by_queue(moving.cut_over())["work"]["maybe_twice"]
+            return drain(node, "work"), twice
+
+        def assert_counted(came: tuple[list[bytes], int], sent: list[bytes]) -> None:
+            """Only the one flight whose acknowledgement broke off comes twice."""
+            got, twice = came
+            assert list(dict.fromkeys(got)) == sent and len(got) - len(sent) == twice <= 512, (len(got), twice)
+
         steps = [(target, PUBLISH, True), (target, ACK, False), (source, ACK, True)]
         for queue, arguments in ("work", {"x-queue-type": "quorum"}), ("log", STREAM):
             define(peer, {queue: arguments})
@@ -218,7 +228,7 @@ def kills_at_each_step_lose_and_repeat_nothing() -> None:
             with move(node, "import", peer, "--address", target.address, address=source.address) as moving:
                 eventually(lambda queue=queue: depth(node, queue) >= 900, 60)
                 if queue == "work":
-                    moving.cut_over()
+                    assert_counted(drain_after(moving), numbered(900))
         # The servers die under a move that lives on.
         send(peer, "work", numbered(900, 900))
         target.set_trap(ACK, False)
@@ -229,16 +239,16 @@ def kills_at_each_step_lose_and_repeat_nothing() -> None:
             source.wait()
             source.cut() if REAL else peer.restart()
             moving.wait_for("the backlog has moved")
-            rows = moving.cut_over()
-        assert [(row["moved"], row["maybe_twice"]) for row in rows] == [(900, 0)] * 2, rows
-        assert drain(node, "work") == numbered(1800) and stream(node, "log") == numbered(900)
+            assert_counted(drain_after(moving), numbered(900, 900))
+        assert stream(node, "log") == numbered(900)
 
 
 def equal_messages_are_rather_repeated_than_lost() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
         define(peer, {"ticks": {}})
-        send(peer, "ticks", [b"tick"] * 40)
+        bodies = [*numbered(8), b"0", *numbered(31, 8)]  # the second flight begins like the first
+        send(peer, "ticks", bodies)
         c = client(peer)
         c.consume("ticks")
         [c.delivery() for _ in range(40)]  # so that all come as redelivered
@@ -248,8 +258,78 @@ def equal_messages_are_rather_repeated_than_lost() -> None:
         source.set_trap(struct.pack(">HH", 50, 11) + shortstr("ticks") + struct.pack(">I", 32), False)
         with move(node, "import", peer, address=source.address):
             source.wait()  # the first flight is acknowledged, and gomsgctl does not learn it
-        move(node, "import", peer, "--once", address=source.address).end()
-        assert drain(node, "ticks") == [b"tick"] * 40
+        row = move(node, "import", peer, "--once", address=source.address).end()[0]
+        assert drain(node, "ticks") == bodies and row["maybe_twice"] == 8, row
+
+
+def repeats_behind_higher_priorities_are_counted() -> None:
+    with peer_server() as peer, Node(*SMALL).start() as node:
+        with_boss(node)
+        define(peer, {"work": {"x-max-priority": 5}})
+        send(peer, "work", numbered(2))
+        target = Relay(node.ports["amqp"])
+        target.set_trap(ACK, False)
+        with move(node, "import", peer, "--address", target.address):
+            target.wait()
+        for body in "ab":
+            api(peer).publish("shop", "amq.default", "work", body, priority=5)
+        row = move(node, "import", peer, "--once").end()[0]
+        got = drain(node, "work")
+        assert set(got) == {b"a", b"b", b"0", b"1"} and len(got) - 4 <= row["maybe_twice"], (got, row)
+
+
+def limits_of_the_target_drop_nothing() -> None:
+    def policy(name: str, pattern: str, priority: int, definition: Any) -> Any:
+        return {"vhost": "shop", "name": name, "pattern": pattern, "priority": priority, "definition": definition}
+
+    with peer_server() as peer, Node(*SMALL).start() as node:
+        with_boss(node)
+        bodies = [*numbered(10), b"x" * 20, *numbered(9, 10)]
+        queues = "bytes", "ruled", "ruled-not", "capped"
+        define(peer, dict.fromkeys((*queues, "foreign"), {}))
+        cap = {"pattern": "^cap", "priority": 0, "apply-to": "queues", "definition": {"max-length": 3}}
+        define(
+            node,
+            dict.fromkeys(("bytes", "foreign"), {"x-max-length-bytes": 25}),
+            policies=[policy("a", "^ruled", 0, {"max-length": 5}), policy("b", "-not$", 1, {"max-length": 99})],
+            parameters=[{"vhost": "shop", "component": "operator_policy", "name": "c", "value": cap}],
+        )
+        for queue in *queues, "foreign":
+            send(peer, queue, bodies)
+        send(node, "foreign", [b"y" * 25])  # larger than the move can guess
+        rows = by_queue(move(node, "import", peer, "--once").end(1))
+        for queue in queues:
+            assert drain(node, queue) + drain(peer, queue) == bodies, rows
+        assert [rows[queue]["moved"] for queue in queues] == [10, 5, 20, 3], rows
+        assert "may drop" in rows["foreign"]["note"] and rows["foreign"]["moved"] == 1, rows
+
+
+def a_task_of_celery_can_be_retried() -> None:
+    """A retry goes to the exchange and the key of the delivery, with its headers."""
+    with peer_server() as peer, Node(*SMALL).start() as node:
+        with_boss(node)
+        binding = {"source": "amq.topic", "destination": "tasks", "destination_type": "queue", "routing_key": "#"}
+        define(peer, {"tasks": {}}, bindings=[{"vhost": "shop", "arguments": {}, **binding}])
+        for exchange, key in ("amq.default", "tasks"), ("amq.topic", "mail.send"):
+            assert api(peer).publish("shop", exchange, key, "[]", headers={"lang": "py", "task": "t", "id": key})
+        move(node, "import", peer, "--once", "--verify").end()
+        for m in api(node).take("shop", "tasks"):
+            assert api(node).publish("shop", m["exchange"] or "amq.default", m["routing_key"], "[]", **m["properties"])
+        assert depth(node, "tasks") == 2
+
+
+def a_consumer_that_holds_messages_fails_the_cut_over() -> None:
+    with peer_server() as peer, Node(*SMALL).start() as node:
+        with_boss(node)
+        define(peer, {"held": {}})
+        c = client(peer)
+        c.declare("passing", durable=False)
+        send(peer, "passing", [b"transient"])
+        send(peer, "held", [b"unacknowledged"])
+        c.consume("held")
+        c.delivery()
+        rows = by_queue(move(node, "import", peer, "--once").end(1))
+        assert "consumers" in rows["held"]["note"] and rows["passing"]["moved"] == 1, rows
 
 
 def what_cannot_move_stays_and_is_named() -> None:
@@ -359,8 +439,12 @@ if __name__ == "__main__":
         run_tests(
             [
                 all_moves_in_and_out_again,
-                kills_at_each_step_lose_and_repeat_nothing,
+                kills_at_each_step_lose_nothing_and_count_repeats,
                 equal_messages_are_rather_repeated_than_lost,
+                repeats_behind_higher_priorities_are_counted,
+                limits_of_the_target_drop_nothing,
+                a_task_of_celery_can_be_retried,
+                a_consumer_that_holds_messages_fails_the_cut_over,
                 what_cannot_move_stays_and_is_named,
                 *([a_stream_that_is_still_written_fails_the_cut_over] if LONG else []),
                 logins_tls_and_strange_answers,

@@ -1,14 +1,19 @@
 #!/usr/bin/env python3
 """gomsgctl export redis, and import redis over broken connections, against redis-server."""
 
+import json
+import os
+import pty
 import shutil
+import subprocess
 import sys
 from typing import Any
 
 from amqp_cluster import formed, node_id
 from moving_tools import Move, Relay
-from node import Node, eventually, run_tests
+from node import BUILD, Node, eventually, free_port, run_tests
 from redis_data_test import LIBRARY, Redis, all_databases, fill
+from secure import Authority
 from wire import Resp
 
 SMALL = "--node.threads=1", "--cluster.total_partitions=2"
@@ -73,6 +78,33 @@ def an_import_goes_on_after_a_broken_connection() -> None:
         assert ours.call("DBSIZE") == 3
 
 
+def a_short_timeout_outlasts_the_silence_before_the_file() -> None:
+    with Redis("--repl-diskless-sync-delay", "1") as redis, Node(*SMALL).start() as node:
+        redis.call("SET", "a:1", 1)
+        moving = Move(node, "--timeout", "900ms", "import", "--once", "redis", "--", f"127.0.0.1:{port_of(redis)}")
+        total = moving.end()[-1]
+        assert list(total) == ["family", "there", "here", "there_checksum", "here_checksum", "differing"], total
+
+
+def tls_the_rate_and_the_bar() -> None:
+    with Authority("127.0.0.1") as ca, Node(*SMALL).start() as node:
+        port, ours = free_port(), Resp(node.ports["resp"])
+        crt, key, trusted = ca.file("node.crt"), ca.file("node.key"), ca.file("ca.crt")
+        secured = "--tls-port", str(port), "--tls-cert-file", crt, "--tls-key-file", key, "--tls-ca-cert-file", trusted
+        with Redis(*secured, "--repl-diskless-sync-delay", "0") as redis:
+            redis.pipeline([("SET", f"k:{i}", os.urandom(100)) for i in range(1000)])
+            where = "redis", f"127.0.0.1:{port}", "--once", "--peer-cert", crt, "--peer-key", key
+            assert Move(node, "import", *where).end(3) is None  # its CA is not known
+            words = [BUILD + "/gomsgctl", "-d", node.data, "--json", "import", *where, "--peer-cacert", trusted]
+            screen, terminal = pty.openpty()
+            out = subprocess.check_output([*words, "--rate", "150k"], stderr=terminal, timeout=120)
+            shown = os.read(screen, 1 << 16)  # without the rate all is over before a bar is due
+            assert json.loads(out)[-1]["here"] == 1000 and b"#." in shown and b" left" in shown, shown
+            ours.call("SET", "back", 1)
+            Move(node, "export", *where, "--peer-cacert", trusted).end()
+            assert redis.call("GET", "back") == b"1"
+
+
 def a_cluster_is_exported_through_a_handover_and_a_kill() -> None:
     def write(keys: range, *command: object) -> None:
         for i in keys:
@@ -108,6 +140,8 @@ if __name__ == "__main__":
         [
             an_export_follows_until_the_cut_over,
             an_import_goes_on_after_a_broken_connection,
+            a_short_timeout_outlasts_the_silence_before_the_file,
+            tls_the_rate_and_the_bar,
             a_cluster_is_exported_through_a_handover_and_a_kill,
         ]
     )
