@@ -178,6 +178,7 @@ static bool ask_depth(struct haul_queue *q, enum haul_side side)
         return amqp_link_fail(l, "queue.declare-ok is malformed");
     q->depth[side] = ok.message_count;
     q->consumers[side] = ok.consumer_count;
+    q->consumed |= side == HAUL_TARGET && ok.consumer_count != 0;
     return true;
 }
 
@@ -292,6 +293,7 @@ static void confirm(struct flight *f, size_t i)
     f->page->moved++;
     f->page->bytes += f->parcels.all[i].body.len;
     f->page->sum += summand(f->queue, &f->parcels.all[i]);
+    f->queue->moved++;
     f->haul->moved++;
 }
 

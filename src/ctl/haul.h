@@ -42,8 +42,10 @@ struct haul_queue {
     /* what haul.c finds */
     uint64_t depth[HAUL_SIDES]; /* messages that were ready at the last look */
     uint32_t consumers[HAUL_SIDES];
-    char *note; /* owned: why messages stay at the source; NULL: no reason */
-    bool stuck; /* for the rest of this run */
+    bool consumed;  /* the target had a consumer at some look */
+    uint64_t moved; /* in this run */
+    char *note;     /* owned: why messages stay at the source; NULL: no reason */
+    bool stuck;     /* for the rest of this run */
     /* its own */
     size_t window;
     unsigned exchanges;           /* a bit for each kind that was declared */

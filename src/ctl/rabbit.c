@@ -319,8 +319,13 @@ static json_t *examine(struct rabbit *r, struct row *row, bool *well)
 
     if (!q->stuck && seen && (in_use || left == 0))
         haul_set_note(q, in_use ? HAUL_IN_USE : NULL);
-    if (page->moved != 0 && haul_look(&r->haul, q, HAUL_TARGET) &&
-        (q->stream || (r->verify && !q->scrambles))) {
+    if (page->moved != 0 && !haul_look(&r->haul, q, HAUL_TARGET)) {
+        seen &= q->moved == 0; /* else it took them with it */
+    } else if (!q->stream && !q->stuck && !q->consumed && q->depth[HAUL_TARGET] < q->moved) {
+        haul_set_note(q, "fewer are at the target than were moved, and no consumer was seen: they expired, "
+                         "were dropped or fetched, or went in a restart");
+        seen = false;
+    } else if (page->moved != 0 && (q->stream || (r->verify && !q->scrambles))) {
         read = haul_read_back(&r->haul, q, &sum);
         seen &= read;
     }

@@ -318,18 +318,18 @@ def a_task_of_celery_can_be_retried() -> None:
         assert depth(node, "tasks") == 2
 
 
-def a_consumer_that_holds_messages_fails_the_cut_over() -> None:
+def what_is_held_or_has_vanished_fails_the_cut_over() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
-        define(peer, {"held": {}})
+        define(peer, {"held": {}, "fleeting": {}})
+        define(node, {"fleeting": {"x-message-ttl": 0}})
+        send(peer, "fleeting", [b"gone"])
         c = client(peer)
-        c.declare("passing", durable=False)
-        send(peer, "passing", [b"transient"])
         send(peer, "held", [b"unacknowledged"])
         c.consume("held")
         c.delivery()
         rows = by_queue(move(node, "import", peer, "--once").end(1))
-        assert "consumers" in rows["held"]["note"] and rows["passing"]["moved"] == 1, rows
+        assert "consumers" in rows["held"]["note"] and "fewer" in rows["fleeting"]["note"], rows
 
 
 def what_cannot_move_stays_and_is_named() -> None:
@@ -444,7 +444,7 @@ if __name__ == "__main__":
                 repeats_behind_higher_priorities_are_counted,
                 limits_of_the_target_drop_nothing,
                 a_task_of_celery_can_be_retried,
-                a_consumer_that_holds_messages_fails_the_cut_over,
+                what_is_held_or_has_vanished_fails_the_cut_over,
                 what_cannot_move_stays_and_is_named,
                 *([a_stream_that_is_still_written_fails_the_cut_over] if LONG else []),
                 logins_tls_and_strange_answers,

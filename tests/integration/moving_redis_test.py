@@ -79,7 +79,7 @@ def an_import_goes_on_after_a_broken_connection() -> None:
 
 
 def a_short_timeout_outlasts_the_silence_before_the_file() -> None:
-    with Redis("--repl-diskless-sync-delay", "1") as redis, Node(*SMALL).start() as node:
+    with Redis("--rdb-key-save-delay", "1500000", "--hz", "1") as redis, Node(*SMALL).start() as node:
         redis.call("SET", "a:1", 1)
         moving = Move(node, "--timeout", "900ms", "import", "--once", "redis", "--", f"127.0.0.1:{port_of(redis)}")
         total = moving.end()[-1]
@@ -140,7 +140,7 @@ if __name__ == "__main__":
         [
             an_export_follows_until_the_cut_over,
             an_import_goes_on_after_a_broken_connection,
-            a_short_timeout_outlasts_the_silence_before_the_file,
+            *([a_short_timeout_outlasts_the_silence_before_the_file] if "--long" in sys.argv else []),
             tls_the_rate_and_the_bar,
             a_cluster_is_exported_through_a_handover_and_a_kill,
         ]
