@@ -182,14 +182,50 @@ static bool ask_depth(struct haul_queue *q, enum haul_side side)
     return true;
 }
 
+/* A quorum queue of RabbitMQ counts our own consumer until it has committed the acknowledgement. */
+static bool may_count_us(const struct haul_queue *q)
+{
+    return q->quorum && q->consumers[HAUL_SOURCE] != 0 && q->flown_us != 0 &&
+           clock_mono_us() - q->flown_us < (uint64_t)EXPECTED_MS * 1000;
+}
+
 bool haul_look(struct haul *h, struct haul_queue *q, enum haul_side side)
 {
     struct patience patience = {0};
 
     while (reach_for(h, q, side)) {
-        if (ask_depth(q, side))
+        if (!ask_depth(q, side)) {
+            if (!try_again(h, q, side, &patience))
+                break;
+        } else if (side == HAUL_SOURCE && may_count_us(q)) {
+            (void)poll(NULL, 0, 1);
+        } else {
             return true;
-        if (!try_again(h, q, side, &patience))
+        }
+    }
+    return false;
+}
+
+/* A quorum queue of RabbitMQ tells a depth of 0 while it recovers or is slow to answer. */
+bool haul_look_closely(struct haul *h, struct haul_queue *q)
+{
+    const struct parcels_wish wish = {.queue = slice_str(q->name), .most = 1, .offset = -1, .by_get = true};
+    struct patience patience = {0};
+
+    while (haul_look(h, q, HAUL_SOURCE)) {
+        struct parcels p = {0};
+        bool ok;
+
+        if (!q->quorum || q->depth[HAUL_SOURCE] != 0 || q->consumers[HAUL_SOURCE] != 0)
+            return true;
+        ok = parcels_take(&p, link_of(q, HAUL_SOURCE), &wish);
+        q->depth[HAUL_SOURCE] = p.n;
+        if (ok && p.n != 0)
+            amqp_link_close(link_of(q, HAUL_SOURCE));
+        parcels_fini(&p);
+        if (ok)
+            return true;
+        if (!try_again(h, q, HAUL_SOURCE, &patience))
             break;
     }
     return false;
@@ -786,6 +822,7 @@ size_t haul_turn(struct haul *h, struct haul_queue *q, uint64_t most, bool last)
         struct flight f = {.haul = h, .queue = q, .page = page};
         bool ok = take_and_fly(&f, count, last);
 
+        q->flown_us = clock_mono_us();
         count = f.parcels.n;
         transfer_count(h->transfer, f.parcels.bytes);
         parcels_fini(&f.parcels);

@@ -35,7 +35,7 @@ struct haul_queue {
     /* from the definitions */
     struct haul_vhost *vhost; /* borrowed */
     char *name, *key;         /* owned; the key names its page in the journal */
-    bool stream, auto_delete;
+    bool stream, quorum, auto_delete;
     bool scrambles;                  /* the target, the order of messages that are given back to it */
     bool expires;                    /* at the target, unless it is used */
     struct management_limits limits; /* at the target */
@@ -48,6 +48,7 @@ struct haul_queue {
     bool stuck;     /* for the rest of this run */
     /* its own */
     size_t window;
+    uint64_t flown_us;            /* when the last flight ended */
     unsigned exchanges;           /* a bit for each kind that was declared */
     uint64_t too_large;           /* the bytes of the next message, which the target had no room for */
     unsigned trickles;            /* small flights of a stream at the cut-over, after which more came */
@@ -56,6 +57,8 @@ struct haul_queue {
 
 /* Sets the depth at one side. False: it is not known, and the note says why. */
 bool haul_look(struct haul *h, struct haul_queue *q, enum haul_side side);
+/* The same for the source, but an empty quorum queue is put to the proof, which may use up one delivery. */
+bool haul_look_closely(struct haul *h, struct haul_queue *q);
 /* Moves one flight of at most `most` messages. Returns how many left the source, or were read of a stream.
  * `last`: the cut-over, at which a stream is read whatever its depth says. */
 size_t haul_turn(struct haul *h, struct haul_queue *q, uint64_t most, bool last);

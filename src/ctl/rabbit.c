@@ -90,10 +90,10 @@ static struct row *row_of(struct rabbit *r, const json_t *item, bool make)
     return r->rows[r->row_count++] = row;
 }
 
-static bool is_stream(const json_t *item)
+static bool is_of_type(const json_t *item, const char *type)
 {
-    return strcmp(management_name(json_object_get(item, "arguments"), "x-queue-type"), "stream") == 0 ||
-           strcmp(management_name(item, "type"), "stream") == 0;
+    return strcmp(management_name(json_object_get(item, "arguments"), "x-queue-type"), type) == 0 ||
+           strcmp(management_name(item, "type"), type) == 0;
 }
 
 /* Which queues a policy concerns is the server's matter: all are kept alive then. */
@@ -135,7 +135,8 @@ static void take_queues(struct rabbit *r, const json_t *source, const json_t *ta
         if ((row = row_of(r, item, true)) == NULL)
             continue;
         row->defined = true;
-        row->queue.stream = is_stream(item);
+        row->queue.stream = is_of_type(item, "stream");
+        row->queue.quorum = is_of_type(item, "quorum");
         row->queue.auto_delete = json_is_true(json_object_get(item, "auto_delete"));
         take_limits(&row->queue, item, policies, by_policy, r->haul.target_deduplicates);
     }
@@ -143,7 +144,7 @@ static void take_queues(struct rabbit *r, const json_t *source, const json_t *ta
         if ((row = row_of(r, item, false)) == NULL)
             continue;
         take_limits(&row->queue, item, policies, by_policy, r->haul.target_deduplicates);
-        if (is_stream(item) != row->queue.stream) {
+        if (is_of_type(item, "stream") != row->queue.stream) {
             haul_set_note(&row->queue, "it is a stream on one side only");
             row->queue.stuck = true;
         }
@@ -311,7 +312,7 @@ static json_t *examine(struct rabbit *r, struct row *row, bool *well)
 {
     struct haul_queue *q = &row->queue;
     const struct journal_page *page = journal_page(r->haul.journal, q->key);
-    bool seen = !row->defined || haul_look(&r->haul, q, HAUL_SOURCE), read = false;
+    bool seen = !row->defined || haul_look_closely(&r->haul, q), read = false;
     uint64_t left = !row->defined || (q->stream && q->note == NULL) ? 0 : waiting_in(r, q), sum = 0;
     /* What consumers hold is not in the depth, and returns to the source when they go. */
     bool in_use = row->defined && !q->stream && q->consumers[HAUL_SOURCE] != 0;
@@ -332,7 +333,7 @@ static json_t *examine(struct rabbit *r, struct row *row, bool *well)
     if (read && sum != page->sum)
         haul_set_note(q, "the target has other messages than were moved");
     else if (left != 0 && q->note == NULL)
-        haul_set_note(q, "messages still come to the source");
+        haul_set_note(q, "messages still come to the source, or it has not told of all");
     if (!seen || q->stuck || in_use || left != 0 || (read && sum != page->sum)) {
         say_of(q, q->note != NULL ? q->note : "it cannot be read");
         *well = false;

@@ -318,17 +318,30 @@ def a_task_of_celery_can_be_retried() -> None:
         assert depth(node, "tasks") == 2
 
 
+def a_quorum_queue_moves_at_once() -> None:
+    """For --real: RabbitMQ still counts the consumer of the last flight."""
+    with peer_server() as peer, Node(*SMALL).start() as node:
+        with_boss(node)
+        define(peer, {"safe": {"x-queue-type": "quorum"}})
+        send(peer, "safe", numbered(5000))
+        assert move(node, "import", peer, "--once").end()[0]["at_target"] == 5000
+
+
 def what_is_held_or_has_vanished_fails_the_cut_over() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
-        define(peer, {"held": {}, "fleeting": {}})
+        define(peer, {"held": {}, "fleeting": {}, "shy": {"x-queue-type": "quorum"}})
+        send(peer, "shy", [b"there"])
+        source = Relay(peer.ports["amqp"])  # as a quorum queue of RabbitMQ answers after a restart
+        source.swap = b"\3shy\0\0\0\1", b"\3shy\0\0\0\0"
         define(node, {"fleeting": {"x-message-ttl": 0}})
         send(peer, "fleeting", [b"gone"])
         c = client(peer)
         send(peer, "held", [b"unacknowledged"])
         c.consume("held")
         c.delivery()
-        rows = by_queue(move(node, "import", peer, "--once").end(1))
+        rows = by_queue(move(node, "import", peer, "--once", address=source.address).end(1))
+        assert rows["shy"]["left"] == 1 and drain(peer, "shy") == [b"there"], rows
         assert "consumers" in rows["held"]["note"] and "fewer" in rows["fleeting"]["note"], rows
 
 
@@ -445,6 +458,7 @@ if __name__ == "__main__":
                 limits_of_the_target_drop_nothing,
                 a_task_of_celery_can_be_retried,
                 what_is_held_or_has_vanished_fails_the_cut_over,
+                *([a_quorum_queue_moves_at_once] if REAL else []),
                 what_cannot_move_stays_and_is_named,
                 *([a_stream_that_is_still_written_fails_the_cut_over] if LONG else []),
                 logins_tls_and_strange_answers,

@@ -64,6 +64,7 @@ class Relay:
         self.sockets: list[socket.socket] = []
         self.trap: tuple[bytes, bool] | None = None
         self.passes = 0
+        self.swap = b"", b""  # what is replaced on the way
         self.sprung = threading.Event()
         self.closed = False  # new connections are hung up on
         threading.Thread(target=self.accept, daemon=True).start()
@@ -106,6 +107,6 @@ class Relay:
                         deaf, self.trap = True, None
                         self.sprung.set()
                 if not deaf:
-                    sink.sendall(data)
+                    sink.sendall(data.replace(*self.swap))
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)
