@@ -3,11 +3,13 @@
 #define GM_CTL_HAUL_H
 
 #include "ctl/journal.h"
+#include "ctl/management.h"
 #include "ctl/parcel.h"
 #include "ctl/transfer.h"
 
 /* What a move declares on the servers begins so. */
 #define HAUL_PREFIX "gomsg.moving."
+#define HAUL_IN_USE "it has consumers at the source"
 
 enum haul_side { HAUL_SOURCE, HAUL_TARGET, HAUL_SIDES };
 
@@ -33,25 +35,30 @@ struct haul_queue {
     /* from the definitions */
     struct haul_vhost *vhost; /* borrowed */
     char *name, *key;         /* owned; the key names its page in the journal */
-    bool stream, auto_delete;
-    bool scrambles;     /* the target, the order of messages that are given back to it */
-    bool expires;       /* at the target, unless it is used */
-    int64_t length_max; /* at the target; -1: none is known */
+    bool stream, quorum, auto_delete;
+    bool scrambles;                  /* the target, the order of messages that are given back to it */
+    bool expires;                    /* at the target, unless it is used */
+    struct management_limits limits; /* at the target */
     /* what haul.c finds */
     uint64_t depth[HAUL_SIDES]; /* messages that were ready at the last look */
-    char *note;                 /* owned: why messages stay at the source; NULL: no reason */
-    bool stuck;                 /* for the rest of this run */
+    uint32_t consumers[HAUL_SIDES];
+    bool consumed;  /* the target had a consumer at some look */
+    uint64_t moved; /* in this run */
+    char *note;     /* owned: why messages stay at the source; NULL: no reason */
+    bool stuck;     /* for the rest of this run */
     /* its own */
     size_t window;
-    unsigned exchanges; /* a bit for each kind that was declared */
-    uint64_t *recent;   /* owned: the hashes of the last flight */
-    size_t recent_count;
+    uint64_t flown_us;            /* when the last flight ended */
+    unsigned exchanges;           /* a bit for each kind that was declared */
+    uint64_t too_large;           /* the bytes of the next message, which the target had no room for */
     unsigned trickles;            /* small flights of a stream at the cut-over, after which more came */
     uint64_t read_depth, read_us; /* of a stream, when it was last read to its end */
 };
 
 /* Sets the depth at one side. False: it is not known, and the note says why. */
 bool haul_look(struct haul *h, struct haul_queue *q, enum haul_side side);
+/* The same for the source, but an empty quorum queue is put to the proof, which may use up one delivery. */
+bool haul_look_closely(struct haul *h, struct haul_queue *q);
 /* Moves one flight of at most `most` messages. Returns how many left the source, or were read of a stream.
  * `last`: the cut-over, at which a stream is read whatever its depth says. */
 size_t haul_turn(struct haul *h, struct haul_queue *q, uint64_t most, bool last);
