@@ -381,7 +381,8 @@ static bool stream_queue_allows(const struct access_rights *r, const struct topo
     uint32_t looking = MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS;
 
     if (queue == NULL || !queue->owns_topic || r->tagged == TOPO_ADMINISTERS ||
-        (q->local && (slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) || slice_eq(r->user, ACCESS_NOBODY_OF_REDIS))))
+        (q->local &&
+         (slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) || slice_eq(r->user, ACCESS_NOBODY_OF_REDIS))))
         return true;
     if ((q->operations & ~looking) == 0)
         return queue_allows(r, queue, MAY_READ, q->host) || queue_allows(r, queue, MAY_WRITE, q->host) ||
@@ -430,8 +431,11 @@ bool access_allows_redis_stream(const struct access_rights *r, const struct topo
 {
     struct access_question key = {
         .kind = RULE_KEY, .operations = MAY_READ | MAY_WRITE, .name = name, .host = host, .local = local};
-    struct access_question cluster = {
-        .kind = RULE_CLUSTER, .operations = MAY_ALTER, .name = RULE_CLUSTER_NAME, .host = host, .local = local};
+    struct access_question cluster = {.kind = RULE_CLUSTER,
+                                      .operations = MAY_ALTER,
+                                      .name = RULE_CLUSTER_NAME,
+                                      .host = host,
+                                      .local = local};
     const struct topo_user *u = topo_user_find(v, r->user);
     struct access_verdict of_key = decide(r, v, &key);
 

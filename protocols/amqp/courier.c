@@ -151,8 +151,9 @@ static void parcel_ended(struct errand *e, int err, int64_t end)
         e->stuck |= err != ERR_BUSY && err != ERR_AGAIN;
         metrics_add(METRIC_LETTERS_RETRIES, e->stuck);
         if (e->failures > 2 * PAUSE_SHIFT_MAX)
-            DIAG_EVERY(DIAG_WARN, e->of_outbox ? "outbox: messages or records wait for their target"
-                                               : "amqp: dead letters or delayed messages wait for their target",
+            DIAG_EVERY(DIAG_WARN,
+                       e->of_outbox ? "outbox: messages or records wait for their target"
+                                    : "amqp: dead letters or delayed messages wait for their target",
                        "source=%llu target=%llu error=\"%s\"", (unsigned long long)e->source,
                        (unsigned long long)e->target, err_text(err));
         try_later(e);

@@ -11,7 +11,8 @@ static void end_batch(struct batch_builder *b, struct buf *out)
         buf_put_slice(out, batch_finish(b));
 }
 
-static void next_batch(struct batch_builder *b, struct buf *out, uint64_t source, int64_t offset, int64_t time_ms)
+static void next_batch(struct batch_builder *b, struct buf *out, uint64_t source, int64_t offset,
+                       int64_t time_ms)
 {
     end_batch(b, out);
     batch_begin(b, time_ms);
@@ -70,7 +71,8 @@ int64_t stream_intents_request(struct stream_call *c, struct amqp_worker *aw, co
     buf_put_u8(&c->request, true);
     buf_put(&c->request, t->uuid, sizeof(t->uuid));
     while (outbox_intent_next(&r, &i) && amqp_outbox_payload_read(i.payload, &p)) {
-        if (end == 0 || (i.offset & INT32_MAX) == 0 || batch.bytes.len + RECORD_HEAD_MAX + i.payload.len > batch_max)
+        if (end == 0 || (i.offset & INT32_MAX) == 0 ||
+            batch.bytes.len + RECORD_HEAD_MAX + i.payload.len > batch_max)
             next_batch(&batch, &c->request, source, i.offset, i.time_ms);
         stream_record_add_nullable(&batch, i.time_ms, p.key, p.value, p.headers);
         end = i.offset + 1;

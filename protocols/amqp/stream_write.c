@@ -14,7 +14,7 @@ struct pending {
     struct remote_batch confirms; /* its `messages` stay empty */
     struct batch_builder records;
     size_t bytes;
-    int err; /* it is refused when its turn comes */
+    int err;                              /* it is refused when its turn comes */
     const struct amqp_round *transaction; /* of its last record; compared only */
 };
 

@@ -218,8 +218,7 @@ static void put_moves(struct listing *l, const struct topo_topic *t, struct kin 
 
     for (int64_t i = 0; i < count; i++) {
         uint32_t index = in == NULL ? (uint32_t)i : (uint32_t)kin_elem_i32(in);
-        const struct move *m =
-            &l->moves[topo_topic_home(t, index, l->turns.session->front->partition_count)];
+        const struct move *m = &l->moves[topo_topic_home(t, index, l->turns.session->front->partition_count)];
 
         if (index >= t->partitions || m->all.count == 0)
             continue;

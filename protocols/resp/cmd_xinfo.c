@@ -148,9 +148,9 @@ void cmd_xinfo_stream(struct exec *x)
     if (!is_stream(x, kv, &i) || !parse_full(x, &count))
         return;
     f.count = count != 0 ? (uint64_t)count : UINT64_MAX;
-    if (topic_key_used(x) &&
-        !(x->argc == 3 ? topic_key_for_ends(x, x->argv[2])
-                       : topic_key_for_range(x, x->argv[2], KV_STREAM_ID_MIN, KV_STREAM_ID_MAX, f.count, false)))
+    if (topic_key_used(x) && !(x->argc == 3 ? topic_key_for_ends(x, x->argv[2])
+                                            : topic_key_for_range(x, x->argv[2], KV_STREAM_ID_MIN,
+                                                                  KV_STREAM_ID_MAX, f.count, false)))
         return;
     reply_map(r, x->argc == 3 ? 10 : 9);
     put_int(r, "length", (int64_t)i.length);

@@ -235,7 +235,8 @@ void cmd_swapdb(struct exec *x)
     } else if (a == b) {
         reply_ok(&x->r);
     } else if (captured_database(x->w->front, (uint32_t)a) || captured_database(x->w->front, (uint32_t)b)) {
-        reply_error(&x->r, "ERR SWAPDB is not allowed while keys of one of the two are captured (gomsgctl cdc list)");
+        reply_error(
+            &x->r, "ERR SWAPDB is not allowed while keys of one of the two are captured (gomsgctl cdc list)");
     } else if (transaction_lend_hold(x->s) || pause_hold(x->w->front)) {
         start(x, (uint32_t)a, (uint32_t)b);
     } else { /* another one is under way */

@@ -567,9 +567,11 @@ bool script_keys_ok(struct exec *x, int64_t keys)
 /* Once it has written it cannot be stopped, and nobody knows before where it will publish. True: an error was written. */
 static bool refuse_posting(struct exec *x, const struct script_entry *e, uint32_t keys)
 {
-    const struct partition_guard *home = keys != 0 ? outbox_held(x, exec_index_of_key(x, x->argv[3])) : outbox_any_held(x);
+    const struct partition_guard *home =
+        keys != 0 ? outbox_held(x, exec_index_of_key(x, x->argv[3])) : outbox_any_held(x);
 
-    if ((e->flags & FLAG_NO_WRITES) || (x->cmd->flags & CMD_READONLY) || home == NULL || !outbox_has_full_lane(home))
+    if ((e->flags & FLAG_NO_WRITES) || (x->cmd->flags & CMD_READONLY) || home == NULL ||
+        !outbox_has_full_lane(home))
         return false;
     metrics_add(METRIC_OUTBOX_REFUSED, 1);
     reply_error(&x->r, OUTBOX_FULL_TEXT);

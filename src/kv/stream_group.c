@@ -239,7 +239,7 @@ void stream_group_advance(const struct kv_stream *s, struct kv_group *g, struct 
     if (s->lent != NULL)
         g->entries_read = (int64_t)id.seq + 1;
     else if (g->entries_read != KV_ENTRIES_UNKNOWN && kv_stream_id_cmp(g->last_id, stream_first(s)) >= 0 &&
-        !has_holes_behind(s, g->last_id))
+             !has_holes_behind(s, g->last_id))
         g->entries_read = (int64_t)((uint64_t)g->entries_read + 1);
     else if (s->entries_added != 0)
         g->entries_read = stream_added_up_to(s, id);

@@ -24,7 +24,8 @@ struct kv_stream {
     uint64_t entries_added;
     struct names groups; /* struct kv_group */
     uint64_t bytes;      /* of all this */
-    const struct kv_lent *lent; /* borrowed, for one command: its entries are these (stream_lent.h); NULL mostly */
+    /* Borrowed, for one command: its entries are these (stream_lent.h). NULL mostly. */
+    const struct kv_lent *lent;
 };
 
 #define STREAM_BYTES size_class(sizeof(struct kv_stream)) /* of an empty one */

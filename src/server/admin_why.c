@@ -248,7 +248,8 @@ static void look_at_queues(struct inquiry *q)
 
 static void look_at_outboxes(struct inquiry *q)
 {
-    const char *advice = "see whether the target is full or has no leader; gomsgctl outbox on that node lists all";
+    const char *advice =
+        "see whether the target is full or has no leader; gomsgctl outbox on that node lists all";
     json_t *n;
     size_t i;
 
@@ -257,7 +258,8 @@ static void look_at_outboxes(struct inquiry *q)
         bool full = vitals_number(outbox, "full") != 0;
 
         if (full || vitals_number(worst, "age") >= OUTBOX_SLOW_S)
-            tell(q, full ? "bad" : "warn", advice, "the outbox for %s %s %s on node %lld; waiting there: %lld, for %lld s",
+            tell(q, full ? "bad" : "warn", advice,
+                 "the outbox for %s %s %s on node %lld; waiting there: %lld, for %lld s",
                  vitals_text(worst, "kind"), vitals_text(worst, "target"), full ? "is full" : "is behind",
                  vitals_number(n, "node"), vitals_number(worst, "waiting"), vitals_number(worst, "age"));
     }
@@ -340,9 +342,10 @@ static const struct {
     const char *name;
     void (*look)(struct inquiry *q);
 } subjects[] = {
-    {"nodes", look_at_nodes}, {"writes", look_at_writes},         {"memory", look_at_memory},
-    {"disk", look_at_disks},  {"publishers", look_at_publishers}, {"queues", look_at_queues},
-    {"outbox", look_at_outboxes}, {"lag", look_at_lag},
+    {"nodes", look_at_nodes},           {"writes", look_at_writes},
+    {"memory", look_at_memory},         {"disk", look_at_disks},
+    {"publishers", look_at_publishers}, {"queues", look_at_queues},
+    {"outbox", look_at_outboxes},       {"lag", look_at_lag},
 };
 
 static void tell_not_ready(struct inquiry *q)

@@ -307,9 +307,10 @@ void api_console_messages(struct api_request *r)
     buf_put_lslice(&question, name);
     buf_put_uvarint(&question, (uint64_t)index);
     buf_put_varint(&question, offset);
-    answer = console_ask_leader(
-        r->server, topo_topic_home_by_name(r->server->topology, name, (uint32_t)index, partitions_count(r->server->partitions)),
-        &question);
+    answer = console_ask_leader(r->server,
+                                topo_topic_home_by_name(r->server->topology, name, (uint32_t)index,
+                                                        partitions_count(r->server->partitions)),
+                                &question);
     json_object_set_new(answer, "partitions", json_integer(partitions));
     console_pass_on(r, answer);
 }
