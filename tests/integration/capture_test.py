@@ -286,7 +286,8 @@ def what_would_make_too_many_records_is_refused():
         for command in ("RENAME", "RENAMENX", "COPY"):
             assert "128 MiB" in refusal(r, command, "large", "k:1")
         r.call("SADD", "set", "m" * (2 << 20))
-        for store in (("SUNIONSTORE", "k:1", "set"), ("ZUNIONSTORE", "k:1", 1, "set"), ("BITOP", "NOT", "k:1", "large")):
+        stores = ("SUNIONSTORE", "k:1", "set"), ("ZUNIONSTORE", "k:1", 1, "set"), ("BITOP", "NOT", "k:1", "large")
+        for store in stores:
             assert "large" in refusal(r, *store), store
         if LONG:
             endless = "while true do redis.call('incr', KEYS[1]) end"
