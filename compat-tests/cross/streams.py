@@ -34,9 +34,13 @@ def topics(n):
     return {t["topic"] for t in json.loads(n.kcat("-L", "-J"))["topics"]}
 
 
+def blocks(page):
+    return re.findall(r"```(\w+)\n(.*?)```", page, re.DOTALL)
+
+
 @test
 def the_example_prints_what_the_page_says(_):
-    *programs, (_, printed) = re.findall(r"```(\w+)\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    *programs, (_, printed) = blocks(PAGE.read_text().split("\n## ")[0])
     with Node() as n:
         said = []
         for language, text in programs:
@@ -44,6 +48,18 @@ def the_example_prints_what_the_page_says(_):
             text = text.replace(":9092", f":{n.node.ports['kafka']}")
             said.append(command([sys.executable if language == "python" else "sh", "-c", text]).decode())
         same(said, ["", printed, printed])
+
+
+@test
+def the_example_of_a_redis_stream_shows_both_entries_to_both(_):
+    _, text = blocks(PAGE.read_text().split("\n## As a Redis stream")[1])[0]
+    with Node() as n:
+        ports = n.node.ports
+        ctl = Path(os.environ["GOMSGD"]).with_name("gomsgctl")
+        text = text.replace("gomsgctl", f"{ctl} -d {n.node.dir}/data")
+        text = text.replace("redis-cli X", f"redis-cli -p {ports['resp']} X")
+        said = command(["sh", "-ec", text.replace("localhost:9092", f"127.0.0.1:{ports['kafka']}")]).decode()
+        same(re.findall("from .*", said), ["from redis-cli", "from kcat"] * 2)
 
 
 @test

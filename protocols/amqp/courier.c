@@ -39,8 +39,7 @@ struct courier {
 struct amqp_couriers {
     struct amqp_arrivals arrivals;
     struct outbox_host outbox;
-    uint64_t record_max; /* atomic */
-    uint64_t *terms;     /* owned, atomic: how often this node has begun to lead each partition */
+    uint64_t *terms; /* owned, atomic: how often this node has begun to lead each partition */
     unsigned count;
     struct courier each[];
 };
@@ -545,12 +544,7 @@ void amqp_outbox_start(struct amqp_front *f)
 
 void amqp_outbox_set_record_max(struct amqp_front *f, uint64_t bytes)
 {
-    __atomic_store_n(&f->couriers->record_max, bytes, __ATOMIC_RELAXED);
-}
-
-uint64_t amqp_outbox_record_max(const struct amqp_front *f)
-{
-    return __atomic_load_n(&f->couriers->record_max, __ATOMIC_RELAXED);
+    __atomic_store_n(&f->record_max, bytes, __ATOMIC_RELAXED);
 }
 
 struct amqp_couriers *amqp_couriers_new(struct amqp_front *f)

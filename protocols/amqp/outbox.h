@@ -25,7 +25,6 @@ void amqp_outbox_start(struct amqp_front *f);
 
 /* ---- within the front ---- */
 
-uint64_t amqp_outbox_record_max(const struct amqp_front *f);
 /* Those of struct outbox_host, whose `arg` is the front. */
 int amqp_outbox_draft_record(void *front, const struct topology *v, const struct outbox_record *r,
                              struct outbox_draft *d);

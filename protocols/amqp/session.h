@@ -19,7 +19,7 @@
  *     bytes      table policy codec fit past death plugins spec usage stats forward ids choose route unacked
  *     session    alarm flow enter name fail access limits overdue queue_type channels exclusive content tx hint trace
  *     delivery   round consumer source remote_queue attach remote claims aside
- *     streams    stream_record stream_scan stream_lead stream_call stream_write stream_letters stream_read stream_keep
+ *     streams    stream_record stream_scan stream_lead outbox_draft stream_call stream_write stream_letters stream_read stream_keep
  *     batches    batch deliver trace_send history event_exchange
  *     methods    reply ending queues queue_args stream_methods publish ack queue exchange consume get commit channel connection
  *     letters    letter_route letter_take courier
@@ -147,6 +147,7 @@ struct amqp_front {
     struct amqp_claims *claims;   /* the same */
     struct amqp_alarms *alarms;   /* the same */
     struct amqp_couriers *couriers; /* of dead letters */
+    uint64_t record_max;            /* atomic: the longest record batch of a topic that sets none */
     struct amqp_stream_keeper *keeper; /* owned; retention of stream queues */
     void (*go_on)(struct amqp_session *s); /* amqp_session_continue */
 };

@@ -17,7 +17,8 @@
 
 #include "protocols/amqp/batch.h"
 
-/* Copies one publish into the queue's batch of this turn. `round` (may be NULL) waits for its commit. */
+/* Copies one publish into the queue's batch of this turn. `round` (may be NULL) waits for its commit.
+ * The session has a batch. */
 void amqp_stream_publish(struct amqp_session *s, const struct amqp_publish *p, uint64_t queue_id,
                          struct amqp_round *round);
 

@@ -6,7 +6,6 @@
 #include "base/clock.h"
 #include "cluster/topology/redis_stream.h"
 #include "metrics/metrics.h"
-#include "protocols/amqp/outbox.h"
 #include "protocols/amqp/stream_private.h"
 
 enum { POLL_US = 5000000 /* the node that asked may be gone */, POLL_TICK_MS = 1000 };
@@ -60,7 +59,9 @@ int64_t stream_topic_number(const struct topo_topic *t, const char *config, int6
 
 size_t stream_batch_max(const struct amqp_front *f, const struct topo_topic *t)
 {
-    return (size_t)stream_topic_number(t, "max.message.bytes", (int64_t)amqp_outbox_record_max(f));
+    uint64_t unset = __atomic_load_n(&f->record_max, __ATOMIC_RELAXED);
+
+    return (size_t)stream_topic_number(t, "max.message.bytes", (int64_t)unset);
 }
 
 /* Where the batches of an APPEND begin. */

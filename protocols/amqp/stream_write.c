@@ -214,7 +214,7 @@ void amqp_stream_publish(struct amqp_session *s, const struct amqp_publish *p, u
         stream_record_prepare(&(struct stream_message){p->exchange, p->routing_key, p->properties, p->body},
                               headers, &s->aw->streams->reading.envelope);
     size_t size = RECORD_OVERHEAD + key.len + p->body.len + headers->len;
-    const struct amqp_round *transaction = amqp_batch_get(s)->transaction != NULL ? round : NULL;
+    const struct amqp_round *transaction = s->batch->transaction != NULL ? round : NULL;
     struct pending *b;
     int err = 0;
 

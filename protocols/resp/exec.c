@@ -373,7 +373,7 @@ static bool refuse_shape(struct exec *x)
         unknown_command(x);
         return true;
     }
-    if (c->handler == NULL && x->argc > 1) {
+    if (c->has_subcommands && x->argc > 1 && c->id != COMMAND_GOMSG) { /* its other words are gomsgctl's */
         char upper[32];
         size_t n = 0;
 

@@ -321,7 +321,8 @@ static struct batch_builder *thread_builder(void)
     return &b;
 }
 
-void partition_note_time(struct partition *p)
+/* Another than a leader's command may have written the main log since: its time is looked at. Under the lock. */
+static void note_time(struct partition *p)
 {
     p->floor_ms = MAX_OF(p->floor_ms, log_last_timestamp(p->main));
 }
@@ -332,7 +333,7 @@ void partition_begin_time(struct partition *p)
 {
     int64_t wall_ms = clock_wall_ms();
 
-    partition_note_time(p);
+    note_time(p);
     p->booted_ms = wall_ms - (int64_t)(clock_boot_us() / 1000);
     if (p->queues.table != NULL)
         queue_table_limit_time(p->queues.table, wall_ms, FAR_MS);
@@ -467,7 +468,7 @@ static int enter_reader(struct partition *p, uint32_t db, bool check, struct par
         return err;
     }
     NOTE_ENTERED();
-    partition_note_time(p);
+    note_time(p);
     guard_fill(g, p, db, thread_builder());
     g->stale = true;
     return 0;
@@ -487,7 +488,7 @@ void partition_enter_background(struct partition *p, uint32_t db, struct partiti
 {
     partition_lock_background(p);
     NOTE_ENTERED();
-    partition_note_time(p);
+    note_time(p);
     guard_fill(g, p, db, thread_builder());
     g->background = g->kv.spares = true;
 }
@@ -612,7 +613,7 @@ static void run_rebuild(struct bg_job *job) NO_THREAD_SAFETY_ANALYSIS /* partiti
         usleep(REBUILD_AGAIN_US);
         futex_lock_take(&p->lock);
     }
-    partition_note_time(p);
+    note_time(p);
     ASTOREX(&p->rebuilding, false);
     if (err == 0)
         ASTORE(&p->state, (uint32_t)PARTITION_OPEN);
@@ -661,7 +662,7 @@ int partitions_reload(struct partitions *ps) NO_THREAD_SAFETY_ANALYSIS /* partit
         if (partition_state(p) == PARTITION_OPEN && partition_role(p) == PARTITION_LEADER) {
             p->recovered_end = -1; /* as in run_rebuild */
             err = rebuild(p);
-            partition_note_time(p);
+            note_time(p);
             if (err != 0)
                 partition_fail(p, err, "its memory could not be rebuilt from its log");
             partition_note_counts(p);

@@ -170,9 +170,7 @@ bool parking_nudge(struct partitions *ps);
 /* partition.c */
 void partition_fail(struct partition *p, int err, const char *why);
 void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, struct batch_builder *builder);
-/* Another than a leader's command may have written the main log since: its time is looked at. Under the lock. */
-void partition_note_time(struct partition *p);
-/* The same, when this node begins to lead: its clock is taken to be right at this moment. */
+/* This node begins to lead: its clock is taken to be right at this moment. Under the lock. */
 void partition_begin_time(struct partition *p);
 #define PARTITION_BUILDER_KEPT (64u << 10) /* a larger batch buffer is freed */
 #define PARTITION_LEAVE_ROOM (1u << 20)    /* of a batch: for what leaving adds, pops of blocked clients and the participants */
