@@ -26,6 +26,7 @@ import itertools
 import json
 import os
 import runpy
+import signal
 import subprocess
 import sys
 import tempfile
@@ -402,9 +403,11 @@ def arguments() -> argparse.Namespace:
 def main() -> int:
     args = arguments()
     args.results = RUN["Results"]()
-    begun, failed = time.monotonic(), 0
+    begun, failed, finished = time.monotonic(), 0, False
     print(f"load average {os.getloadavg()[0]:.1f}; {args.rounds} rounds of {args.seconds:g} s", flush=True)
-    with contextlib.ExitStack() as stack:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    # A run that is ended stops its servers, and shows what it has.
+    with contextlib.suppress(KeyboardInterrupt), contextlib.ExitStack() as stack:
         args.heavy = Heavy(stack, args)
         for title, step in steps(args):
             if not title.startswith(tuple(args.only.split(","))):
@@ -415,6 +418,7 @@ def main() -> int:
             except FAILURES as why:
                 failed += 1
                 print(f"{title}: not measured: {why}", flush=True)
+        finished = True
     for beside in dict.fromkeys(PARTS.values()):
         cases = [case for case in args.results.order if PARTS[case.partition(":")[0]] == beside]
         if cases:
@@ -422,7 +426,7 @@ def main() -> int:
     if args.json:
         Path(args.json).write_text(json.dumps(args.results.samples, indent=1))
     print(f"\n{time.monotonic() - begun:.0f} s in all; load average at the end {os.getloadavg()[0]:.1f}")
-    return 1 if failed else 0
+    return 1 if failed or not finished else 0
 
 
 if __name__ == "__main__":
