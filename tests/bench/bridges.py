@@ -45,7 +45,7 @@ ON_SERVER_CPU = ["taskset", "-a", "-c", RUN["SERVER_CPU"]]
 ON_LOAD_CPU = ["taskset", "-c", RUN["LOAD_CPU"]]
 LOW_RATE = 200
 COLD_JVM_ROUNDS = 12  # so long a JVM is warmed up; all else for one round
-BACKLOG = 50_000  # entries that a client writes, and then reads, in a round
+BACKLOG = 100_000  # entries that a client writes, and then reads, in a turn; all keys of pump.c
 FAILURES = (NotReady, RuntimeError, OSError, subprocess.SubprocessError)
 NUMBERS = itertools.count(1)
 
@@ -343,7 +343,7 @@ def measure_clients(args: argparse.Namespace, clients: tuple[str, str]) -> None:
     with Rig(args) as shared, Rig(args) as own:
         shared.ctl(SHARED)
         sides = {"gomsg": CLIENTS[clients](shared), "own kind": CLIENTS[clients](own)}
-        for turn, (side, rounds) in itertools.product(range(-1, 2 * args.rounds), sides.items()):
+        for turn, (side, rounds) in itertools.product(range(-1, 5 * args.rounds), sides.items()):
             for client, measures in zip(clients, next(rounds)):
                 if turn >= 0:
                     args.results.add(f"clients: {client}", side, **measures)
