@@ -11,8 +11,10 @@
  * ones are only acknowledged, and the others get their ids again. GoMsg drops an id that a queue has had; a
  * stream is read for them. Only a queue of RabbitMQ may get them twice.
  *
- * From phase 4 on that does not hold for the confirmed ones: the source may have dropped them, and what looks
- * like one of them may be its twin. They are forgotten then, and counted as at risk of a repeat. */
+ * From phase 4 on the source may have dropped the confirmed ones, and what looks like one of them may be its
+ * twin. So a flight has a seal: an exchange at the source, which is deleted right in front of the
+ * acknowledgement. While it is there, the source has dropped nothing. Without it, for whatever reason, the
+ * confirmed ones are forgotten, and counted as at risk of a repeat. */
 #include "ctl/haul.h"
 
 #include <inttypes.h>
@@ -310,6 +312,79 @@ bool haul_read_back(struct haul *h, struct haul_queue *q, uint64_t *ret_sum)
     return false;
 }
 
+/* ---- the seal ---- */
+
+static size_t count_confirmed(const struct journal_page *page)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < page->n; i++)
+        n += page->flight[i].confirmed;
+    return n;
+}
+
+static void forget_confirmed(struct journal_page *page)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < page->n; i++)
+        if (!page->flight[i].confirmed)
+            page->flight[kept++] = page->flight[i];
+    page->n = kept;
+}
+
+static void name_seal(const struct journal_page *page, char ret[EXCHANGE_TEXT])
+{
+    snprintf(ret, EXCHANGE_TEXT, HAUL_PREFIX "%016" PRIx64 ".seal", page->mark);
+}
+
+/* Durable only in GoMsg: a RabbitMQ that crashes may forget the deletion and keep the acknowledgement. */
+static bool ask_for_seal(const struct haul *h, struct amqp_link *l, const struct journal_page *page,
+                         bool passive)
+{
+    char name[EXCHANGE_TEXT];
+
+    name_seal(page, name);
+    amqp_put_exchange_declare(&l->wire.out, CHANNEL,
+                              &(struct amqp_exchange_declare){.exchange = slice_str(name),
+                                                              .type = SLICE_LIT("fanout"),
+                                                              .passive = passive,
+                                                              .durable = h->source_keeps_seals,
+                                                              .internal = true});
+    return amqp_link_expect(l, AMQP_ID_exchange_declare_ok, NULL);
+}
+
+/* The server has done this before it looks at what follows on the channel. */
+static void put_seal_deletion(struct amqp_link *l, const struct journal_page *page)
+{
+    char name[EXCHANGE_TEXT];
+
+    name_seal(page, name);
+    amqp_put_exchange_delete(&l->wire.out, CHANNEL,
+                             &(struct amqp_exchange_delete){.exchange = slice_str(name), .nowait = true});
+}
+
+/* After a break from phase 4 on. False: the source cannot be asked, and the note says why. */
+static bool inspect_seal(struct haul *h, struct haul_queue *q, struct journal_page *page)
+{
+    struct amqp_link *l = link_of(q, HAUL_SOURCE);
+    struct patience patience = {0};
+
+    while (page->acking && reach_for(h, q, HAUL_SOURCE)) {
+        if (ask_for_seal(h, l, page, true)) {
+            page->acking = false;
+        } else if (l->code == AMQP_NOT_FOUND) {
+            amqp_link_close(l);
+            page->maybe_twice += count_confirmed(page);
+            forget_confirmed(page);
+            page->acking = false;
+        } else if (!try_again(h, q, HAUL_SOURCE, &patience)) {
+            break;
+        }
+    }
+    return !page->acking && reach_for(h, q, HAUL_SOURCE);
+}
+
 /* ---- a flight ---- */
 
 struct flight {
@@ -466,11 +541,11 @@ static bool declare_exchange(struct haul_queue *q, bool deduplicating)
     return true;
 }
 
-void haul_delete_exchange(struct haul *h, struct haul_vhost *v, const char *name)
+void haul_delete_exchange(struct haul *h, struct haul_vhost *v, enum haul_side side, const char *name)
 {
-    struct amqp_link *l = &v->links[HAUL_TARGET];
+    struct amqp_link *l = &v->links[side];
 
-    if (!reach(h, v, HAUL_TARGET))
+    if (!reach(h, v, side))
         return;
     amqp_put_exchange_delete(&l->wire.out, CHANNEL,
                              &(struct amqp_exchange_delete){.exchange = slice_str(name)});
@@ -566,15 +641,6 @@ static bool publish(struct flight *f)
     return hear_confirms(f, sent, n);
 }
 
-static size_t count_confirmed(const struct journal_page *page)
-{
-    size_t n = 0;
-
-    for (size_t i = 0; i < page->n; i++)
-        n += page->flight[i].confirmed;
-    return n;
-}
-
 /* Phase 3. The source is not troubled meanwhile: giving a message back counts against its delivery limit. */
 static void deliver(struct flight *f)
 {
@@ -600,6 +666,8 @@ static bool tell_source(struct flight *f)
 {
     struct amqp_link *l = link_of(f->queue, HAUL_SOURCE);
 
+    if (!f->queue->stream)
+        put_seal_deletion(l, f->page);
     if (f->queue->stream || count_confirmed(f->page) == f->page->n) {
         put_ack(l, &f->parcels);
     } else {
@@ -609,16 +677,6 @@ static bool tell_source(struct flight *f)
                                    &(struct amqp_basic_ack){f->parcels.all[i].tag, false});
     }
     return ask_depth(f->queue, HAUL_SOURCE);
-}
-
-static void forget_confirmed(struct journal_page *page)
-{
-    size_t kept = 0;
-
-    for (size_t i = 0; i < page->n; i++)
-        if (!page->flight[i].confirmed)
-            page->flight[kept++] = page->flight[i];
-    page->n = kept;
 }
 
 /* Leaves in the page what a later run has to know again. */
@@ -654,6 +712,9 @@ static bool fly(struct flight *f)
 
     restore_order(f);
     h->given_up |= !enlist(f);
+    /* Only now: the journal no longer speaks of the former flight's acknowledgement. */
+    if (!h->given_up && !q->stream && !ask_for_seal(h, link_of(q, HAUL_SOURCE), f->page, false))
+        return false;
     if (!h->given_up)
         deliver(f);
     if (!h->given_up && fresh)
@@ -733,11 +794,8 @@ static size_t plan(struct haul *h, struct haul_queue *q, struct journal_page *pa
         ready = last || ready != q->read_depth || clock_mono_us() - q->read_us > STREAM_IDLE_US ? most : 0;
     if ((ready == 0 && !q->expires) || !haul_look(h, q, HAUL_TARGET) || ready == 0)
         return 0;
-    if (page->acking && !q->stream) {
-        page->maybe_twice += count_confirmed(page);
-        forget_confirmed(page);
-        page->acking = false;
-    }
+    if (!q->stream && !inspect_seal(h, q, page))
+        return 0;
     room = room_of(q, page);
     if (room == 0) {
         haul_set_note(q, "it is full at the target");

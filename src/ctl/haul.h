@@ -18,6 +18,7 @@ struct haul {
     struct transfer *transfer; /* borrowed */
     struct journal *journal;   /* borrowed */
     bool target_deduplicates;  /* it is GoMsg */
+    bool source_keeps_seals;   /* the same */
     uint64_t way, way_back;    /* in the ids of this move, and of one in the other direction */
     uint64_t serial;           /* the next id; begins at random */
     uint64_t moved;            /* messages, in this run */
@@ -64,8 +65,8 @@ bool haul_look_closely(struct haul *h, struct haul_queue *q);
 size_t haul_turn(struct haul *h, struct haul_queue *q, uint64_t most, bool last);
 /* The sum of this move's messages at the target. Those of a queue become redelivered. False: see the note. */
 bool haul_read_back(struct haul *h, struct haul_queue *q, uint64_t *ret_sum);
-/* Deletes an exchange of HAUL_PREFIX at the target, if it can. */
-void haul_delete_exchange(struct haul *h, struct haul_vhost *v, const char *name);
+/* Deletes an exchange of HAUL_PREFIX, if it can. */
+void haul_delete_exchange(struct haul *h, struct haul_vhost *v, enum haul_side side, const char *name);
 void haul_set_note(struct haul_queue *q, const char *text); /* NULL: none */
 
 #endif

@@ -184,6 +184,7 @@ static bool define(struct rabbit *r)
     }
     if (ok) {
         r->haul.target_deduplicates = strcmp(management_name(target, "product_name"), "GoMsg") == 0;
+        r->haul.source_keeps_seals = strcmp(management_name(source, "product_name"), "GoMsg") == 0;
         take_queues(r, source, target);
     }
     json_decref(source);
@@ -369,17 +370,17 @@ static bool report(struct rabbit *r)
 }
 
 /* Also those of runs that were killed. With them go the ids that their queues remember. */
-static void delete_exchanges(struct rabbit *r)
+static void delete_exchanges(struct rabbit *r, enum haul_side side)
 {
     int code;
-    json_t *target = management_get(&r->apis[HAUL_TARGET], &code), *item;
+    json_t *definitions = management_get(&r->apis[side], &code), *item;
     size_t i;
 
-    json_array_foreach (json_object_get(target, "exchanges"), i, item)
+    json_array_foreach (json_object_get(definitions, "exchanges"), i, item)
         if (strncmp(management_name(item, "name"), HAUL_PREFIX, sizeof(HAUL_PREFIX) - 1) == 0)
-            haul_delete_exchange(&r->haul, vhost_of(r, management_name(item, "vhost")),
+            haul_delete_exchange(&r->haul, vhost_of(r, management_name(item, "vhost")), side,
                                  management_name(item, "name"));
-    json_decref(target);
+    json_decref(definitions);
 }
 
 /* Returns whether all has moved. */
@@ -403,7 +404,8 @@ static bool move(struct rabbit *r)
         r->code = EXIT_REFUSED;
         return false;
     }
-    delete_exchanges(r);
+    delete_exchanges(r, HAUL_TARGET);
+    delete_exchanges(r, HAUL_SOURCE);
     return true;
 }
 

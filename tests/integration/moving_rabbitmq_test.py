@@ -203,19 +203,15 @@ def all_moves_in_and_out_again() -> None:
         assert got == {"safe": bodies, "brief": bodies, "log": [*bodies, b"new"]}, shown
 
 
-def kills_at_each_step_lose_nothing_and_count_repeats() -> None:
+def kills_at_each_step_lose_and_repeat_nothing() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
         source, target = Relay(peer.ports["amqp"]), Relay(node.ports["amqp"])
 
-        def drain_after(moving: Move) -> tuple[list[bytes], int]:
-            twice = by_queue(moving.cut_over())["work"]["maybe_twice"]
-            return drain(node, "work"), twice
-
-        def assert_counted(came: tuple[list[bytes], int], sent: list[bytes]) -> None:
-            """Only the one flight whose acknowledgement broke off comes twice."""
-            got, twice = came
-            assert list(dict.fromkeys(got)) == sent and len(got) - len(sent) == twice <= 512, (len(got), twice)
+        def drain_after(moving: Move) -> list[bytes]:
+            assert by_queue(moving.cut_over())["work"]["maybe_twice"] == 0
+            assert not [x for x in api(peer).get("/exchanges") if x["name"].startswith("gomsg.")]
+            return drain(node, "work")
 
         steps = [(target, PUBLISH, True), (target, ACK, False), (source, ACK, True)]
         for queue, arguments in ("work", {"x-queue-type": "quorum"}), ("log", STREAM):
@@ -228,7 +224,7 @@ def kills_at_each_step_lose_nothing_and_count_repeats() -> None:
             with move(node, "import", peer, "--address", target.address, address=source.address) as moving:
                 eventually(lambda queue=queue: depth(node, queue) >= 900, 60)
                 if queue == "work":
-                    assert_counted(drain_after(moving), numbered(900))
+                    assert drain_after(moving) == numbered(900)
         # The servers die under a move that lives on.
         send(peer, "work", numbered(900, 900))
         target.set_trap(ACK, False)
@@ -239,7 +235,7 @@ def kills_at_each_step_lose_nothing_and_count_repeats() -> None:
             source.wait()
             source.cut() if REAL else peer.restart()
             moving.wait_for("the backlog has moved")
-            assert_counted(drain_after(moving), numbered(900, 900))
+            assert drain_after(moving) == numbered(900, 900)
         assert stream(node, "log") == numbered(900)
 
 
@@ -452,7 +448,7 @@ if __name__ == "__main__":
         run_tests(
             [
                 all_moves_in_and_out_again,
-                kills_at_each_step_lose_nothing_and_count_repeats,
+                kills_at_each_step_lose_and_repeat_nothing,
                 equal_messages_are_rather_repeated_than_lost,
                 repeats_behind_higher_priorities_are_counted,
                 limits_of_the_target_drop_nothing,
