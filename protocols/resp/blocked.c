@@ -29,6 +29,7 @@ struct blocked {
     struct resp_worker *w;
     struct mail mail;
     struct io_timer timer;
+    uint64_t until_ms; /* of the timer, by the worker's clock; 0: for ever */
     struct partition_park park;
     uint32_t slot; /* in a cluster: of its keys */
     uint32_t db;
@@ -425,6 +426,27 @@ void blocked_change_database(struct session *s)
         move(b);
 }
 
+void blocked_run_again(struct session *s, struct slice key)
+{
+    struct blocked *b = s->blocked;
+    uint64_t now_ms = worker_now_us(s->w->worker) / 1000;
+    struct buf command = {0};
+    bool named = false;
+
+    if (b == NULL || b->pop.reword == NULL)
+        return;
+    for (uint32_t i = 0; i < b->count; i++)
+        named = named || slice_eq(b->argv[b->keys[i].word], key);
+    if (!named || !leave_waiting(b, ENDED))
+        return;
+    b->pop.reword(&b->pop, b->until_ms == 0 ? 0 : MAX_OF(b->until_ms, now_ms + 1) - now_ms, &(struct reply){.out = &command, .proto = 2});
+    conn_put_back(s->c, buf_slice(&command));
+    buf_fini(&command);
+    detach(b);
+    session_unblock(s);
+    settle(b);
+}
+
 void blocked_redirect(struct session *s, uint32_t partition)
 {
     struct blocked *b = s->blocked;
@@ -540,8 +562,10 @@ static struct blocked *blocked_new(struct exec *x, uint32_t count, uint64_t time
     b->park.worker = x->w->worker;
     b->park.retry = go_on_retry;
     io_timer_init(&b->timer, timed_out);
-    if (timeout_ms != 0)
+    if (timeout_ms != 0) {
+        b->until_ms = worker_now_us(x->w->worker) / 1000 + timeout_ms;
         io_timer_start(x->w->worker, &b->timer, timeout_ms, 0);
+    }
     x->s->blocked = b;
     __atomic_add_fetch(&x->w->blocked_now, 1, __ATOMIC_RELAXED);
     session_block(x->s);

@@ -31,7 +31,9 @@ struct blocked_pop {
     bool (*wants)(const struct blocked_pop *p, struct kv_ctx *kv, struct slice key);
     /* The time at which to ask `wants` again though nothing came; NULL: never. As `take`. */
     int64_t (*due)(const struct blocked_pop *p, struct kv_ctx *kv, struct slice key);
-    void *request;  /* of those three; owned once it waits */
+    /* Writes the command that would wait for the same, for so long; NULL: there is none. On its worker. */
+    void (*reword)(const struct blocked_pop *p, uint64_t timeout_ms, struct reply *r);
+    void *request;  /* of those four; owned once it waits */
     bool when_gone; /* kv_blocked.when_gone */
     uint64_t count; /* elements at most; 0: one, told without an array */
     enum kv_end end, to_end;
@@ -50,6 +52,8 @@ void blocked_wait(struct exec *x, const struct command_keys *keys, const struct 
 void blocked_change_database(struct session *s);
 /* The user's rules changed: a command that they refuse now ends with their error, and takes nothing. */
 void blocked_ask_rules(struct session *s);
+/* The key means something else now: a command that waits for it and can be reworded runs again. */
+void blocked_run_again(struct session *s, struct slice key);
 /* This node no longer leads the partition: who waits there is told who does. */
 void blocked_redirect(struct session *s, uint32_t partition);
 /* Waits for a condition; who made it ends the wait by blocked_end(c->session, false) when it is met. At the end, also

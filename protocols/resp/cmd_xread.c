@@ -228,6 +228,24 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
     return true;
 }
 
+/* XREAD with the ids that "$" stood for. */
+static void reword(const struct blocked_pop *p, uint64_t timeout_ms, struct reply *r)
+{
+    const struct reading *g = p->request;
+
+    reply_array(r, 6 + 2 * (size_t)g->n);
+    reply_bulk_str(r, "XREAD");
+    reply_bulk_str(r, "COUNT");
+    reply_bulk_int(r, g->count == UINT64_MAX ? 0 : (int64_t)g->count);
+    reply_bulk_str(r, "BLOCK");
+    reply_bulk_int(r, (int64_t)timeout_ms);
+    reply_bulk_str(r, "STREAMS");
+    for (uint32_t i = 0; i < g->n; i++)
+        reply_bulk(r, g->from[i].key);
+    for (uint32_t i = 0; i < g->n; i++)
+        reply_stream_id(r, g->from[i].after);
+}
+
 static struct slice keep(uint8_t **to, struct slice s)
 {
     uint8_t *at = *to;
@@ -475,6 +493,7 @@ static void read_or_wait(struct exec *x, const struct options *o, struct reading
                                   .take = take,
                                   .wants = wants,
                                   .due = o->claims ? due : NULL,
+                                  .reword = g->group.data == NULL ? reword : NULL,
                                   .when_gone = g->group.data != NULL,
                                   .request = reading_kept(g)};
 

@@ -2,8 +2,10 @@
  * them there as blocked.h has it. The command stays in the input instead, and runs again whenever the topic
  * has news, and now and then for all else: its group may have gone, or the user's rights. To CLIENT LIST and
  * CLIENT UNBLOCK the session is a blocked one. */
+#include "base/mem.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/topic_key_private.h"
+#include "protocols/resp/topic_streams.h"
 
 enum {
     LOOK_MS = 1000,
@@ -117,4 +119,42 @@ void topic_key_wait(struct exec *x, uint64_t timeout_ms)
     blocked_on_condition(x, 0, &all->condition);
     cluster_retry_end(x->s);
     x->outcome = EXEC_PARKED;
+}
+
+/* ---- those that began to wait before the topic was there ---- */
+
+struct creation {
+    struct mail mail;
+    struct resp_worker *w;
+    struct buf name;
+};
+
+static void tell_session(struct conn *c, void *arg)
+{
+    const struct creation *news = arg;
+    struct session *s = session_find(news->w, c->id);
+
+    if (s != NULL)
+        blocked_run_again(s, buf_slice(&news->name));
+}
+
+static void hear_creation(struct worker *w, struct mail *m)
+{
+    struct creation *news = CONTAINER_OF(m, struct creation, mail);
+
+    if (__atomic_load_n(&news->w->blocked_now, __ATOMIC_RELAXED) != 0)
+        worker_each_conn(w, tell_session, news);
+    buf_fini(&news->name);
+    mem_free(news);
+}
+
+void resp_front_stream_created(struct resp_front *f, struct slice name)
+{
+    for (unsigned i = 0; i < f->workers_count; i++) {
+        struct creation *news = mem_alloc(sizeof(*news));
+
+        *news = (struct creation){.mail.deliver = hear_creation, .w = &f->workers[i]};
+        buf_put_slice(&news->name, name);
+        worker_post(news->w->worker, &news->mail);
+    }
 }

@@ -555,6 +555,19 @@ void conn_resume_input(struct conn *conn)
         list_push_back(&c->pub.worker->resumes, &c->resume);
 }
 
+void conn_put_back(struct conn *conn, struct slice bytes)
+{
+    struct conn_impl *c = conn_impl(conn);
+    struct buf in = {0};
+
+    CHECK(c->pauses > 0 && !c->in_input);
+    buf_put_slice(&in, bytes);
+    if (c->in.len > c->used)
+        buf_put(&in, c->in.data + c->used, c->in.len - c->used);
+    drop_kept(c);
+    c->in = in;
+}
+
 bool conn_input_paused(const struct conn *conn)
 {
     return conn_impl(conn)->pauses > 0;

@@ -134,6 +134,8 @@ void conn_pause_input(struct conn *c);
  * pipeline to its end before it reads a reply, and would wait for ever if nobody read on. */
 void conn_pause_full(struct conn *c);
 void conn_resume_input(struct conn *c);
+/* While it is paused, outside of `input`: these bytes come before those that are kept. */
+void conn_put_back(struct conn *c, struct slice bytes);
 bool conn_input_paused(const struct conn *c);
 /* From `input`, when it leaves bytes of an incomplete message: it is not called again before n bytes (counted
  * from the first one left) are there. Saves parsing a large message once a readiness; n above input_max is

@@ -83,6 +83,8 @@ void server_topology_changed(void *arg, const struct topology_change *c)
         resp_front_settings_changed(s->resp);
         break;
     case TOPO_TOPIC_CREATED:
+        server_tell_new_stream(s, c);
+        break;
     case TOPO_TOPIC_CHANGED:
     case TOPO_NODE_CHANGED:
     case TOPO_PARTITION_CHANGED:

@@ -4,6 +4,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/redis_stream.h"
 #include "protocols/kafka/session.h"
+#include "protocols/resp/topic_streams.h"
 #include "stream/entries.h"
 
 /* A log in another partition than the key's would be a second one, which no reader finds. */
@@ -26,6 +27,14 @@ static int judge(void *arg, const struct stream_place *place)
 void server_judge_streams(struct server *s)
 {
     stream_table_set_judge(s->streams, judge, s);
+}
+
+void server_tell_new_stream(struct server *s, const struct topology_change *created)
+{
+    int state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
+
+    if ((state == SERVER_RECOVERING || state == SERVER_READY) && topo_may_be_redis_stream(created->name))
+        resp_front_stream_created(s->resp, created->name);
 }
 
 void server_forget_stream_groups(struct server *s, const struct topology_change *deleted)

@@ -7,7 +7,8 @@
 
 /* Before the first stream is opened. */
 void server_judge_streams(struct server *s);
-/* Its Redis groups go with a topic. On the thread of changes. */
+/* Both on the thread of changes. Who waits for its key hears of a topic, and its Redis groups go with it. */
+void server_tell_new_stream(struct server *s, const struct topology_change *created);
 void server_forget_stream_groups(struct server *s, const struct topology_change *deleted);
 admin_handler admin_topics_create;
 

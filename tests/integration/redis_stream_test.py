@@ -167,6 +167,22 @@ def a_wait_ends_as_others_do():
         assert said(r, "SET s free") == b"OK"
 
 
+def a_wait_may_begin_before_its_topic():
+    with Node() as n:
+        r, _ = started(n)
+        said(r, "XADD plain * old 1")
+        first, both = blocked(n, "XREAD COUNT 1 BLOCK 0 STREAMS s $"), blocked(n, "XREAD BLOCK 0 STREAMS plain t $ $")
+        first.send(first.encode("ECHO", "behind"))
+        timed = blocked(n, "XREAD BLOCK 1500 STREAMS t $")
+        for topic in "st":
+            Admin(n)("topics create", topic, "--redis-stream")
+        added = r.pipeline([["XADD", "s", "*", "n", i] for i in range(2)])
+        assert first.reply() == [[b"s", [[added[0], [b"n", b"0"]]]]] and first.reply() == b"behind"
+        assert timed.reply() is None
+        added = said(r, "XADD plain * new 1")
+        assert both.reply() == [[b"plain", [[added, [b"new", b"1"]]]]]
+
+
 def ids_ascend_whatever_producers_say_and_stay_over_a_kill():
     now = int(time.time() * 1000)
     times = [now - 5000, now + 600_000, now - 9000, -1]
@@ -525,6 +541,7 @@ if __name__ == "__main__":
             three_clients_write_and_read_one_log,
             records_of_every_shape_are_read,
             a_wait_ends_as_others_do,
+            a_wait_may_begin_before_its_topic,
             ids_ascend_whatever_producers_say_and_stay_over_a_kill,
             only_committed_transactions_are_read,
             it_answers_as_an_ordinary_stream_with_the_same_entries,
