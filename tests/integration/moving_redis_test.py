@@ -4,7 +4,6 @@
 import json
 import os
 import pty
-import shutil
 import subprocess
 import sys
 from typing import Any
@@ -133,9 +132,6 @@ def a_cluster_is_exported_through_a_handover_and_a_kill() -> None:
 
 
 if __name__ == "__main__":
-    if shutil.which("redis-server") is None:
-        print("SKIP: redis-server is not installed (Debian package: redis-server)")
-        sys.exit(77)
     run_tests(
         [
             an_export_follows_until_the_cut_over,

@@ -5,7 +5,6 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterable
 from typing import Any
@@ -25,7 +24,12 @@ class Redis:
         self.port = free_port()
         where = ["--port", str(self.port), "--bind", "127.0.0.1", "--dir", self.folder, "--save", ""]
         self.process = subprocess.Popen(
-            ["redis-server", *where, *args], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+            ["redis-server", *where, *args],
+            # The same program, which asks only for its name; it comes with redis-cli and starts no service.
+            executable=shutil.which("redis-server") or "redis-check-rdb",
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
         )
 
     def __enter__(self) -> Resp:
@@ -374,9 +378,6 @@ def commands_and_parameters_of_redis_are_known() -> None:
 
 
 if __name__ == "__main__":
-    if shutil.which("redis-server") is None:
-        print("SKIP: redis-server is not installed (Debian package: redis-server)")
-        sys.exit(77)
     os.environ.setdefault("LC_ALL", "C")
     run_tests(
         [

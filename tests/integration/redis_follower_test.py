@@ -2,7 +2,6 @@
 
 import os
 import random
-import shutil
 import sys
 import threading
 import time
@@ -255,9 +254,6 @@ def the_file_of_a_follower_is_not_held_against_it():
 
 
 if __name__ == "__main__":
-    if shutil.which("redis-server") is None:
-        print("SKIP: redis-server is not installed (Debian package: redis-server)")
-        sys.exit(77)
     run_tests(
         [
             random_writes_are_followed,
