@@ -13,12 +13,13 @@ sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
 sys.path.append(os.path.join(TOP, "compat-tests", "lib"))
 from node import BUILD, SHORT, Node, eventually, run_tests  # noqa: E402
 from packages import Packages  # noqa: E402
+from redis_data_test import Redis  # noqa: E402
 from wire import Amqp, Resp  # noqa: E402
 
 EXAMPLES = TOP / "docs" / "examples"
 LONG = "--long" in sys.argv
 SKIPPED = 77
-PROTOCOLS = {"6379": "resp", "5672": "amqp", "9092": "kafka"}
+PROTOCOLS = {"6379": "resp", "5672": "amqp", "9092": "kafka", "6380": "old"}
 # What each example of one protocol prints before its language's name.
 KINDS = {"keys": "hello", "queues": "job", "streams": "event"}
 # What each example of several protocols prints.
@@ -29,6 +30,7 @@ BETWEEN = {
     "changes": "user:1 is now Ada\n",
     "events": "expired.session.42\n",
 }
+MOVING = {"moving": "2 keys, and Grace\n"}
 # The files that pin the clients; what installs them, an example's file and what runs it, as the page has them.
 LANGUAGES = {
     "Python": (
@@ -59,7 +61,7 @@ def installed(language):
     return Path(packages.where) if packages.install("clients", "sh", ["sh", "-c", install], pins) else None
 
 
-def output_of(language, kind, where, node):
+def output_of(language, kind, where, node, **others):
     """Runs the gomsgctl commands of the example's head, and then the example, with the node's ports."""
     _, _, file, command = LANGUAGES[language]
     text = (EXAMPLES / language.lower() / named(file, kind)).read_text()
@@ -70,9 +72,11 @@ def output_of(language, kind, where, node):
         subprocess.run(argv, check=True, stdout=subprocess.DEVNULL, timeout=60)
     copy = where / named(file, kind)
     copy.parent.mkdir(exist_ok=True)
-    copy.write_text(re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: str(node.ports[PROTOCOLS[port[0]]]), text))
+    real = node.ports | others
+    copy.write_text(re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: str(real[PROTOCOLS[port[0]]]), text))
+    env = dict(os.environ, GOMSG_DATA_DIR=node.data, PATH=os.path.abspath(BUILD) + os.pathsep + os.environ["PATH"])
     done = subprocess.run(
-        "exec " + named(command, kind), shell=True, cwd=where, capture_output=True, text=True, timeout=600
+        "exec " + named(command, kind), shell=True, cwd=where, env=env, capture_output=True, text=True, timeout=600
     )
     assert done.returncode == 0 and not done.stderr, done
     return done.stdout
@@ -92,13 +96,17 @@ def work(language):
         for kind, output in BETWEEN.items():
             assert (got := output_of(language, kind, where, node)) == output, (kind, got)
         assert Resp(node.ports["resp"]).call("GET", "order:1") == b"paid"
+        with Redis("--repl-diskless-sync-delay", "0") as old:
+            old.call("SET", "user:0", "Alan")
+            assert output_of(language, "moving", where, node, old=old.sock.getpeername()[1]) == MOVING["moving"]
+        assert Resp(node.ports["resp"]).call("GET", "user:0") == b"Alan"
 
 
 def the_page_has_the_commands_that_are_run():
     page = (TOP / "docs" / "examples.md").read_text()
     for language, (_, install, file, command) in LANGUAGES.items():
         assert install in page and named(command, "keys") in page, (install, command)
-        for kind in KINDS | BETWEEN:
+        for kind in KINDS | BETWEEN | MOVING:
             assert "(examples/%s/%s)" % (language.lower(), named(file, kind)) in page, (language, kind)
 
 
