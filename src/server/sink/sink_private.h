@@ -138,6 +138,7 @@ struct window {
     struct sink_progress progress; /* moved behind the window */
     /* made */
     struct buf *shares; /* owned, by partition; empty: none */
+    bool full;          /* records were left for the next */
 };
 /* Where reading goes on. In a log that was cut below the progress, that is the end of its epoch. */
 int64_t sink_place_in_log(struct stream *s, struct sink_mark next);

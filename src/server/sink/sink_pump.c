@@ -14,6 +14,7 @@
 #include "server/sink/sink_private.h"
 
 enum { WINDOWS_MAX = 16, REST_MIN_MS = 5, REST_MAX_MS = 250, CALL_MS = 5000 };
+enum { PACE_FROM_RECORDS = 100, PACE_FACTOR = 3, PACE_MAX_MS = 30 };
 
 struct delivery {
     struct pump *pump;
@@ -46,6 +47,7 @@ struct pump {
     struct log_commit commit;
     struct delivery *deliveries; /* owned */
     uint32_t delivery_count, undelivered;
+    uint64_t delivering_us; /* since when */
     int err;
 };
 
@@ -116,6 +118,18 @@ static int store_progress(struct pump *p)
     return partition_leave(&g);
 }
 
+/* Without replicas a window costs a sync of every log that has one of its keys, and producers wait for that
+ * round, too. So a sink that keeps up with busy producers leaves them rounds of their own. */
+static uint64_t pace_ms(const struct pump *p)
+{
+    uint64_t took_us = worker_now_us(p->all->worker) - p->delivering_us;
+
+    if (log_replicated(stream_log(p->stream)) || p->window.full ||
+        p->window.progress.next.offset - p->progress.next.offset < PACE_FROM_RECORDS)
+        return 0;
+    return MIN_OF(PACE_FACTOR * took_us / 1000, (uint64_t)PACE_MAX_MS);
+}
+
 static void advance(struct pump *p)
 {
     int err = p->err != 0 ? p->err : store_progress(p);
@@ -129,12 +143,12 @@ static void advance(struct pump *p)
     if (lost != 0)
         DIAG_EVERY(DIAG_ERROR, "records were deleted before their sink had applied them",
                    "topic=%s index=%u offsets=%" PRIu64, p->topic, p->place.index, lost);
+    io_timer_start(p->all->worker, &p->timer, pace_ms(p), 0);
     p->progress = p->window.progress;
     p->placed = true;
     p->waits = 0;
     p->rest_ms = 0;
     drop_window(p);
-    io_timer_start(p->all->worker, &p->timer, 0, 0);
 }
 
 /* ---- 4. deliver ---- */
@@ -195,6 +209,7 @@ static void deliver(struct pump *p)
     }
     for (uint32_t i = 0; i < w->partitions; i++)
         count += w->shares[i].len != 0;
+    p->delivering_us = worker_now_us(p->all->worker);
     p->deliveries = mem_calloc(count + 1, sizeof(*p->deliveries));
     for (uint32_t i = 0; i < w->partitions; i++)
         if (w->shares[i].len != 0)

@@ -173,9 +173,10 @@ static int scan(struct window *w, struct stream *s, int64_t *offset)
     struct buf scanned = {0};
     int64_t from = *offset;
     size_t bytes = 0;
+    unsigned i;
     int err = 0;
 
-    for (unsigned i = 0; i < WINDOW_SCANS && bytes < WINDOW_BYTES && err == 0; i++) {
+    for (i = 0; i < WINDOW_SCANS && bytes < WINDOW_BYTES && err == 0; i++) {
         if (*offset >= stream_scan_end(s))
             break;
         buf_clear(&scanned);
@@ -187,6 +188,7 @@ static int scan(struct window *w, struct stream *s, int64_t *offset)
         bytes += scanned.len;
     }
     buf_fini(&scanned);
+    w->full = i == WINDOW_SCANS || bytes >= WINDOW_BYTES;
     return *offset > from ? 0 : err;
 }
 
