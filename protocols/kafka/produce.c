@@ -506,7 +506,9 @@ static int remake(struct kafka_session *s, const struct kafka_request *rq, struc
         struct buf *batch;
         int err;
 
-        if (part->empty || part->code != 0 || part->records == NULL || (rq->version >= 3 && part->t->configs.len == 0))
+        if (part->empty || part->code != 0 || part->records == NULL)
+            continue;
+        if (rq->version >= 3 && part->t->configs.len == 0 && !kafka_lacks_max_time(slice_of(part->records, part->len)))
             continue;
         if (s->remade == NULL) {
             m = kafka_remake_add(m, s, part->t, rq->version, i, slice_of(part->records, part->len));

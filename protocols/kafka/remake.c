@@ -5,7 +5,8 @@
  * anew on a background thread; then the request runs again (KAFKA_RETRY) and takes them from here. As in
  * Kafka, a batch that has the topic's codec already stays as it is, whatever its level.
  *
- * Compacted topics take no records without a key. To find those in a compressed batch takes a codec, too. */
+ * Compacted topics take no records without a key. To find those in a compressed batch takes a codec, too,
+ * and so does the maximum timestamp of one whose client has not set it. */
 #include "protocols/kafka/remake.h"
 
 #include "base/budget.h"
@@ -67,6 +68,15 @@ bool kafka_is_message_set(int version, struct slice records)
     return version < 3 && records.len > 16 && records.data[16] < 2;
 }
 
+bool kafka_lacks_max_time(struct slice records)
+{
+    struct batch_header h;
+
+    return records.len >= BATCH_HEADER_SIZE && (records.data[22] & BATCH_ATTR_CODEC) != BATCH_NONE &&
+           batch_header_read(records.data, records.len, &h) == 0 && h.length == records.len &&
+           h.max_timestamp < h.base_timestamp;
+}
+
 /* Notes the first `max` records without a key. */
 static int find_keyless(const struct batch_header *h, struct slice records, size_t max, struct buf *ret)
 {
@@ -109,7 +119,7 @@ static bool choose(const struct config *cfg, const struct topo_topic *t, int ver
     unsigned codec;
 
     ret->old = kafka_is_message_set(version, records);
-    if (!ret->old && (t->configs.len == 0 || records.len < BATCH_HEADER_SIZE || records.data[16] != 2))
+    if (!ret->old && (records.len < BATCH_HEADER_SIZE || records.data[16] != 2))
         return false;
     choose_codec(cfg, t, ret);
     ret->keyed = kafka_topic_cleanup(t).compact;
@@ -118,7 +128,7 @@ static bool choose(const struct config *cfg, const struct topo_topic *t, int ver
     codec = records.data[22] & BATCH_ATTR_CODEC;
     ret->keep = ret->keep || codec == ret->codec;
     return codec <= BATCH_ZSTD && (codec != BATCH_ZSTD || version >= 7) &&
-           (!ret->keep || (ret->keyed && may_lack_keys(records)));
+           (!ret->keep || kafka_lacks_max_time(records) || (ret->keyed && may_lack_keys(records)));
 }
 
 struct kafka_remake *kafka_remake_add(struct kafka_remake *m, const struct kafka_session *s,
@@ -180,7 +190,7 @@ static int recode(struct remade *r, size_t max_bytes)
     return 0;
 }
 
-static int check_keys(struct remade *r, size_t max_bytes)
+static int check_records(struct remade *r, size_t max_bytes)
 {
     struct batch_header h;
     struct buf plain = {0};
@@ -190,7 +200,9 @@ static int check_keys(struct remade *r, size_t max_bytes)
         err = batch_decompress((enum batch_codec)(h.attributes & BATCH_ATTR_CODEC),
                                slice_of(r->out.data + BATCH_HEADER_SIZE, r->out.len - BATCH_HEADER_SIZE),
                                max_bytes, &plain);
-    if (err == 0)
+    if (err == 0 && !stream_check_records(r->out.data, &h, buf_slice(&plain)))
+        err = ERR_MALFORMED;
+    if (err == 0 && r->keyed)
         err = find_keyless(&h, buf_slice(&plain), KEYLESS_MAX, &r->keyless);
     buf_fini(&plain);
     return err;
@@ -205,8 +217,8 @@ static void remake_run(struct bg_job *job)
 
         r->err = r->old ? from_message_set(r, m->max_bytes) : recode(r, m->max_bytes);
         buf_fini(&r->in);
-        if (r->err == 0 && r->keyed)
-            r->err = check_keys(r, m->max_bytes);
+        if (r->err == 0 && (r->keyed || kafka_lacks_max_time(buf_slice(&r->out))))
+            r->err = check_records(r, m->max_bytes);
         /* Much can come out of each of many small parts. */
         if (r->out.len >= BUDGET_LARGE && !budget_claim(r->out.len)) {
             buf_fini(&r->out);

@@ -8,6 +8,8 @@ struct kafka_remake;
 
 /* Messages of before KIP-98, which no log takes. */
 bool kafka_is_message_set(int version, struct slice records);
+/* A compressed batch whose header does not have the maximum timestamp of its records. */
+bool kafka_lacks_max_time(struct slice records);
 /* Adds the records of a request's part when they need it; m NULL: none so far, and NULL again when there
  * still are none. */
 struct kafka_remake *kafka_remake_add(struct kafka_remake *m, const struct kafka_session *s,

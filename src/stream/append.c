@@ -11,20 +11,33 @@ static enum stream_fault fault(enum stream_fault f, const char *phrase, const ch
     return f;
 }
 
-/* The records of an uncompressed batch parse, are as many as the header says and number 0, 1, 2...: whoever
- * reads the log later relies on it. */
-static bool records_ok(const uint8_t *data, const struct batch_header *h)
+static void set_max_time(uint8_t *data, struct batch_header *h, int64_t ms)
 {
+    h->max_timestamp = ms;
+    be64_put(data + 35, (uint64_t)ms);
+    h->crc = crc32c(0, data + 21, h->length - 21);
+    be32_put(data + 17, h->crc);
+}
+
+bool stream_check_records(uint8_t *data, struct batch_header *h, struct slice records)
+{
+    int64_t newest = h->max_timestamp;
     struct record_iter it;
     struct record rec;
     int32_t n = 0;
     int got;
 
-    record_iter_init(&it, h, slice_of(data + BATCH_HEADER_SIZE, h->length - BATCH_HEADER_SIZE));
-    while ((got = record_iter_next(&it, &rec)) == 1)
+    record_iter_init(&it, h, records);
+    while ((got = record_iter_next(&it, &rec)) == 1) {
         if (rec.offset != h->base_offset + n++)
             return false;
-    return got == 0 && n == h->record_count;
+        newest = MAX_OF(newest, rec.timestamp);
+    }
+    if (got != 0 || n != h->record_count)
+        return false;
+    if (newest != h->max_timestamp)
+        set_max_time(data, h, newest);
+    return true;
 }
 
 /* LogAppendTime: maximum timestamp and the type bit change, hence the CRC. The records' own deltas stay;
@@ -32,11 +45,8 @@ static bool records_ok(const uint8_t *data, const struct batch_header *h)
 static void stamp_append_time(uint8_t *data, struct batch_header *h, int64_t now_ms)
 {
     h->attributes |= BATCH_ATTR_LOG_APPEND_TIME;
-    h->max_timestamp = now_ms;
     be16_put(data + 21, h->attributes);
-    be64_put(data + 35, (uint64_t)now_ms);
-    h->crc = crc32c(0, data + 21, h->length - 21);
-    be32_put(data + 17, h->crc);
+    set_max_time(data, h, now_ms);
 }
 
 enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_rules *rules, int64_t now_ms,
@@ -80,7 +90,8 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
         return fault(STREAM_FAULT_INVALID, "the producer id is none that is given to clients", why);
     if (h->producer_id >= 0 && (h->base_sequence < 0 || h->producer_epoch < 0))
         return fault(STREAM_FAULT_INVALID, "a producer id comes with an epoch and a sequence", why);
-    if ((h->attributes & BATCH_ATTR_CODEC) == BATCH_NONE && !records_ok(data, h))
+    if ((h->attributes & BATCH_ATTR_CODEC) == BATCH_NONE &&
+        !stream_check_records(data, h, slice_of(data + BATCH_HEADER_SIZE, len - BATCH_HEADER_SIZE)))
         return fault(STREAM_FAULT_INVALID, "the batch's records do not parse", why);
     if (rules->log_append_time)
         stamp_append_time(data, h, now_ms);

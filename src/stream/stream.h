@@ -112,6 +112,10 @@ enum stream_fault {
  * not STREAM_OK. */
 enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_rules *rules, int64_t now_ms,
                                struct batch_header *ret, const char **why);
+/* Whether the batch's records, uncompressed, parse, are as many as the header says and number 0, 1, 2...
+ * Raises the maximum timestamp in `h` and `data` to theirs, with a new CRC: retention and the search by time
+ * rely on it, and some clients leave it unset. */
+bool stream_check_records(uint8_t *data, struct batch_header *h, struct slice records);
 
 struct stream_appended {
     int64_t base, next;
