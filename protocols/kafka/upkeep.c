@@ -51,7 +51,8 @@ static bool keep_topic(const struct topo_topic *t, void *arg)
         .partitions = t->partitions,
         .segment_bytes = kafka_segment_bytes(all->front, t),
         .retention = {.max_age_ms = kafka_topic_number(cfg, t, "retention.ms"),
-                      .max_bytes = kafka_topic_number(cfg, t, "retention.bytes")},
+                      .max_bytes = kafka_topic_number(cfg, t, "retention.bytes"),
+                      .segment_ms = kafka_topic_number(cfg, t, "segment.ms")},
     };
     return true;
 }

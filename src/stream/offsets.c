@@ -1,5 +1,6 @@
 /* Offsets by time, deletion and retention, and the upkeep of producers. */
 #include <stdio.h>
+#include <sys/stat.h>
 
 #include "stream/stream_priv.h"
 
@@ -13,6 +14,7 @@
 #define SNAPSHOT_EVERY_BYTES (32u << 20) /* what a restart after a crash reads again, at most and about */
 #define SNAPSHOT_BYTES_MAX (256u << 20)
 #define DOUBTED_RECORDS 10000
+#define OVERDUE_WINDOW_BYTES (64u << 10)
 
 int stream_find_time(struct stream *s, int64_t timestamp_ms, int64_t *ret_offset, int64_t *ret_timestamp)
 {
@@ -33,13 +35,32 @@ static int64_t newest_time(struct log *l)
     return newest;
 }
 
+/* The record of time `gone` was deleted, and the headers do not say which is the next newest: bisection. */
+static int find_max_time_below(struct log *l, int64_t gone, int64_t *ret_offset, int64_t *ret_timestamp)
+{
+    int err = log_find_timestamp(l, 0, ret_offset, ret_timestamp);
+
+    while (err == 0 && *ret_timestamp < gone - 1) {
+        int64_t middle = *ret_timestamp + (gone - *ret_timestamp) / 2;
+
+        err = log_find_timestamp(l, middle, ret_offset, ret_timestamp);
+        if (err == ERR_NOT_FOUND) {
+            gone = middle;
+            err = 0;
+        }
+    }
+    return err;
+}
+
 int stream_find_max_time(struct stream *s, int64_t *ret_offset, int64_t *ret_timestamp)
 {
     int64_t newest = log_cleaned(s->log) != 0 ? newest_time(s->log) : log_last_timestamp(s->log);
+    int err;
 
     if (log_end(s->log) == log_start(s->log) || newest < 0)
         return ERR_NOT_FOUND;
-    return log_find_timestamp(s->log, newest, ret_offset, ret_timestamp);
+    err = log_find_timestamp(s->log, newest, ret_offset, ret_timestamp);
+    return err == ERR_NOT_FOUND ? find_max_time_below(s->log, newest, ret_offset, ret_timestamp) : err;
 }
 
 int stream_delete_records(struct stream *s, int64_t offset, int64_t *ret_start)
@@ -60,10 +81,26 @@ int stream_delete_records(struct stream *s, int64_t offset, int64_t *ret_start)
     return err;
 }
 
+/* As in Kafka, a segment whose records have no timestamps is as old as the last write to its file. */
+static int64_t segment_time(const struct stream *s, const struct log_segment_info *segment)
+{
+    struct stat st;
+    char *path;
+    int64_t ms;
+
+    if (segment->max_timestamp >= 0)
+        return segment->max_timestamp;
+    path = mem_printf("%s/%s/%020lld.log", stream_table_data_dir(s->table), log_dir(s->log),
+                      (long long)segment->base);
+    ms = stat(path, &st) == 0 ? (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000 : INT64_MAX;
+    mem_free(path);
+    return ms;
+}
+
 /* The new start: behind the segments that are too old, then behind those that are too many bytes. The active
  * segment goes, by age only, when everything before it has gone: the start moves to the end, as Kafka rolls
  * such a segment and drops it. */
-static int64_t retained_start(const struct log_segment_info *segments, size_t n,
+static int64_t retained_start(const struct stream *s, const struct log_segment_info *segments, size_t n,
                               const struct stream_retention *r, int64_t now_ms, unsigned *ret_dropped)
 {
     uint64_t bytes = 0;
@@ -72,7 +109,7 @@ static int64_t retained_start(const struct log_segment_info *segments, size_t n,
     for (size_t k = 0; k < n; k++)
         bytes += segments[k].bytes;
     for (; i < n; i++) {
-        bool old = r->max_age_ms >= 0 && segments[i].max_timestamp < now_ms - r->max_age_ms;
+        bool old = r->max_age_ms >= 0 && segment_time(s, &segments[i]) < now_ms - r->max_age_ms;
         bool much =
             r->max_bytes >= 0 && bytes - segments[i].bytes >= (uint64_t)r->max_bytes && !segments[i].active;
 
@@ -82,6 +119,33 @@ static int64_t retained_start(const struct log_segment_info *segments, size_t n,
     }
     *ret_dropped = (unsigned)i;
     return i == 0 ? -1 : segments[i - 1].next;
+}
+
+/* A partition that is written slowly and steadily has a segment that is neither full nor old for years. Kafka
+ * rolls it after segment.ms. Here the start moves behind the batches that would have gone by then. */
+static void drop_overdue(struct stream *s, const struct stream_retention *r, int64_t now_ms)
+{
+    int64_t start = log_start(s->log), hw = log_hw(s->log), before_ms;
+    struct batch_header h;
+    struct log_cursor c;
+    struct slice batch;
+
+    if (r->max_age_ms < 0 || r->segment_ms == 0 || r->segment_ms >= now_ms - r->max_age_ms)
+        return;
+    before_ms = now_ms - r->max_age_ms - r->segment_ms;
+    if (s->oldest_ms >= before_ms)
+        return;
+    log_cursor_init(&c, s->log, start, OVERDUE_WINDOW_BYTES);
+    while (log_cursor_next(&c, &h, &batch) == 1 && h.base_offset + h.last_offset_delta < hw) {
+        if (h.record_count != 0 && (h.max_timestamp < 0 || h.max_timestamp >= before_ms)) {
+            s->oldest_ms = h.max_timestamp;
+            break;
+        }
+        start = h.base_offset + h.last_offset_delta + 1;
+    }
+    log_cursor_fini(&c);
+    if (!s->deleted)
+        (void)stream_delete_records(s, start, &start);
 }
 
 unsigned stream_retain(struct stream *s, const struct stream_retention *r, int64_t now_ms)
@@ -97,11 +161,12 @@ unsigned stream_retain(struct stream *s, const struct stream_retention *r, int64
     n = log_segments(s->log, NULL, 0);
     segments = mem_calloc(n + 1, sizeof(*segments));
     n = MIN_OF(log_segments(s->log, segments, n), n);
-    start = MIN_OF(retained_start(segments, n, r, now_ms, &dropped), log_hw(s->log));
+    start = MIN_OF(retained_start(s, segments, n, r, now_ms, &dropped), log_hw(s->log));
     if (start > log_start(s->log) && !s->deleted && !s->closed && log_advance_start(s->log, start) != 0)
         dropped = 0;
     mutex_unlock(&s->mu);
     mem_free(segments);
+    drop_overdue(s, r, now_ms);
     return dropped;
 }
 

@@ -181,6 +181,7 @@ int stream_delete_records(struct stream *s, int64_t offset, int64_t *ret_start);
 struct stream_retention {
     int64_t max_age_ms; /* -1: for ever */
     int64_t max_bytes;  /* -1: unbounded */
+    int64_t segment_ms; /* a batch that is too old for so long goes without its segment; 0: never */
 };
 /* Drops whole segments that are too old or too much; of the active one all records, when they are too old.
  * Returns how many segments went. Background threads. */

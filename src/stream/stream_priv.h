@@ -32,6 +32,7 @@ struct stream {
     _Atomic uint64_t news_seen; /* log_txn_news, as of which `txns` is right ... */
     _Atomic int64_t known_hw;   /* ... and below which it is, whatever came since */
     _Atomic bool catching_up;
+    _Atomic int64_t oldest_ms; /* of the first batch, when retention last read it */
     struct mutex wait_mu; /* behind mu and the log's own locks */
     struct list waiters GUARDED_BY(wait_mu);
     uint64_t bytes_since_snapshot GUARDED_BY(mu); /* appended since the producers' snapshot was written */

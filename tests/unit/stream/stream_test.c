@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "base/bytes.h"
+#include "base/clock.h"
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/fileio.h"
@@ -383,6 +384,43 @@ Test(stream, retention_by_size_and_age)
     cr_assert_eq(stream_start(s), 60, "all of it is");
     cr_assert_eq(produce(s, batch(1, 6000, -1, -1, 10), &a), 0);
     cr_assert_eq(a.base, 60);
+    stream_unref(s);
+    end();
+}
+
+Test(stream, records_without_a_time_are_as_old_as_their_file)
+{
+    struct stream_retention age = {.max_age_ms = 3600000, .max_bytes = -1, .segment_ms = 1};
+    int64_t now = clock_wall_ms();
+    struct stream_appended a;
+    struct stream *s;
+
+    begin();
+    s = open_stream(1, "orders", 0);
+    cr_assert_eq(produce_at(s, batch(1, -1, -1, -1, 10), now, &a), 0);
+    (void)stream_retain(s, &age, now);
+    cr_assert_eq(stream_start(s), 0);
+    (void)stream_retain(s, &age, now + 2 * age.max_age_ms);
+    cr_assert_eq(stream_start(s), 1);
+    stream_unref(s);
+    end();
+}
+
+Test(stream, old_records_go_from_a_segment_that_is_still_written)
+{
+    struct stream_retention age = {.max_age_ms = 1000, .max_bytes = -1, .segment_ms = 2000};
+    struct stream_appended a;
+    struct stream *s;
+
+    begin();
+    s = open_stream(1, "orders", 0);
+    for (int64_t i = 0; i < 10; i++) {
+        int64_t now = 10000 + i * 1000;
+
+        cr_assert_eq(produce_at(s, batch(1, now, -1, -1, 10), now, &a), 0);
+        (void)stream_retain(s, &age, now);
+        cr_assert_eq(stream_start(s), MAX_OF(i - 3, (int64_t)0));
+    }
     stream_unref(s);
     end();
 }
