@@ -373,11 +373,20 @@ static size_t fetch_budget(const struct fetch *f)
     return MIN_OF((size_t)MAX_OF(f->max_bytes, 0), (size_t)FETCH_MAX_BYTES);
 }
 
+/* A span is whole batches of one segment, so it may stay below its limit however long the request waits. With
+ * more records behind it, it counts for min_bytes as if it had reached the limit. */
+static size_t part_shortfall(const struct fetch_part *p)
+{
+    size_t len = p->has_span ? p->span.len : 0, max = (size_t)MAX_OF(p->max_bytes, 0);
+
+    return len < max && !p->cold && (!p->has_span || p->span.next < part_limit(p)) ? max - len : 0;
+}
+
 /* Looks at every ready part: code, watermarks and, within the byte limits, a span. Returns the bytes found;
- * *ret_urgent when something must be told at once. */
+ * *ret_urgent when something must be told at once, or when waiting would not bring more. */
 static size_t fetch_evaluate(struct kafka_session *s, struct fetch *f, bool *ret_urgent)
 {
-    size_t bytes = 0, budget = fetch_budget(f);
+    size_t bytes = 0, shortfall = 0, budget = fetch_budget(f);
     struct list now, served, *n;
 
     list_init(&now);
@@ -409,8 +418,10 @@ static size_t fetch_evaluate(struct kafka_session *s, struct fetch *f, bool *ret
             list_push_back(&f->answer, &p->answer);
         p->cold = false;
         more = part_look(s, f, p);
-        if (more)
+        if (more) {
             bytes += part_read(p, budget > bytes ? budget - bytes : 0, bytes == 0);
+            shortfall += part_shortfall(p);
+        }
         if (p->code != 0 || p->diverges || p->preferred >= 0)
             *ret_urgent = true;
         if (p->has_span) {
@@ -426,6 +437,8 @@ static size_t fetch_evaluate(struct kafka_session *s, struct fetch *f, bool *ret
     mutex_lock(&f->mu);
     list_splice(&f->ready, &served);
     mutex_unlock(&f->mu);
+    if (bytes != 0 && bytes + shortfall >= MIN_OF((size_t)MAX_OF(f->min_bytes, 0), budget))
+        *ret_urgent = true;
     return bytes;
 }
 
@@ -444,19 +457,40 @@ static void finish(struct kafka_session *s, const struct kafka_request *rq, stru
 }
 
 /* Magic 0 up to version 1, then 1 (KIP-32). */
-static void make_set(struct fetch_part *p, int version)
+static void add_to_set(struct fetch_part *p, const struct log_span *span, int version)
 {
     struct buf batches = {0};
 
-    p->set = mem_zalloc(sizeof(*p->set));
-    p->set_err = log_span_copy(&p->span, &batches);
+    p->set_err = log_span_copy(span, &batches);
     if (p->set_err == 0 && !batches_are_sound(buf_slice(&batches))) { /* the client gets new sums, and cannot tell */
-        log_doubt(stream_log(p->stream), p->span.base);
+        log_doubt(stream_log(p->stream), span->base);
         p->set_err = ERR_CORRUPT;
     }
     if (p->set_err == 0)
         p->set_err = message_set_write(buf_slice(&batches), p->offset, version >= 2, OLD_BATCH_MAX, p->set);
     buf_fini(&batches);
+}
+
+/* Markers make no messages, nor do records that compaction took. An old client moves on only by messages, and
+ * would ask for the same span for ever, so the batches behind it are read, while the answer has *spare bytes. */
+static void make_set(struct fetch_part *p, int version, size_t *spare)
+{
+    int64_t next = p->span.next;
+
+    p->set = mem_zalloc(sizeof(*p->set));
+    add_to_set(p, &p->span, version);
+    while (p->set_err == 0 && p->set->len == 0 && next < part_limit(p) && *spare != 0) {
+        struct log_span span = {.fd = -1};
+
+        p->set_err = log_read(stream_log(p->stream), next, part_limit(p), 1, false, &span);
+        if (p->set_err != 0)
+            return;
+        if (span.len != 0)
+            add_to_set(p, &span, version);
+        next = span.len != 0 ? span.next : part_limit(p);
+        *spare -= MIN_OF(*spare, span.len);
+        log_span_release(&span);
+    }
 }
 
 static void warm_span(const struct log_span *span, uint8_t *block)
@@ -474,12 +508,13 @@ static void warm_run(struct bg_job *job)
 {
     struct fetch *f = CONTAINER_OF(job, struct fetch, warm);
     uint8_t *block = mem_alloc(WARM_BLOCK);
+    size_t spare = OLD_MAX_BYTES;
 
     LIST_FOREACH (n, &f->answer) {
         struct fetch_part *p = LIST_ENTRY(n, struct fetch_part, answer);
 
         if (f->async.rq.version < 4 && p->has_span) {
-            make_set(p, f->async.rq.version);
+            make_set(p, f->async.rq.version, &spare);
             continue;
         }
         if (p->has_span)
