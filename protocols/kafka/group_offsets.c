@@ -174,6 +174,7 @@ struct stored_offset {
     struct group_offset at;
 };
 struct all_offsets {
+    const struct topology *view;
     struct stored_offset *rows;
     size_t count, cap;
 };
@@ -181,7 +182,10 @@ struct all_offsets {
 static void gather(struct slice topic, uint32_t index, const struct group_offset *at, void *arg)
 {
     struct all_offsets *a = arg;
+    const struct topo_topic *t = topo_topic_find(a->view, topic);
 
+    if (t == NULL || t->id != at->topic_id) /* deleted meanwhile; others may be of its successor */
+        return;
     if (a->count == a->cap) {
         a->cap = a->cap == 0 ? 16 : a->cap * 2;
         a->rows = mem_realloc(a->rows, a->cap * sizeof(*a->rows));
@@ -199,19 +203,18 @@ static int compare_rows(const void *x, const void *y)
 
 static void put_all_topics(struct fetched *x)
 {
-    struct all_offsets a = {0};
+    struct all_offsets a = {.view = kafka_view(x->s)};
 
     group_offset_each(x->kv, x->group, gather, &a);
     if (a.count != 0)
         qsort(a.rows, a.count, sizeof(*a.rows), compare_rows);
     for (size_t i = 0; i < a.count;) {
-        const struct topo_topic *t = topo_topic_find(kafka_view(x->s), a.rows[i].topic);
+        const struct topo_topic *t = topo_topic_find(a.view, a.rows[i].topic);
         size_t n = i;
 
         while (n < a.count && slice_eq(a.rows[n].topic, a.rows[i].topic))
             n++;
-        if (t == NULL || a.rows[i].at.topic_id != t->id || /* deleted meanwhile */
-            !kafka_allows(x->s, RULE_TOPIC, MAY_DESCRIBE, t->name)) {
+        if (!kafka_allows(x->s, RULE_TOPIC, MAY_DESCRIBE, t->name)) {
             i = n;
             continue;
         }

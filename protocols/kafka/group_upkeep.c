@@ -20,11 +20,13 @@ struct sweep {
     size_t kept;
 };
 
-static bool has_expired(const struct sweep *x, struct slice topic, const struct group_offset *o)
+static bool has_expired(const struct sweep *x, struct slice topic, uint32_t index, const struct group_offset *o)
 {
     const struct group *g = x->g;
 
     if (o->commit_ms > x->expired_ms)
+        return false;
+    if (txn_offsets_unstable(x->kv, slice_str(g->id), topic, index)) /* an abort falls back on it */
         return false;
     if (g->state == GROUP_EMPTY) /* without a type it never had members, and only keeps offsets */
         return g->protocol_type == NULL || g->empty_since_ms <= x->expired_ms;
@@ -45,7 +47,7 @@ static void judge_offset(struct slice topic, uint32_t index, const struct group_
 {
     struct sweep *x = arg;
 
-    if (!topic_is_gone(o->topic_id, topic, x) && !has_expired(x, topic, o)) {
+    if (!topic_is_gone(o->topic_id, topic, x) && !has_expired(x, topic, index, o)) {
         x->kept++;
         return;
     }
