@@ -1,0 +1,287 @@
+#!/usr/bin/env python3
+"""What other brokers are known to have got wrong. --long: also what waits for retention and expiry, a minute."""
+
+import gzip
+import struct
+import sys
+import time
+
+from access_wire import Client, i64
+from compaction_test import create
+from kafka_group_test import SMALL, commit
+from kafka_log_test import EARLIEST, MAX_TIME
+from node import Node, eventually, run_tests
+from txn_wire import UNSTABLE, Brokers, Consumer, Producer, ask
+from wire import batch, batch_values, crc32c, longstr, varint
+
+INVALID_TIMESTAMP, FENCED_INSTANCE = 32, 82
+HOUR, FOR_EVER = 3_600_000, 2**31 - 1
+
+
+def started(*options):
+    return Node(*SMALL, "--kafka.group_initial_rebalance_delay=0", *options).start()
+
+
+def now():
+    return int(time.time() * 1000)
+
+
+def timed(*times, zipped=False, newest=None):
+    """A batch with a record at each time. newest: the maximum timestamp that its header claims."""
+    records = b""
+    for i, at in enumerate(times):
+        body = b"\0" + varint(at - times[0]) + varint(i) + varint(1) + b"k" + varint(1) + b"v" + varint(0)
+        records += varint(len(body)) + body
+    tail = struct.pack(">hiqqqhii", zipped, len(times) - 1, times[0], newest or max(times), -1, -1, -1, len(times))
+    tail += gzip.compress(records) if zipped else records
+    return struct.pack(">qiibI", 0, len(tail) + 9, -1, 2, crc32c(tail)) + tail
+
+
+def put(k, topic, *batches):
+    for data in batches:
+        assert k.produce(topic, 0, data)[0] == 0
+
+
+def listed(k, topic, at, committed=False):
+    """(time, offset)"""
+    told = ask(k, 2, 7, "ib[s[iiq]]", (-1, committed, [(topic, [(0, -1, at)])]), "i[s[ihqqi]]")[1][0][1][0]
+    assert told[1] == 0, told
+    return tuple(told[2:4])
+
+
+def delete_before(k, topic, offset):
+    assert ask(k, 21, 2, "[s[iq]]i", ([(topic, [(0, offset)])], 5000), "i[s[iqh]]")[1][0][1][0][2] == 0
+
+
+def producer(node, name="p"):
+    p = Producer(Brokers([node.ports["kafka"]]), name)
+    assert p.init(600_000) == 0
+    return p
+
+
+def a_batch_without_its_maximum_timestamp_gets_it():
+    with started() as node:
+        k, t = Client(node), now()
+        topics = {"plain": {}, "recoded": {"compression.type": "lz4"}, "keyed": {"cleanup.policy": "compact"}}
+        for topic, configs in topics.items():
+            create(k, topic, configs)
+            for n, zipped in enumerate((False, True)):
+                at = t + 100 * n
+                put(k, topic, timed(at, at + 20, at + 10, zipped=zipped, newest=-1))
+                assert listed(k, topic, at + 1) == listed(k, topic, MAX_TIME) == (at + 20, 3 * n + 1)
+                data = k.fetch(topic, 0, 3 * n)[2]
+                assert struct.unpack(">I14xq", data[17:43]) == (crc32c(data[21:]), at + 20)
+                assert k.produce(topic, 0, timed(t, t + 2 * HOUR, zipped=zipped, newest=-1))[0] == INVALID_TIMESTAMP
+
+
+def a_search_by_time_finds_no_deleted_record():
+    with started() as node:
+        k, t = Client(node), now()
+        for topic, zipped in ("plain", False), ("zipped", True):
+            create(k, topic, {})
+            put(k, topic, timed(t, t + 50, t + 1, t + 2, zipped=zipped))
+            assert listed(k, topic, MAX_TIME) == (t + 50, 1)
+            delete_before(k, topic, 3)
+            assert listed(k, topic, t) == (t + 2, 3)
+
+
+def the_newest_record_is_found_when_a_newer_one_was_deleted():
+    with started() as node:
+        k, t = Client(node), now()
+        create(k, "t", {})
+        put(k, "t", timed(t + 50), timed(t, t + 7, t + 8, t + 8), timed(t + 3))
+        delete_before(k, "t", 1)
+        assert listed(k, "t", MAX_TIME) == (t + 8, 3)
+
+
+def a_search_by_time_stops_at_an_open_transaction():
+    with started() as node:
+        k, t, p = Client(node), now(), producer(node)
+        create(k, "t", {})
+        assert p.send("t", 0, "open") == 0
+        put(k, "t", timed(t + HOUR // 2))
+        assert [listed(k, "t", t + HOUR // 2, committed)[1] for committed in (False, True)] == [1, -1]
+
+
+def fetch_at_least(k, offset, min_bytes, part_bytes, max_bytes=50 << 20, wait_ms=FOR_EVER):
+    """The offsets that come."""
+    values = (-1, wait_ms, min_bytes, max_bytes, 0, [("t", [(0, offset, part_bytes)])])
+    part = ask(k, 1, 4, "iiiib[s[iqi]]", values, "i[s[ihqq[qq]B]]")[1][0][1][0]
+    assert part[1] == 0, part
+    return [at for at, _ in batch_values(part[5])]
+
+
+def a_consumer_that_is_behind_does_not_wait_for_min_bytes():
+    with started() as node:
+        k = Client(node)
+        create(k, "t", {"segment.bytes": str(1 << 20)})
+        put(k, "t", *[batch([bytes(30_000)])] * 40)
+        assert fetch_at_least(k, 0, 100_000, 100_000) == [0, 1, 2]
+        assert fetch_at_least(k, 0, 200_000, 1 << 20, max_bytes=100_000) == [0, 1, 2]
+        for offset in range(28, 36):  # one is the last of its segment
+            assert fetch_at_least(k, offset, 100_000, 1 << 20)[0] == offset
+
+
+def a_consumer_that_has_caught_up_waits_for_min_bytes():
+    with started() as node:
+        k, other = Client(node), Client(node)
+        create(k, "t", {})
+        put(k, "t", batch([bytes(600)]))
+        k.request(1, 4, struct.pack(">iiiibih1siiqi", -1, FOR_EVER, 1000, 1 << 20, 0, 1, 1, b"t", 1, 0, 0, 1 << 20))
+        assert fetch_at_least(other, 0, 1000, 1 << 20, wait_ms=50) == [0]
+        put(other, "t", batch([bytes(600)]))
+        assert len(k.response()) > 1200
+
+
+def an_old_consumer_gets_past_markers():
+    with started() as node:
+        k, p, q = Client(node), producer(node), producer(node, "q")
+        create(k, "t", {})
+        assert [p.send("t", 0, "p"), q.send("t", 0, "q"), p.end(True), q.end(True)] == [0] * 4
+        put(k, "t", batch([bytes(950)]))
+        for version in range(3):
+            form = ["i" * (version > 0) + "i", "si", "ihqB"]
+            *_, code, _, messages = k.ask(1, version, form, -1, 0, 1, [("t", [(0, i64(2), 1000)])])
+            assert (code, messages[:8]) == (0, i64(4))
+
+
+def aborted_transactions_are_named_only_to_consumers_of_committed_records():
+    with started() as node:
+        k, p = Client(node), producer(node)
+        create(k, "t", {})
+        assert [p.send("t", 0, "x"), p.end(False)] == [0, 0]
+        for committed, aborted in (False, []), (True, [[p.id, 0]]):
+            values = (-1, 1000, 1, 1000, committed, [("t", [(0, 0, 1000)])])
+            part = ask(k, 1, 4, "iiiib[s[iqi]]", values, "i[s[ihqq[qq]B]]")[1][0][1][0]
+            assert (part[4], batch_values(part[5])[0]) == (aborted, (0, b"x"))
+
+
+def a_transaction_whose_beginning_was_deleted_stays_aborted():
+    with started() as node:
+        k, p = Client(node), producer(node)
+        create(k, "t", {})
+        assert [p.send("t", 0, "deleted"), p.send("t", 0, "aborted")] == [0, 0]
+        delete_before(k, "t", 1)
+        node.restart()
+        assert Consumer("t", 0, 1).read(p.brokers) == []
+        assert [p.end(False), p.send("t", 0, "committed"), p.end(True)] == [0] * 3
+        assert Consumer("t", 0, 1).read(p.brokers) == ["committed"]
+
+
+def a_producer_is_known_when_its_records_were_deleted():
+    with started() as node:
+        k = Client(node)
+        create(k, "t", {})
+        batches = [batch([b"x"], producer=(7, 0, n), timestamp=-1) for n in range(4)]
+        put(k, "t", *batches[:2])
+        delete_before(k, "t", 2)
+        node.stop()
+        k = Client(node.start())
+        assert [k.produce("t", 0, batches[n]) for n in (1, 3, 2)] == [(0, 1), (45, -1), (0, 2)]
+
+
+def all_offsets(k, group):
+    topics = k.ask(9, 2, [["s", ["iqsh"]]], group, -1)[0]
+    return {(topic, p[0]): p[1] for topic, partitions in topics for p in partitions}
+
+
+def a_topic_made_again_has_only_its_own_offsets():
+    def store(group, index, offset):
+        assert k.code(8, 2, "isii", group, -1, "", i64(-1), [("t", [(index, i64(offset), "")])]) == 0
+
+    with started() as node:
+        k = Client(node)
+        assert k.create_topic("t", 2) == 0
+        for group in "g0", "g1":
+            store(group, 0, 100)
+            store(group, 1, 100)
+        assert (k.code(20, 1, "iis", ["t"], 5000), k.create_topic("t", 2)) == (0, 0)
+        for index in 0, 1:
+            store(f"g{index}", index, 1)
+            assert all_offsets(k, f"g{index}") == {("t", index): 1}
+
+
+def a_deleted_group_stays_deleted():
+    with started() as node:
+        k, p = Client(node), producer(node)
+        create(k, "t", {})
+        assert [commit(k, "g"), p.send_offset("g", "t", 9), k.code(42, 0, "iis", ["g"])] == [0] * 3
+        k = Client(node.restart())
+        assert p.end(False) == 0
+        assert (all_offsets(k, "g"), k.ask(16, 0, ["h", ["ss"]])) == ({}, [0, []])
+
+
+def a_static_members_new_id_outlasts_a_kill():
+    def join():
+        fields = "g", 30000, 30000, "", "instance", "consumer", [("range", longstr(b""))]
+        _, code, generation, _, _, member = k.ask(11, 5, "ihisss", *fields)
+        assert code == 0
+        assert k.ask(14, 3, "ihB", "g", generation, member, "instance", [(member, longstr(b"a"))])[1:] == [0, b"a"]
+        return generation, member
+
+    with started() as node:
+        k = Client(node)
+        former, present = join(), join()
+        k = Client(node.restart())
+        assert [k.code(12, 3, "i", "g", *who, "instance") for who in (former, present)] == [FENCED_INSTANCE, 0]
+
+
+def an_offset_does_not_expire_under_an_open_transaction():
+    with started("--kafka.offsets_retention=1s") as node:
+        k, p = Client(node), producer(node)
+        create(k, "t", {})
+        assert [commit(k, "g"), p.send_offset("g", "t", 9), commit(k, "witness")] == [0] * 3
+        eventually(lambda: all_offsets(k, "witness") == {}, 30, 0.2)
+        assert p.brokers.offset("g", "t")[0] == UNSTABLE
+        assert all_offsets(k, "g") == {("t", 0): 7}
+
+
+def retention_takes_what_is_old_and_nothing_else():
+    with started() as node:
+        k, t = Client(node), now()
+        topics = {
+            "unset": ({}, [timed(t, newest=-1)], 0),
+            "unset-zipped": ({}, [timed(t, zipped=True, newest=-1)], 0),
+            "timeless": ({}, [timed(-1)], 0),
+            "timeless-old": ({"retention.ms": "1"}, [timed(-1)], 1),
+            "steady": (
+                {"retention.ms": str(HOUR), "segment.ms": str(HOUR)},
+                [timed(t - halves * HOUR // 2) for halves in (6, 5, 3, 7, 0)],
+                2,
+            ),
+            "steady-timeless": ({"retention.ms": str(HOUR), "segment.ms": "1"}, [timed(-1), timed(t)], 0),
+        }
+        for topic, (configs, batches, _) in topics.items():
+            create(k, topic, configs)
+            put(k, topic, *batches)
+        create(k, "witness", {})
+        put(k, "witness", timed(1000))
+        wanted = {topic: row[2] for topic, row in topics.items()} | {"witness": 1}
+
+        def starts():
+            return {topic: listed(k, topic, EARLIEST)[1] for topic in wanted}
+
+        eventually(lambda: all(start >= wanted[topic] for topic, start in starts().items()), 90, 1)
+        node.stop()  # the round has ended then
+        k = Client(node.start())
+        assert starts() == wanted
+
+
+if __name__ == "__main__":
+    LONG = [an_offset_does_not_expire_under_an_open_transaction, retention_takes_what_is_old_and_nothing_else]
+    run_tests([
+        a_batch_without_its_maximum_timestamp_gets_it,
+        a_search_by_time_finds_no_deleted_record,
+        the_newest_record_is_found_when_a_newer_one_was_deleted,
+        a_search_by_time_stops_at_an_open_transaction,
+        a_consumer_that_is_behind_does_not_wait_for_min_bytes,
+        a_consumer_that_has_caught_up_waits_for_min_bytes,
+        an_old_consumer_gets_past_markers,
+        aborted_transactions_are_named_only_to_consumers_of_committed_records,
+        a_transaction_whose_beginning_was_deleted_stays_aborted,
+        a_producer_is_known_when_its_records_were_deleted,
+        a_topic_made_again_has_only_its_own_offsets,
+        a_deleted_group_stays_deleted,
+        a_static_members_new_id_outlasts_a_kill,
+        *LONG * ("--long" in sys.argv),
+    ])  # fmt: skip
