@@ -1051,6 +1051,8 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
         note_command(x);
         if (++k == n || GM_UNLIKELY(x->outcome != EXEC_DONE) || plan->index[k] != plan->index[i] || !may_join(s, &q[k], plan->cmds[k]) || !joins(x, plan->cmds[i], plan->cmds[k]))
             break;
+        if (GM_UNLIKELY(kv_blocked_pending(g.kv.kv))) /* leaving serves them, before the next command can take it away */
+            break;
         x->argv = q[k].argv;
         x->argc = q[k].argc;
         if (x->cmd != plan->cmds[k]) {

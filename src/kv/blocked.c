@@ -215,6 +215,11 @@ static __attribute__((noinline)) void serve_ready(struct kv_ctx *c)
     c->known_hash = before.known_hash;
 }
 
+bool kv_blocked_pending(const struct kv *kv)
+{
+    return !list_empty(&kv->ready);
+}
+
 void kv_blocked_serve(struct kv_ctx *c)
 {
     if (GM_UNLIKELY(!list_empty(&c->kv->ready)))

@@ -340,6 +340,8 @@ void kv_blocked_come_due(struct kv_ctx *c);
 int64_t kv_blocked_due(const struct kv *kv);
 /* Serves the waiters of keys that got elements since the last call; called before a partition is left. */
 void kv_blocked_serve(struct kv_ctx *c);
+/* Whether there are such keys: their waiters come before the next command. */
+bool kv_blocked_pending(const struct kv *kv);
 
 /* ---- expiry: kv/expire.c ------------------------------------------------------------------------------------------------------- */
 /* Deletes up to `max` expired keys, sampled as Redis does, as one effect, and as many fields that are due; returns how many were deleted. The caller bounds the time by max and loops. */
