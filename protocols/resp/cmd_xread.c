@@ -183,10 +183,15 @@ static const struct source *source_of(const struct reading *g, struct slice key)
 static bool wants(const struct blocked_pop *p, struct kv_ctx *kv, struct slice key)
 {
     const struct reading *g = p->request;
-    bool news;
-    int err = look(g, source_of(g, key), kv, &news);
 
-    return news || (err != 0 && g->group.data != NULL);
+    /* A stream may be named several times, with other ids. */
+    for (const struct source *s = g->from; s < g->from + g->n; s++) {
+        bool news;
+
+        if (slice_eq(s->key, key) && (look(g, s, kv, &news) == 0 ? news : g->group.data != NULL))
+            return true;
+    }
+    return false;
 }
 
 /* What is not pending yet may be so from the next moment on. */
