@@ -60,6 +60,14 @@ static int dump_timed_hash(struct kv_ctx *kv, struct slice key, uint64_t n, int6
     return kv_hash_each(kv, key, put_timed_field, &h);
 }
 
+enum kv_type dump_type(struct kv_ctx *kv, struct slice key)
+{
+    enum kv_type type = kv_key_type(kv, key);
+    uint64_t n;
+
+    return type == KV_HASH && kv_hash_len(kv, key, &n) == 0 && n == 0 ? KV_NONE : type;
+}
+
 void dump_value(struct kv_ctx *kv, struct slice key, enum kv_type type, struct buf *out)
 {
     int64_t first = type == KV_HASH ? kv_fields_first(kv, key) : 0;
@@ -114,7 +122,7 @@ void dump_value_untimed(struct kv_ctx *kv, struct slice key, enum kv_type type, 
 void cmd_dump(struct exec *x)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
-    enum kv_type type = kv_key_type(kv, x->argv[1]);
+    enum kv_type type = dump_type(kv, x->argv[1]);
     struct buf payload = {0};
     uint64_t bytes;
 

@@ -271,7 +271,7 @@ static void look(struct worker *w, struct io_timer *t)
 static bool pack(struct exec *x, struct slice key, struct buf *payload, int64_t *ret_expire_at)
 {
     struct kv_ctx *kv = exec_kv(x, key);
-    enum kv_type type = kv_key_type(kv, key);
+    enum kv_type type = dump_type(kv, key);
 
     *ret_expire_at = 0;
     if (type == KV_NONE)

@@ -120,7 +120,7 @@ static void write_keys(struct sync_job *j, struct kv_ctx *kv, uint64_t until_us)
 
     while (reader_left(&r) > 0 && clock_mono_us() < until_us) {
         struct slice key = reader_lslice(&r);
-        enum kv_type type = kv_key_type(kv, key);
+        enum kv_type type = dump_type(kv, key);
 
         j->at = (size_t)(r.p - j->names.data);
         if (type == KV_NONE)
@@ -225,7 +225,7 @@ static void write_change(struct sync_job *j, struct kv_ctx *kv)
     enum kv_type type;
 
     kv->db = change->key.data[0];
-    type = kv_key_type(kv, key);
+    type = dump_type(kv, key);
     if (j->selected != kv->db) {
         reply_array(&r, 2);
         reply_bulk_str(&r, "SELECT");

@@ -5,7 +5,9 @@
 #include "kv/stream.h"
 #include "protocols/resp/session.h"
 
-/* Appends the type byte of a key that exists and its value. Any thread, as those of streams. */
+/* As kv_key_type, but KV_NONE for a hash whose fields have all expired: no reader takes an empty value. */
+enum kv_type dump_type(struct kv_ctx *kv, struct slice key);
+/* Appends the type byte, by dump_type, and the value of a key. Any thread, as those of streams. */
 void dump_value(struct kv_ctx *kv, struct slice key, enum kv_type type, struct buf *out);
 /* The same without the times of a hash's fields, which Redis 7.2 does not read. */
 void dump_value_untimed(struct kv_ctx *kv, struct slice key, enum kv_type type, struct buf *out);
