@@ -10,6 +10,7 @@
 #include "protocols/resp/number.h"
 #include "protocols/resp/retell.h"
 #include "protocols/resp/slowlog.h"
+#include "protocols/resp/tracking.h"
 
 enum wait_state { WAITING, COMES, MOVES, SERVED, ENDED };
 
@@ -396,7 +397,9 @@ static enum kv_serve serve(struct kv_ctx *c, struct kv_blocked *kb, struct slice
         b->mark = log_commit_mark();
         if (retell_wanted(c))
             retell_end(c);
+        tracking_for_another(true);
         CHECK(b->pop.take(&b->pop, c, key, c, &r)); /* a key that is there has an element */
+        tracking_for_another(false);
         if (retell_wanted(c))
             retell_end(c);
         b->popped_at = log_end(partition_main_log(partitions_get(b->w->front->o.partitions, k->index)));

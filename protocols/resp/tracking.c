@@ -401,13 +401,20 @@ void tracking_catch_up(struct session *s)
 
 /* ---- changes ---- */
 
+static _Thread_local bool for_another;
+
+void tracking_for_another(bool on)
+{
+    for_another = on;
+}
+
 /* The connection whose command this thread runs; 0: none. */
 static uint64_t who_does_it(const struct resp_front *f)
 {
     struct worker *w = worker_current();
     const struct session *s = w == NULL ? NULL : f->workers[worker_index(w)].current;
 
-    return s == NULL ? 0 : s->c->id;
+    return s == NULL || for_another ? 0 : s->c->id;
 }
 
 static void tell_readers(struct tracking *t, struct tracked *k, uint64_t by)

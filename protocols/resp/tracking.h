@@ -55,6 +55,9 @@ void tracking_note(struct exec *x);
 
 /* A key changed, or with data NULL a whole database. Under the lock of its partition. Any thread. */
 void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed);
+/* From true to false this thread changes keys for a client that waited, so NOLOOP hides none of it from the
+ * client whose command runs. */
+void tracking_for_another(bool on);
 /* Databases were emptied by a command. Any worker. */
 void tracking_flushed(struct resp_front *f);
 
