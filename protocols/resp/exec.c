@@ -790,6 +790,7 @@ static void after_refusal(struct exec *x, size_t mark)
         metrics_count(x->w->front->rejected, x->cmd->id, 1);
     if (x->s->in_multi)
         transaction_fail(x->s);
+    tracking_end_caching(x);
 }
 
 /* Takes back what was written since `mark` and answers the error instead. */
@@ -851,6 +852,7 @@ enum exec_outcome run_one(struct session *s, const struct request *q, const stru
             if (x.outcome == EXEC_PARKED)
                 return EXEC_PARKED;
             session_count_error(x.w, x.r.out->data + mark + 1, x.r.out->len - mark - 1);
+            tracking_end_caching(&x);
             goto suppress;
         }
         mark = x.r.out->len;
@@ -1039,6 +1041,7 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
         if (x->outcome == EXEC_PARKED)
             return i;
         session_count_error(x->w, x->r.out->data + mark + 1, x->r.out->len - mark - 1);
+        tracking_end_caching(x);
         return i + 1;
     }
     x->joined = true;

@@ -562,16 +562,22 @@ static void remember_keys(struct exec *x)
     keep_to_max(t);
 }
 
-void tracking_note(struct exec *x)
+/* CLIENT CACHING is for one command, or for one transaction (resetClient in networking.c). */
+void tracking_end_caching(struct exec *x)
 {
     struct session *s = x->s;
 
-    if (s->track == NULL)
+    if (s->track != NULL && !x->in_exec && !s->in_multi &&
+        (x->cmd == NULL || x->cmd->container != COMMAND_CLIENT))
+        s->track->caching = false;
+}
+
+void tracking_note(struct exec *x)
+{
+    if (x->s->track == NULL)
         return;
     remember_keys(x);
-    /* CLIENT CACHING is for one command, or for one transaction (resetClient in networking.c). */
-    if (!x->in_exec && !s->in_multi && x->cmd->container != COMMAND_CLIENT)
-        s->track->caching = false;
+    tracking_end_caching(x);
 }
 
 /* ---- who tracks ---- */

@@ -52,6 +52,8 @@ void tracking_catch_up(struct session *s);
 void tracking_go_on(struct session *s);
 /* A command of a session that tracks ran; its partitions are still held. */
 void tracking_note(struct exec *x);
+/* A command was refused or redirected: it has used up CLIENT CACHING all the same. */
+void tracking_end_caching(struct exec *x);
 
 /* A key changed, or with data NULL a whole database. Under the lock of its partition. Any thread. */
 void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed);
