@@ -498,6 +498,11 @@ static void timed_out(struct worker *w, struct io_timer *t)
         b->overdue = true;
 }
 
+bool blocked_may_last(const struct session *s)
+{
+    return s->blocked != NULL && (s->blocked->condition == NULL || !s->blocked->condition->certain);
+}
+
 bool blocked_is_served(const struct session *s)
 {
     return s->blocked != NULL && __atomic_load_n(&s->blocked->state, __ATOMIC_ACQUIRE) == SERVED;

@@ -63,8 +63,11 @@ struct blocked_condition {
     void (*reply)(struct blocked_condition *c, struct reply *r);
     void (*release)(struct blocked_condition *c);
     void (*interrupt)(struct blocked_condition *c); /* in place of the error UNBLOCKED; may be NULL */
+    bool certain;                                   /* it is the end of the server's own work, which always comes */
 };
 void blocked_on_condition(struct exec *x, uint64_t timeout_ms, struct blocked_condition *c);
+/* It waits for something that may never come. */
+bool blocked_may_last(const struct session *s);
 /* It has what it waited for, and its reply is still to be written. */
 bool blocked_is_served(const struct session *s);
 /* What the slow log gets when the waiting ends; it owns it now. */

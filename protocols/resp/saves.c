@@ -201,6 +201,7 @@ struct save_wait *save_wait_begin(struct exec *x)
 
     w->condition.reply = write_answer;
     w->condition.release = release;
+    w->condition.certain = true;
     w->w = x->w;
     w->refs = 2;
     io_timer_init(&w->timer, look);

@@ -138,18 +138,17 @@ static void session_closed(struct conn *c, int reason)
     mem_free(s);
 }
 
-/* The client went while its input is paused. Commands that only wait for a partition's lock, or their turn, are
+/* The client went while its input is paused. Commands that only wait for a partition's lock, their turn or other threads are
  * executed first, as those are that wait for nothing: who pipes commands and leaves finds them done, and who only
  * says that no more come gets all replies. Who is blocked ends, and so does who waits for the end of a pause: by then the command may be of no use. */
 static void session_hangup(struct conn *c)
 {
     struct session *s = c->session;
 
-    if ((!s->waiting && !pause_waits(s)) || s->keys != NULL || s->aside != NULL || s->migration != NULL || transaction_in_pieces(s))
+    if (s->migration != NULL || transaction_in_pieces(s))
         return;
-    if (!s->waiting && !pause_is_asked(s->w->front)) /* it waits for a long command */
-        return;
-    conn_abort(c, ERR_CLOSED);
+    if (blocked_may_last(s) || s->sync != NULL || s->follower != NULL || (pause_waits(s) && pause_is_asked(s->w->front)))
+        conn_abort(c, ERR_CLOSED);
 }
 
 static void session_writable(struct conn *c)
