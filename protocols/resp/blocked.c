@@ -93,7 +93,7 @@ static void write_reply_after_leading(struct blocked *b)
         return;
     }
     hold_begin(b->s);
-    buf_put_slice(session_reply(b->s).out, buf_slice(&b->reply));
+    buf_put_slice(session_answer(b->s).out, buf_slice(&b->reply));
     log_commit_since(&b->w->hold->commit, b->mark);
     log_commit_add(&b->w->hold->commit, partition_main_log(p), b->popped_at + 1);
     hold_arm(b->w);
@@ -116,7 +116,7 @@ static void write_reply(struct blocked *b)
     }
     if (hold_wanted(b->w->front))
         hold_begin(s);
-    r = session_reply(s);
+    r = session_answer(s);
     if (b->error != 0) {
         reply_err(&r, b->error);
     } else {
@@ -234,7 +234,7 @@ static void settle(struct blocked *b)
 static void end_unserved(struct blocked *b, bool with_error)
 {
     struct session *s = b->s;
-    struct reply r = session_reply(s);
+    struct reply r = session_answer(s);
 
     __atomic_store_n(&b->state, ENDED, __ATOMIC_RELEASE);
     if (with_error && b->condition != NULL && b->condition->interrupt != NULL)
@@ -445,6 +445,7 @@ void blocked_run_again(struct session *s, struct slice key)
     b->pop.reword(&b->pop, b->until_ms == 0 ? 0 : MAX_OF(b->until_ms, now_ms + 1) - now_ms, &(struct reply){.out = &command, .proto = 2});
     conn_put_back(s->c, buf_slice(&command));
     buf_fini(&command);
+    s->reply_skip = s->silent && !s->reply_off; /* it is the same command to the client */
     detach(b);
     session_unblock(s);
     settle(b);
@@ -462,7 +463,7 @@ void blocked_redirect(struct session *s, uint32_t partition)
         there = there || b->keys[i].index == partition;
     if (!there || !leave_waiting(b, ENDED))
         return;
-    x = (struct exec){.s = s, .w = s->w, .r = session_reply(s)};
+    x = (struct exec){.s = s, .w = s->w, .r = session_answer(s)};
     cluster_refuse(&x, b->slot, ERR_NOT_LEADER, false);
     detach(b);
     session_unblock(s);
@@ -480,7 +481,7 @@ void blocked_ask_rules(struct session *s)
     x = (struct exec){.s = s, .w = s->w, .cmd = &command_table[b->command], .argv = b->argv, .argc = b->argc};
     if (acl_rules_check(s->acl, s->host, x.cmd, x.argv, x.argc, &at) == ACL_ALLOWED || !leave_waiting(b, ENDED))
         return;
-    x.r = session_reply(s);
+    x.r = session_answer(s);
     CHECK(acl_refuse(&x));
     session_count_error(s->w, (const uint8_t *)"NOPERM ", 7);
     metrics_count(s->w->front->failed, b->command, 1);

@@ -17,7 +17,7 @@ static void admin_done(struct resp_admin_call *call)
     struct session *s = session_find(a->w, a->conn_id);
 
     if (s != NULL && !(a->ends && call->err == 0)) {
-        struct reply r = session_reply(s);
+        struct reply r = session_answer(s);
 
         if (call->err == 0)
             reply_bulk(&r, buf_slice(&call->answer));

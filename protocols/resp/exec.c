@@ -892,7 +892,7 @@ suppress:
     if (GM_UNLIKELY(s->reply_off || s->reply_skip)) {
         if (cmd == NULL || cmd->id != COMMAND_CLIENT_REPLY)
             s->reply_skip = false;
-        if (x.outcome == EXEC_DONE && !x.pushed)
+        if (!x.pushed)
             x.r.out->len = MIN_OF(mark, x.r.out->len); /* conn_out may begin another one behind a long reply */
     }
     return x.outcome;

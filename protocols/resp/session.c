@@ -45,13 +45,16 @@ void session_block(struct session *s)
 {
     CHECK(!s->waiting);
     s->waiting = true;
+    s->silent = s->reply_off || s->reply_skip;
     conn_pause_input(s->c);
 }
 
 void session_unblock(struct session *s)
 {
     CHECK(s->waiting);
-    s->waiting = false;
+    s->waiting = s->silent = false;
+    if (GM_UNLIKELY(s->w->unheard.data != NULL))
+        buf_fini(&s->w->unheard);
     if (GM_UNLIKELY(s->track != NULL))
         tracking_go_on(s);
     conn_resume_input(s->c);

@@ -104,6 +104,7 @@ struct session {
     bool ctl, authenticated, in_multi, multi_failed, no_evict, no_touch;
     bool reply_off, reply_skip;
     bool waiting;         /* blocked, input paused */
+    bool silent;          /* CLIENT REPLY holds back the answer of the command that waits */
     bool kill_me;         /* CLIENT KILL named its own connection */
     bool full;            /* input paused until output drains */
     bool readonly;        /* READONLY: replicas may answer reads */
@@ -133,6 +134,7 @@ struct resp_worker {
     struct log_hold *spare_hold;  /* owned */
     struct session *current;      /* whose input call runs now; NULL: none */
     size_t current_len;           /* bytes that it was given */
+    struct buf unheard;           /* owned: the answer to a silent session, until that goes on */
     struct away *away;            /* owned: the loop turns within a long command; NULL mostly */
     bool hears_busy;              /* the commands in hand came while a script was busy */
     uint64_t busy_heard;          /* atomic; busy.c */
@@ -233,10 +235,12 @@ static inline struct reply session_reply(struct session *s)
 {
     return (struct reply){.out = conn_out(s->c), .proto = s->proto};
 }
-/* The same for a command that waited: within EXEC its answer is a part of EXEC's. */
+/* The same for a command that waited: within EXEC its answer is a part of EXEC's, and CLIENT REPLY may hold it back. */
 static inline struct reply session_answer(struct session *s)
 {
-    return (struct reply){.out = s->exec_reply != NULL ? s->exec_reply : conn_out(s->c), .proto = s->proto};
+    struct buf *out = s->exec_reply != NULL ? s->exec_reply : s->silent ? &s->w->unheard : conn_out(s->c);
+
+    return (struct reply){.out = out, .proto = s->proto};
 }
 /* A command of its own told it to close (kill_me): behind the answer, of EXEC when it is part of one. */
 void session_end_killed(struct session *s);
