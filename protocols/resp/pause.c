@@ -94,6 +94,7 @@ static void go_on(struct resp_worker *w)
         struct session *s = LIST_ENTRY(n, struct session, paused);
 
         count_waiting(w, -1);
+        s->waited_us = worker_now_us(w->worker);
         conn_resume_input(s->c);
     }
 }

@@ -53,6 +53,7 @@ void session_unblock(struct session *s)
 {
     CHECK(s->waiting);
     s->waiting = s->silent = false;
+    s->waited_us = worker_now_us(s->w->worker);
     if (GM_UNLIKELY(s->w->unheard.data != NULL))
         buf_fini(&s->w->unheard);
     if (GM_UNLIKELY(s->track != NULL))
@@ -178,8 +179,8 @@ static void session_tick(struct conn *c, uint64_t now_us)
         timeout_ms = 0;
     if (s->follower != NULL)
         feed_tick(s, now_us);
-    if (timeout_ms > 0 && !s->waiting && !s->ctl && !session_is_subscribed(s) &&
-        now_us > c->last_input_us + (uint64_t)timeout_ms * 1000)
+    if (timeout_ms > 0 && !s->waiting && !pause_waits(s) && !s->ctl && !session_is_subscribed(s) && !monitor_is(s) &&
+        now_us > MAX_OF(c->last_input_us, s->waited_us) + (uint64_t)timeout_ms * 1000)
         conn_close_soon(c, ERR_TIMEOUT);
 }
 

@@ -92,6 +92,7 @@ struct session {
     const struct acl_rules *acl; /* borrowed: what the user may do; NULL: everything (acl.h) */
     uint8_t host[16];            /* the client's address, for rules */
     uint64_t counted_in, counted_out; /* bytes of the connection that the worker's net_in and net_out have */
+    uint64_t waited_us;        /* when its last wait ended: until then it was not idle */
     uint64_t last_word;        /* the name of the command resolved last, as it was written, if it has 3 to 8 bytes */
     const struct command *last_resolved; /* NULL: none yet */
     const struct command *last_command;  /* the one that runs, else the one that ran; NULL: none yet, or an unknown one */
