@@ -1,0 +1,243 @@
+"""What users of Redis and of servers like it have met: mostly clients that wait, beside another feature.
+
+With --long: the idle timeout, too, which takes seconds.
+"""
+
+import contextlib
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+from node import BUILD, Node, eventually, run_tests
+from wire import Resp, RespError
+
+LONG = "--long" in sys.argv
+
+
+@contextlib.contextmanager
+def serving() -> Iterator[tuple[Node, Resp]]:
+    with Node("--resp.enable_debug_command=yes", "--node.threads=2") as node:
+        yield node, client(node.start())
+
+
+def client(node: Node) -> Resp:
+    return Resp(node.ports["resp"])
+
+
+def encoded(c: Resp, commands: str) -> bytes:
+    return b"".join(c.encode(*command.split()) for command in commands.split(";"))
+
+
+def run(c: Resp, commands: str) -> list[Any]:
+    """One pipeline; semicolons part its commands."""
+    c.send(encoded(c, commands))
+    return [c.reply() for _ in commands.split(";")]
+
+
+def count_blocked(c: Resp) -> int:
+    return int(c.call("INFO", "clients").split(b"blocked_clients:")[1].split()[0])
+
+
+def blocked(node: Node, c: Resp, commands: str) -> Resp:
+    before, waiter = count_blocked(c), client(node)
+    waiter.send(encoded(waiter, commands))
+    eventually(lambda: count_blocked(c) == before + 1, every=0.002)
+    return waiter
+
+
+def a_waiter_is_served_before_the_next_command_of_a_pipeline() -> None:
+    with serving() as (node, c):
+        waiter = blocked(node, c, "BLPOP list 0")
+        assert run(c, "LPUSH list a; LPUSH list b; LTRIM list 0 0") == [1, 1, b"OK"]
+        assert waiter.reply() == [b"list", b"a"]
+        waiter = blocked(node, c, "BZPOPMIN scores 0")
+        assert run(c, "ZADD scores 1 a; ZREM scores a") == [1, 0]
+        assert waiter.reply() == [b"scores", b"a", b"1"]
+        c.call("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
+        waiter = blocked(node, c, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
+        run(c, "XADD s MAXLEN 1 1-1 f v; XADD s MAXLEN 1 1-2 f v")
+        assert waiter.reply() == [[b"s", [[b"1-1", [b"f", b"v"]]]]]
+
+
+def client_reply_holds_back_answers_that_come_later() -> None:
+    with serving() as (node, c):
+        waiter = blocked(node, c, "CLIENT REPLY SKIP; BLPOP list 0; ECHO next")
+        c.call("RPUSH", "list", "a")
+        assert waiter.reply() == b"next"
+        for command in (
+            "BLPOP list 0.001",
+            "XREAD BLOCK 1 STREAMS s $",
+            "WAIT 1 1",
+            "CLIENT LIST",
+            "CLIENT PAUSE 0",
+            "SWAPDB 1 2",
+            "ACL SETUSER somebody",
+        ):
+            c.send(encoded(c, f"CLIENT REPLY SKIP; {command}; ECHO next"))
+            assert c.reply() == b"next", command
+            c.send(encoded(c, f"CLIENT REPLY OFF; {command}; CLIENT REPLY ON; ECHO next"))
+            assert [c.reply(), c.reply()] == [b"OK", b"next"], command
+        assert c.call("WAIT", 1, 1) == 0
+
+
+def a_client_that_has_closed_its_side_gets_every_answer() -> None:
+    with serving() as (node, c):
+        commands = ("CLIENT LIST", "SWAPDB 1 2", "ACL SETUSER somebody", "SAVE")
+        for n, command in enumerate(commands, 1):
+            piper = client(node)
+            piper.send(encoded(piper, f"{command}; INCR done"))
+            piper.sock.shutdown(socket.SHUT_WR)
+            assert not isinstance(piper.reply(), RespError), command
+            assert piper.reply() == n and piper.at_end(), command
+        blocked(node, c, "BLPOP list 0").sock.close()
+        eventually(lambda: count_blocked(c) == 0)
+
+
+def noloop_does_not_hide_what_a_woken_client_changes() -> None:
+    with serving() as (node, c):
+        waiter = blocked(node, c, "BLMOVE {a}from {a}to LEFT LEFT 0")
+        cache = client(node)
+        run(cache, "HELLO 3; CLIENT TRACKING ON NOLOOP; LLEN {a}to")
+        assert cache.call("RPUSH", "{a}from", "x") == 1
+        assert waiter.reply() == b"x"
+        assert cache.call("PING") == [b"invalidate", [b"{a}to"]]
+
+
+def client_caching_is_used_up_by_a_command_that_is_refused() -> None:
+    with serving() as (node, c):
+        cache = client(node)
+        run(cache, "HELLO 3; CLIENT TRACKING ON OPTOUT")
+        for refused in ("NOSUCH", "GET"):
+            run(cache, f"CLIENT CACHING no; {refused}; GET k")
+            c.call("INCR", "k")
+            assert cache.call("PING") == [b"invalidate", [b"k"]], refused
+            assert cache.reply() == b"PONG"
+
+
+def a_key_may_be_waited_for_twice_in_one_command() -> None:
+    with serving() as (node, c):
+        first, second = blocked(node, c, "BLPOP list list 0"), blocked(node, c, "BLPOP list 0")
+        c.call("RPUSH", "list", "a", "b", "c")
+        assert [first.reply()[1], second.reply()[1], c.call("LLEN", "list")] == [b"a", b"b", 1]
+        waiter = blocked(node, c, "XREAD BLOCK 0 STREAMS s s 9-0 0-0")
+        c.call("XADD", "s", "1-1", "f", "v")
+        assert waiter.reply() == [[b"s", [[b"1-1", [b"f", b"v"]]]]]
+
+
+def a_hash_whose_fields_have_all_expired_is_not_sent_anywhere() -> None:
+    with serving() as (node, c), serving() as (other, there):
+        run(c, "DEBUG SET-ACTIVE-EXPIRE 0; SET k v; HSET h f v; HPEXPIRE h 1 FIELDS 1 f")
+        eventually(lambda: c.call("HLEN", "h") == 0, every=0.002)
+        assert c.call("DUMP", "h") is None
+        path = os.path.join(node.root, "keys.rdb")
+        for at, verb in ((node, "export"), (other, "import")):
+            command = [os.path.join(BUILD, "gomsgctl"), "-d", at.data, verb, "rdb", path]
+            subprocess.run(command, check=True, capture_output=True)
+        assert run(there, "KEYS *; DEL k") == [[b"k"], 1]
+        assert c.call("MIGRATE", "127.0.0.1", other.ports["resp"], "", 0, 60000, "KEYS", "h", "k") == b"OK"
+        assert there.call("KEYS", "*") == [b"k"]
+
+
+def a_move_into_a_key_of_another_type_leaves_the_element_to_the_next() -> None:
+    with serving() as (node, c):
+        c.call("SET", "text", "x")
+        for _ in range(2):
+            mover, popper = blocked(node, c, "BRPOPLPUSH list text 0"), blocked(node, c, "BLPOP list 0")
+            c.call("RPUSH", "list", "a")
+            assert str(mover.reply()).startswith("WRONGTYPE")
+            assert popper.reply() == [b"list", b"a"]
+
+
+def a_reader_of_a_group_hears_that_its_stream_has_gone() -> None:
+    with serving() as (node, c):
+        c.call("SADD", "set", 1)
+        for command, error in (
+            ("RENAME s t", "NOGROUP"),
+            ("MOVE s 1", "NOGROUP"),
+            ("PEXPIRE s 1", "NOGROUP"),
+            ("SUNIONSTORE s none", "NOGROUP"),
+            ("SORT set STORE s", "WRONGTYPE"),
+            ("FLUSHDB", "NOGROUP"),
+        ):
+            run(c, "DEL s; XGROUP CREATE s g $ MKSTREAM")
+            waiter = blocked(node, c, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
+            run(c, command)
+            assert str(waiter.reply()).startswith(error), command
+
+
+def a_paused_pop_cannot_be_unblocked_and_keeps_its_timeout() -> None:
+    with serving() as (node, c):
+        c.call("CLIENT", "PAUSE", 600000, "WRITE")
+        waiter = blocked(node, c, "CLIENT ID; BZPOPMAX scores 0.01")
+        assert c.call("CLIENT", "UNBLOCK", waiter.reply()) == 0
+        c.call("CLIENT", "UNPAUSE")
+        assert waiter.reply() is None
+
+
+def prefixes_that_overlap_are_refused_wherever_they_stand() -> None:
+    with serving() as (_, c):
+        refusal, info = run(c, "CLIENT TRACKING ON BCAST PREFIX x PREFIX y PREFIX y; CLIENT TRACKINGINFO")
+        assert "overlaps" in str(refusal) and info[1] == [b"off"]
+
+
+def corners_of_groups_and_fields_outlive_a_kill_and_a_snapshot() -> None:
+    def state(c: Resp) -> list[Any]:
+        groups, pending, fields = run(c, "XINFO GROUPS s; XPENDING s g - + 9; HPEXPIRETIME h FIELDS 2 a b")
+        return [groups, [(entry, owner, deliveries) for entry, owner, _, deliveries in pending], fields]
+
+    with serving() as (node, c):
+        run(c, "XGROUP CREATE s g $ MKSTREAM; XGROUP CREATE s quiet $")
+        readers = [
+            blocked(node, c, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"),
+            blocked(node, c, "XREADGROUP GROUP quiet c NOACK BLOCK 0 STREAMS s >"),
+        ]
+        c.call("XADD", "s", "1-1", "f", "v")
+        assert all(r.reply() == [[b"s", [[b"1-1", [b"f", b"v"]]]]] for r in readers)
+        # What is pending has been deleted, and the groups have read more than the stream says it was given.
+        run(c, "XCLAIM s g d 0 1-1 RETRYCOUNT 7 JUSTID; XDEL s 1-1; XSETID s 1-1 ENTRIESADDED 0")
+        run(c, "HSET h a 1 b 1; HEXPIRE h 100000 FIELDS 2 a b; HINCRBYFLOAT h a 0.5; HINCRBY h b 1")
+        before = state(c)
+        assert before[1] == [(b"1-1", b"d", 7)] and min(before[2]) > 0
+        c = client(node.restart())
+        assert state(c) == before
+        c.call("SAVE")
+        assert state(client(node.restart())) == before
+
+
+def the_idle_timeout_spares_monitors_and_clients_that_wait() -> None:
+    with serving() as (node, c):
+        monitor = client(node)
+        monitor.call("MONITOR")
+        waiter = blocked(node, c, "BLPOP list 0")
+        c.call("CLIENT", "PAUSE", 600000, "WRITE")
+        writer = blocked(node, c, "RPUSH list a")
+        c.call("CONFIG", "SET", "timeout", 1)
+        for _ in range(2):
+            assert client(node).at_end()
+        eventually(lambda: run(client(node), "CONFIG SET timeout 0; CLIENT UNPAUSE"))
+        assert writer.reply() == 1 and waiter.reply() == [b"list", b"a"]
+        while b"RPUSH" not in monitor.reply():
+            pass
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            a_waiter_is_served_before_the_next_command_of_a_pipeline,
+            client_reply_holds_back_answers_that_come_later,
+            a_client_that_has_closed_its_side_gets_every_answer,
+            noloop_does_not_hide_what_a_woken_client_changes,
+            client_caching_is_used_up_by_a_command_that_is_refused,
+            a_key_may_be_waited_for_twice_in_one_command,
+            a_hash_whose_fields_have_all_expired_is_not_sent_anywhere,
+            a_move_into_a_key_of_another_type_leaves_the_element_to_the_next,
+            a_reader_of_a_group_hears_that_its_stream_has_gone,
+            a_paused_pop_cannot_be_unblocked_and_keeps_its_timeout,
+            prefixes_that_overlap_are_refused_wherever_they_stand,
+            corners_of_groups_and_fields_outlive_a_kill_and_a_snapshot,
+            *([the_idle_timeout_spares_monitors_and_clients_that_wait] if LONG else []),
+        ]
+    )
