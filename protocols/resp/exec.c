@@ -790,6 +790,7 @@ static void after_refusal(struct exec *x, size_t mark)
         metrics_count(x->w->front->rejected, x->cmd->id, 1);
     if (x->s->in_multi)
         transaction_fail(x->s);
+    tracking_end_caching(x);
 }
 
 /* Takes back what was written since `mark` and answers the error instead. */
@@ -851,6 +852,7 @@ enum exec_outcome run_one(struct session *s, const struct request *q, const stru
             if (x.outcome == EXEC_PARKED)
                 return EXEC_PARKED;
             session_count_error(x.w, x.r.out->data + mark + 1, x.r.out->len - mark - 1);
+            tracking_end_caching(&x);
             goto suppress;
         }
         mark = x.r.out->len;
@@ -890,7 +892,7 @@ suppress:
     if (GM_UNLIKELY(s->reply_off || s->reply_skip)) {
         if (cmd == NULL || cmd->id != COMMAND_CLIENT_REPLY)
             s->reply_skip = false;
-        if (x.outcome == EXEC_DONE && !x.pushed)
+        if (!x.pushed)
             x.r.out->len = MIN_OF(mark, x.r.out->len); /* conn_out may begin another one behind a long reply */
     }
     return x.outcome;
@@ -1039,6 +1041,7 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
         if (x->outcome == EXEC_PARKED)
             return i;
         session_count_error(x->w, x->r.out->data + mark + 1, x->r.out->len - mark - 1);
+        tracking_end_caching(x);
         return i + 1;
     }
     x->joined = true;
@@ -1050,6 +1053,8 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
         *ticks = exec_call(x, *ticks);
         note_command(x);
         if (++k == n || GM_UNLIKELY(x->outcome != EXEC_DONE) || plan->index[k] != plan->index[i] || !may_join(s, &q[k], plan->cmds[k]) || !joins(x, plan->cmds[i], plan->cmds[k]))
+            break;
+        if (GM_UNLIKELY(kv_blocked_pending(g.kv.kv))) /* leaving serves them, before the next command can take it away */
             break;
         x->argv = q[k].argv;
         x->argc = q[k].argc;

@@ -45,13 +45,17 @@ void session_block(struct session *s)
 {
     CHECK(!s->waiting);
     s->waiting = true;
+    s->silent = s->reply_off || s->reply_skip;
     conn_pause_input(s->c);
 }
 
 void session_unblock(struct session *s)
 {
     CHECK(s->waiting);
-    s->waiting = false;
+    s->waiting = s->silent = false;
+    s->waited_us = worker_now_us(s->w->worker);
+    if (GM_UNLIKELY(s->w->unheard.data != NULL))
+        buf_fini(&s->w->unheard);
     if (GM_UNLIKELY(s->track != NULL))
         tracking_go_on(s);
     conn_resume_input(s->c);
@@ -138,18 +142,17 @@ static void session_closed(struct conn *c, int reason)
     mem_free(s);
 }
 
-/* The client went while its input is paused. Commands that only wait for a partition's lock, or their turn, are
+/* The client went while its input is paused. Commands that only wait for a partition's lock, their turn or other threads are
  * executed first, as those are that wait for nothing: who pipes commands and leaves finds them done, and who only
  * says that no more come gets all replies. Who is blocked ends, and so does who waits for the end of a pause: by then the command may be of no use. */
 static void session_hangup(struct conn *c)
 {
     struct session *s = c->session;
 
-    if ((!s->waiting && !pause_waits(s)) || s->keys != NULL || s->aside != NULL || s->migration != NULL || transaction_in_pieces(s))
+    if (s->migration != NULL || transaction_in_pieces(s))
         return;
-    if (!s->waiting && !pause_is_asked(s->w->front)) /* it waits for a long command */
-        return;
-    conn_abort(c, ERR_CLOSED);
+    if (blocked_may_last(s) || s->sync != NULL || s->follower != NULL || (pause_waits(s) && pause_is_asked(s->w->front)))
+        conn_abort(c, ERR_CLOSED);
 }
 
 static void session_writable(struct conn *c)
@@ -176,8 +179,8 @@ static void session_tick(struct conn *c, uint64_t now_us)
         timeout_ms = 0;
     if (s->follower != NULL)
         feed_tick(s, now_us);
-    if (timeout_ms > 0 && !s->waiting && !s->ctl && !session_is_subscribed(s) &&
-        now_us > c->last_input_us + (uint64_t)timeout_ms * 1000)
+    if (timeout_ms > 0 && !s->waiting && !pause_waits(s) && !s->ctl && !session_is_subscribed(s) && !monitor_is(s) &&
+        now_us > MAX_OF(c->last_input_us, s->waited_us) + (uint64_t)timeout_ms * 1000)
         conn_close_soon(c, ERR_TIMEOUT);
 }
 

@@ -401,13 +401,20 @@ void tracking_catch_up(struct session *s)
 
 /* ---- changes ---- */
 
+static _Thread_local bool for_another;
+
+void tracking_for_another(bool on)
+{
+    for_another = on;
+}
+
 /* The connection whose command this thread runs; 0: none. */
 static uint64_t who_does_it(const struct resp_front *f)
 {
     struct worker *w = worker_current();
     const struct session *s = w == NULL ? NULL : f->workers[worker_index(w)].current;
 
-    return s == NULL ? 0 : s->c->id;
+    return s == NULL || for_another ? 0 : s->c->id;
 }
 
 static void tell_readers(struct tracking *t, struct tracked *k, uint64_t by)
@@ -555,16 +562,22 @@ static void remember_keys(struct exec *x)
     keep_to_max(t);
 }
 
-void tracking_note(struct exec *x)
+/* CLIENT CACHING is for one command, or for one transaction (resetClient in networking.c). */
+void tracking_end_caching(struct exec *x)
 {
     struct session *s = x->s;
 
-    if (s->track == NULL)
+    if (s->track != NULL && !x->in_exec && !s->in_multi &&
+        (x->cmd == NULL || x->cmd->container != COMMAND_CLIENT))
+        s->track->caching = false;
+}
+
+void tracking_note(struct exec *x)
+{
+    if (x->s->track == NULL)
         return;
     remember_keys(x);
-    /* CLIENT CACHING is for one command, or for one transaction (resetClient in networking.c). */
-    if (!x->in_exec && !s->in_multi && x->cmd->container != COMMAND_CLIENT)
-        s->track->caching = false;
+    tracking_end_caching(x);
 }
 
 /* ---- who tracks ---- */
