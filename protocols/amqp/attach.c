@@ -5,6 +5,7 @@
 #include "base/diag.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/remote_private.h"
+#include "protocols/amqp/reply.h"
 #include "protocols/amqp/tx.h"
 
 static void op_done(struct bus_call *call, int err, struct slice payload);
@@ -951,7 +952,10 @@ static void hand_over(struct amqp_front *f, struct bus_request *r, bool gone, st
 static void on_deliver(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
 {
     (void)from;
-    hand_over(arg, r, false, payload);
+    if (r == NULL)
+        amqp_reply_arrived(arg, payload);
+    else
+        hand_over(arg, r, false, payload);
 }
 
 static void on_gone(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)

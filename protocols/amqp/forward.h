@@ -11,6 +11,8 @@
  *   request, leader to gateway
  *     DELIVER    u64 consumer | u32 generation | uvarint n, n x (u64 offset and flags | u32 size | u8 redelivered | content)
  *     GONE       u64 consumer | u32 generation | u8 why
+ *   one-way, to the node of a direct reply's consumer (reply.h)
+ *     DELIVER    lslice routing key | lslice properties | lslice body
  *   answer     u8 status | then, for FORWARD_OK (the rest of statuses: an error's name as lslice, for FORWARD_REFUSED)
  *     PUBLISH    uvarint n, n x uvarint index of a message that was refused; FORWARD_EXPECTED: i32 number
  *     DETACH     u32 consumers that are left

@@ -1,8 +1,13 @@
 #include "protocols/amqp/reply.h"
 
+#include "base/budget.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "cluster/bus/bus.h"
+#include "protocols/amqp/forward.h"
 #include "protocols/amqp/queues.h"
+
+#define UNREAD_MAX (16u << 20)
 
 struct amqp_reply_consumer {
     uint64_t id;      /* in the name; random, so that nobody guesses it */
@@ -25,29 +30,43 @@ bool amqp_reply_is_name(struct slice name)
     return name.len >= n && memcmp(name.data, AMQP_REPLY_QUEUE, n) == 0;
 }
 
-/* The id in "amq.rabbitmq.reply-to.0123456789abcdef"; 0: there is none. */
-static uint64_t name_id(struct slice name)
+/* A dot and so many hex digits at *at, which moves behind them; 0: there is no such number. */
+static uint64_t read_number(struct slice name, size_t *at, size_t digits)
 {
-    uint64_t id = 0;
+    uint64_t number = 0;
 
-    if (name.len != AMQP_REPLY_NAME_LEN || !amqp_reply_is_name(name) ||
-        name.data[sizeof(AMQP_REPLY_QUEUE) - 1] != '.')
+    if (name.len - *at <= digits || name.data[(*at)++] != '.')
         return 0;
-    for (size_t i = sizeof(AMQP_REPLY_QUEUE); i < name.len; i++) {
-        uint8_t c = name.data[i];
+    while (digits-- > 0) {
+        uint8_t c = name.data[(*at)++];
 
         if (!(c >= '0' && c <= '9') && !(c >= 'a' && c <= 'f'))
             return 0;
-        id = id << 4 | (uint64_t)(c <= '9' ? c - '0' : c - 'a' + 10);
+        number = number << 4 | (uint64_t)(c <= '9' ? c - '0' : c - 'a' + 10);
     }
-    return id;
+    return number;
+}
+
+/* The id in "amq.rabbitmq.reply-to.0123456789abcdef[.00000002]"; 0: there is none. *ret_node is 0 for this node. */
+static uint64_t name_id(const struct amqp_front *f, struct slice name, uint32_t *ret_node)
+{
+    size_t at = sizeof(AMQP_REPLY_QUEUE) - 1;
+    uint64_t id = amqp_reply_is_name(name) ? read_number(name, &at, 16) : 0;
+    uint32_t node = id != 0 && f->o.bus != NULL ? (uint32_t)read_number(name, &at, 8) : 0;
+
+    *ret_node = node == topology_node_id(f->o.topology) ? 0 : node;
+    return at == name.len && id != UINT64_MAX ? id : 0;
 }
 
 struct slice amqp_reply_queue_name(const struct amqp_channel *ch, char text[AMQP_REPLY_NAME_LEN + 1])
 {
-    snprintf(text, AMQP_REPLY_NAME_LEN + 1, "%s.%016llx", AMQP_REPLY_QUEUE,
-             (unsigned long long)ch->reply->id);
-    return slice_of(text, AMQP_REPLY_NAME_LEN);
+    const struct amqp_front *f = ch->session->front;
+    int len = snprintf(text, AMQP_REPLY_NAME_LEN + 1, "%s.%016llx", AMQP_REPLY_QUEUE,
+                       (unsigned long long)ch->reply->id);
+
+    if (f->o.bus != NULL)
+        snprintf(text + len, AMQP_REPLY_NAME_LEN + 1 - (size_t)len, ".%08x", topology_node_id(f->o.topology));
+    return slice_str(text);
 }
 
 int amqp_reply_consume(struct amqp_channel *ch, const struct amqp_basic_consume *m)
@@ -95,12 +114,26 @@ bool amqp_reply_cancel(struct amqp_channel *ch, struct slice tag)
     return true;
 }
 
+static bool node_lives(const struct amqp_front *f, uint32_t id)
+{
+    const struct topo_node *n = topo_node_find(topology_view(f->o.topology), id);
+
+    return n != NULL && n->state != TOPO_NODE_FENCED;
+}
+
 bool amqp_reply_lives(struct amqp_front *f, struct slice name)
 {
-    uint64_t id = name_id(name), conn_id;
+    uint32_t node;
+    uint64_t id = name_id(f, name, &node), conn_id;
     unsigned worker;
 
-    return id != 0 && amqp_ids_find(&f->replies, id, &conn_id, &worker);
+    return id != 0 && (node != 0 ? node_lives(f, node) : amqp_ids_find(&f->replies, id, &conn_id, &worker));
+}
+
+/* Nothing holds a reply but the connection's output, so one long reply must not cost those behind it. */
+static bool does_not_read(const struct conn *c)
+{
+    return conn_output_full(c) && (conn_output_pending(c) > UNREAD_MAX || budget_is_short());
 }
 
 /* On the worker of the channel that asked. */
@@ -116,7 +149,7 @@ static void deliver(struct worker *w, struct mail *mail)
         struct amqp_channel *ch = s->channels[i];
 
         if (ch->reply == NULL || ch->reply->id != m->id || ch->state != AMQP_CHANNEL_OPEN ||
-            conn_output_full(c))
+            does_not_read(c))
             continue;
         amqp_put_basic_deliver(conn_out(c), ch->number,
                                &(struct amqp_basic_deliver){.consumer_tag = ch->reply->tag,
@@ -131,29 +164,67 @@ static void deliver(struct worker *w, struct mail *mail)
     mem_free(m);
 }
 
-bool amqp_reply_send(struct amqp_session *from, const struct amqp_content *c)
+static bool post(struct amqp_front *f, uint64_t id, struct slice key, struct slice properties, struct slice body)
 {
-    struct amqp_front *f = from->front;
-    uint64_t id = name_id(c->routing_key), conn_id;
     struct reply_mail *m;
+    uint64_t conn_id;
     unsigned worker;
     uint8_t *p;
 
-    if (id == 0 || !amqp_ids_find(&f->replies, id, &conn_id, &worker))
+    if (!amqp_ids_find(&f->replies, id, &conn_id, &worker))
         return false;
-    m = mem_alloc(sizeof(*m) + c->routing_key.len + c->properties.len + c->body.len);
+    m = mem_alloc(sizeof(*m) + key.len + properties.len + body.len);
     *m = (struct reply_mail){.mail.deliver = deliver,
                              .front = f,
                              .id = id,
                              .conn_id = conn_id,
-                             .key_len = c->routing_key.len,
-                             .properties_len = c->properties.len,
-                             .body_len = c->body.len};
+                             .key_len = key.len,
+                             .properties_len = properties.len,
+                             .body_len = body.len};
     p = m->bytes;
-    memcpy(p, c->routing_key.data, c->routing_key.len);
-    memcpy(p + c->routing_key.len, c->properties.data, c->properties.len);
-    if (c->body.len != 0)
-        memcpy(p + c->routing_key.len + c->properties.len, c->body.data, c->body.len);
+    memcpy(p, key.data, key.len);
+    memcpy(p + key.len, properties.data, properties.len);
+    if (body.len != 0)
+        memcpy(p + key.len + properties.len, body.data, body.len);
     worker_post(f->workers[worker].worker, &m->mail);
     return true;
+}
+
+/* Replies leave room on the bus for the deliveries of queues. */
+static bool pass_on(struct amqp_session *from, uint32_t node, const struct amqp_content *c)
+{
+    struct bus *bus = from->front->o.bus;
+    struct buf text = {0};
+    bool sent;
+
+    if (from->aw->left_cluster || !node_lives(from->front, node) || bus_is_crowded(bus, BUS_QUEUE_DELIVER))
+        return false;
+    buf_put_lslice(&text, c->routing_key);
+    buf_put_lslice(&text, c->properties);
+    buf_put_lslice(&text, c->body);
+    sent = bus_send(bus, node, BUS_QUEUE_DELIVER, buf_slice(&text));
+    buf_fini(&text);
+    return sent;
+}
+
+bool amqp_reply_send(struct amqp_session *from, const struct amqp_content *c)
+{
+    uint32_t node;
+    uint64_t id = name_id(from->front, c->routing_key, &node);
+
+    if (id == 0)
+        return false;
+    return node != 0 ? pass_on(from, node, c) : post(from->front, id, c->routing_key, c->properties, c->body);
+}
+
+void amqp_reply_arrived(struct amqp_front *f, struct slice payload)
+{
+    struct reader r = reader_of(payload);
+    struct slice key = reader_lslice(&r), properties = reader_lslice(&r), body = reader_lslice(&r);
+    struct amqp_properties p;
+    uint32_t node;
+    uint64_t id = name_id(f, key, &node);
+
+    if (forward_is_whole(&r) && id != 0 && node == 0 && amqp_properties_read(properties, &p) == 0)
+        (void)post(f, id, key, properties, body);
 }

@@ -3,6 +3,9 @@
  * to the default exchange with that key and the message goes straight to the channel that asked, through no
  * queue and no log. At most once: a reply to a channel that has gone, or that does not read, is dropped.
  *
+ * In a cluster the name ends in a dot and the node's id, in 8 more digits. Another node passes a reply on as a one-way
+ * QUEUE_DELIVER (forward.h), which older nodes ignore, and takes the consumer for alive while its node is.
+ *
  * The front knows of each reply consumer its worker and connection (amqp_ids, any thread); everything else is
  * the worker's. */
 #ifndef GM_AMQP_REPLY_H
@@ -11,7 +14,7 @@
 #include "protocols/amqp/session.h"
 
 #define AMQP_REPLY_QUEUE "amq.rabbitmq.reply-to"
-#define AMQP_REPLY_NAME_LEN (sizeof(AMQP_REPLY_QUEUE) + 16)
+#define AMQP_REPLY_NAME_LEN (sizeof(AMQP_REPLY_QUEUE) + 16 + 9) /* at most */
 
 /* The pseudo-queue, with or without a key behind it. */
 bool amqp_reply_is_name(struct slice name);
@@ -26,5 +29,7 @@ struct slice amqp_reply_queue_name(const struct amqp_channel *ch, char text[AMQP
 bool amqp_reply_lives(struct amqp_front *f, struct slice name);
 /* Sends a reply on its way; false: nobody is there. */
 bool amqp_reply_send(struct amqp_session *from, const struct amqp_content *c);
+/* One that another node has passed on. */
+void amqp_reply_arrived(struct amqp_front *f, struct slice payload);
 
 #endif
