@@ -82,6 +82,20 @@ void queue_note_expiry(struct queue *q, int64_t offset, int64_t at_ms, size_t si
     x->open_bytes += size;
 }
 
+void queue_review_expiry(struct queue *q)
+{
+    int64_t length = MIN_OF(SPAN_BYTES / (q->average_size + 1) + 1, SPAN_OFFSETS);
+    int64_t o = ackmap_next_live(&q->acks, q->acks.origin);
+
+    if (!queue_may_extend(q))
+        return;
+    for (; o < q->acks.end; o = ackmap_next_live(&q->acks, MIN_OF(o + length, q->acks.end))) {
+        uint64_t what = (uint64_t)o << 16 | (uint64_t)MIN_OF(length, q->acks.end - o);
+
+        queue_timers_push(&queue_extra(q)->spans, (struct queue_timer){q->table->now_ms, what});
+    }
+}
+
 /* ---- expiring ---- */
 
 struct overdue {

@@ -124,6 +124,7 @@ uint64_t queue_retries_purge(struct queue *q);
 
 /* expiry.c */
 void queue_note_expiry(struct queue *q, int64_t offset, int64_t at_ms, size_t size);
+void queue_review_expiry(struct queue *q); /* any message may be due earlier than was noted */
 void queue_expire(struct queue *q, int64_t now_ms); /* what is due, within a budget */
 
 #endif

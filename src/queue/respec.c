@@ -1,6 +1,6 @@
 /* Other limits for a queue that is open. What they cost is done by ticks, a part at a time: dropping what
  * is too much, and counting the bytes of a backlog whose size nobody has needed so far. */
-#include "queue/internal.h"
+#include "queue/extra.h"
 
 enum { STEP_MESSAGES = 1000, STEP_BYTES = 1 << 20 };
 
@@ -83,6 +83,10 @@ void queue_respec(struct queue *q, const struct queue_spec *spec, int64_t now_ms
     if (spec->message_ttl_ms != was.message_ttl_ms && q->ready > 0) {
         q->has_ttl = true;
         q->next_expiry = 0;
+        queue_mark_timed(q, now_ms);
+    }
+    if (q->rings != NULL && (uint64_t)spec->message_ttl_ms < (uint64_t)was.message_ttl_ms) { /* none, -1, is longest */
+        queue_review_expiry(q); /* the oldest is not the head */
         queue_mark_timed(q, now_ms);
     }
     if (spec->expires_ms != was.expires_ms) {
