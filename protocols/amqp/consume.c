@@ -48,6 +48,7 @@ static struct amqp_consumer *consumer_new(struct amqp_channel *ch, const struct 
     buf_put_u8(&c->prefix, (uint8_t)tag.len);
     buf_put_slice(&c->prefix, tag);
     c->qc.prefetch = m->no_ack ? 0 : ch->prefetch;
+    c->qc.shared_prefetch = m->no_ack ? 0 : ch->prefetch_global;
     c->qc.priority = priority;
     c->qc.no_ack = m->no_ack;
     c->qc.exclusive = m->exclusive;
@@ -258,6 +259,8 @@ int amqp_on_basic_qos(struct amqp_channel *ch, const struct amqp_basic_qos *m)
 
             if (c->remote != NULL)
                 amqp_remote_prefetch_changed(c);
+            else if (c->stream == NULL)
+                amqp_consumer_ready(c); /* which tells its queue */
         }
         amqp_channel_wake(ch);
     } else {

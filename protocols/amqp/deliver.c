@@ -147,6 +147,7 @@ static bool serve(struct amqp_consumer *c, int64_t now_ms)
     if (s->conn == NULL || s->state != AMQP_RUNNING || ch->state != AMQP_CHANNEL_OPEN ||
         conn_closing(s->conn))
         return false; /* it is about to be detached */
+    c->qc.shared_prefetch = c->qc.no_ack ? 0 : ch->prefetch_global;
     if (c->warming)
         return false;
     if (c->full) {

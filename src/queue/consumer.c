@@ -294,6 +294,8 @@ void queue_detach_all(struct queue *q, bool lost)
 
 void queue_consumer_resume(struct queue_consumer *c)
 {
+    if (c->paused && c->queue != NULL)
+        c->queue->lagging = true;
     c->paused = false;
     if (c->queue == NULL)
         return;

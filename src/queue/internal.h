@@ -77,6 +77,7 @@ struct queue {
     bool has_ttl; /* some ready message may expire */
     bool ending;  /* `ended` was called, at ended_s */
     bool had_consumer;
+    bool lagging;       /* a consumer was paused since the queue was last empty */
     bool had_priority;  /* some message had one; followers and checkpoints know it, too */
     bool adjusting;     /* to new limits, by ticks: respec.c */
     bool bytes_inexact; /* ready_bytes cannot be trusted */
@@ -289,7 +290,7 @@ void queue_producer_note(struct queue *q, int64_t id, int16_t epoch, int32_t seq
 void queue_requeue(struct queue *q, const struct queue_handle *h); /* it is ready again */
 
 /* publish.c */
-void queue_bound_length(struct queue *q); /* drops what is over x-max-length */
+void queue_bound_length(struct queue *q); /* drops what is over x-max-length, once consumers have had their share */
 
 /* rank.c */
 void queue_rank(struct queue *q); /* gives it rings, if that is quick */

@@ -5,20 +5,68 @@
 #define PARTS_ON_STACK 16
 #define PENDING_BYTES_MAX (1u << 20) /* a batch larger than this is written at once */
 
-static bool is_full(const struct queue *q)
+/* RabbitMQ hands a message to a consumer with room at once, so it never counts towards a length limit. Here it is
+ * ready until that consumer's turn. A queue may be over its limits by such messages, but by no more than this. */
+#define PASSING_MESSAGES 4096
+#define PASSING_BYTES (16u << 20)
+
+static bool exceeds(const struct queue *q, uint64_t more, uint64_t more_bytes)
 {
     const struct queue_spec *s = &q->spec;
 
-    return (s->max_length >= 0 && q->ready >= (uint64_t)s->max_length) ||
-           (s->max_length_bytes >= 0 && q->ready_bytes >= (uint64_t)s->max_length_bytes);
+    return (s->max_length >= 0 && q->ready > (uint64_t)s->max_length + more) ||
+           (s->max_length_bytes >= 0 && q->ready_bytes > (uint64_t)s->max_length_bytes + more_bytes);
 }
 
+static bool has_taker(const struct queue *q)
+{
+    return q->granted != 0 || !list_empty(&q->turn);
+}
+
+/* How many messages consumers are about to take. The prefetch of one that lags does not tell that. */
+static uint64_t room_of_consumers(const struct queue *q)
+{
+    uint64_t room = 0;
+
+    if (!has_taker(q) || (q->lagging && q->ready != 0))
+        return 0;
+    LIST_FOREACH (n, &q->consumers) {
+        const struct queue_consumer *c = LIST_ENTRY(n, struct queue_consumer, node);
+        uint32_t most = c->prefetch != 0 ? c->prefetch : UINT32_MAX;
+
+        if (c->paused || (q->spec.single_active && (q->active != c || q->successor != NULL)))
+            continue;
+        if (c->shared_prefetch != 0)
+            most = MIN_OF(most, c->shared_prefetch);
+        room += most - MIN_OF(most, c->unsettled);
+        if (room >= PASSING_MESSAGES)
+            return PASSING_MESSAGES;
+    }
+    return room;
+}
+
+static bool reaches_limit(const struct queue_spec *s, uint64_t n, uint64_t bytes)
+{
+    return (s->max_length >= 0 && n >= (uint64_t)s->max_length) ||
+           (s->max_length_bytes >= 0 && bytes >= (uint64_t)s->max_length_bytes);
+}
+
+/* With so many ready messages. The sizes of single ones are in the log alone: those that pass count as average. */
+static bool is_full(const struct queue *q, uint64_t n, uint64_t bytes)
+{
+    uint64_t passing;
+
+    if (!reaches_limit(&q->spec, n, bytes))
+        return false;
+    passing = MIN_OF(n, room_of_consumers(q));
+    return passing == 0 || reaches_limit(&q->spec, n - passing, bytes - MIN_OF(bytes * passing / n, PASSING_BYTES));
+}
+
+/* The head is what consumers get, so dropping waits until they have it: queue_table_flush looks again. */
 static bool is_over(const struct queue *q)
 {
-    const struct queue_spec *s = &q->spec;
-
-    return s->overflow == QUEUE_DROP_HEAD && ((s->max_length >= 0 && q->ready > (uint64_t)s->max_length) ||
-                                              (s->max_length_bytes >= 0 && q->ready_bytes > (uint64_t)s->max_length_bytes));
+    return q->spec.overflow == QUEUE_DROP_HEAD && exceeds(q, 0, 0) &&
+           (!has_taker(q) || exceeds(q, PASSING_MESSAGES, PASSING_BYTES));
 }
 
 /* Whether a consumer has room for one more message behind those that are ready. */
@@ -55,10 +103,7 @@ int queue_would_take(const struct queue *q, uint64_t n, uint64_t bytes)
         return err;
     if (s->overflow != QUEUE_REJECT_PUBLISH)
         return 0;
-    return (s->max_length >= 0 && q->ready + n > (uint64_t)s->max_length) ||
-                   (s->max_length_bytes >= 0 && q->ready_bytes + bytes >= (uint64_t)s->max_length_bytes)
-               ? ERR_LIMIT
-               : 0;
+    return n != 0 && is_full(q, q->ready + n - 1, q->ready_bytes + bytes) ? ERR_LIMIT : 0;
 }
 
 int queue_whole_begin(struct queue *q, uint64_t n, uint64_t bytes, size_t room)
@@ -134,7 +179,9 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
         return err;
     if (GM_UNLIKELY(keyed) && queue_drops_duplicate(q, m))
         return 0;
-    if (q->spec.overflow == QUEUE_REJECT_PUBLISH && !q->unclaimed && is_full(q)) {
+    if (q->ready == 0)
+        q->lagging = false;
+    if (q->spec.overflow == QUEUE_REJECT_PUBLISH && !q->unclaimed && is_full(q, q->ready, q->ready_bytes)) {
         if (!queue_refuses_into_letters(q))
             return ERR_LIMIT;
         refused = true;

@@ -296,6 +296,7 @@ struct queue_consumer {
                                                mail to (or link it to the turn list of) its worker */
     uint32_t prefetch;                      /* unsettled deliveries allowed; 0: any number */
     int32_t priority;                       /* x-priority */
+    uint16_t shared_prefetch;               /* one that the front end keeps to; 0: none. May change under the lock */
     bool no_ack;                            /* deliveries are settled as they are taken */
     bool exclusive;
     /* the engine's, under the lock */

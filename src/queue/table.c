@@ -310,6 +310,8 @@ int queue_table_flush(struct queue_table *t, struct log_commit *commit)
     while ((n = list_pop_front(&t->dirty)) != NULL) {
         struct queue *q = LIST_ENTRY(n, struct queue, dirty_node);
 
+        if (q->failed == 0 && !q->forwarding)
+            queue_bound_length(q); /* consumers may have no room any more */
         q->dirty = false;
         queue_flush(q);
         if (GM_UNLIKELY(q->had_priority) && q->rings == NULL && q->spec.ranks_on_demand)

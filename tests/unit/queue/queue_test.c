@@ -288,6 +288,7 @@ Test(queue, a_full_queue_drops_its_head)
         cr_assert_eq(queue_ready(q), 3);
         cr_assert_eq(info(q).dropped, 7);
         taster_init(&a, &f);
+        a.c.prefetch = 3;
         queue_consumer_add(q, &a.c, f.now_ms);
         cr_assert_eq(taster_drain(&a), 3);
         cr_assert_eq(a.got[0].number, 7);
