@@ -196,7 +196,7 @@ int amqp_on_channel_close(struct amqp_channel *ch, const struct amqp_channel_clo
     uint16_t number = ch->number;
 
     (void)m;
-    if (amqp_channel_drain(ch) == ERR_PARKED) {
+    if (amqp_channel_drain(ch) == ERR_PARKED || amqp_await_ended_queues(s) == AMQP_AGAIN) {
         ch->state = AMQP_CHANNEL_OPEN; /* so that this frame is handled again */
         return AMQP_AGAIN;
     }

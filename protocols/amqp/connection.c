@@ -237,8 +237,8 @@ int amqp_on_connection_open(struct amqp_session *s, const struct amqp_connection
     return 0;
 }
 
-/* Unsettled deliveries are requeued and exclusive queues deleted before close-ok goes out, so that who waits
- * for it finds it done. */
+/* Unsettled deliveries are requeued, and exclusive and auto-delete queues deleted, before close-ok goes out, so
+ * that who waits for it finds it done. */
 int amqp_on_connection_close(struct amqp_session *s, const struct amqp_connection_close *m)
 {
     (void)m;
@@ -255,6 +255,8 @@ int amqp_on_connection_close(struct amqp_session *s, const struct amqp_connectio
         amqp_session_park(s);
         return AMQP_AGAIN;
     }
+    if (amqp_await_ended_queues(s) == AMQP_AGAIN)
+        return AMQP_AGAIN;
     (void)amqp_limits_leave(s); /* so that the client may come again at once */
     amqp_put_connection_close_ok(conn_out(s->conn), 0, &(struct amqp_connection_close_ok){});
     s->state = AMQP_CLOSED;

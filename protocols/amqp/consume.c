@@ -1,9 +1,9 @@
 /* basic.consume, cancel and qos. */
 #include "base/mem.h"
-#include "cluster/topology/commands.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/deliver.h"
+#include "protocols/amqp/ending.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/queue_type.h"
 #include "protocols/amqp/queues.h"
@@ -224,14 +224,8 @@ int amqp_on_basic_cancel(struct amqp_channel *ch, const struct amqp_basic_cancel
         unused = q != NULL && queue_consumers(q) == 0 && !queue_has_letters(q); /* else it ends when they have left */
         (void)partition_leave(&g);
         tq = topo_queue_by_id(amqp_session_view(s), id);
-        if (unused && tq != NULL && tq->auto_delete && !m->nowait) {
-            struct amqp_wait *w = amqp_session_wait(s);
-
-            buf_clear(&w->proposal.command);
-            topo_cmd_queue_delete(&w->proposal.command,
-                                  id); /* the engine asks for it, too; the second finds nothing */
-            return amqp_propose(s);
-        }
+        if (unused && tq != NULL && tq->auto_delete && !m->nowait)
+            return amqp_await_deletion(s, id);
     }
     if (!m->nowait)
         amqp_put_basic_cancel_ok(conn_out(s->conn), ch->number,

@@ -1,6 +1,7 @@
 /* How channels end: consumers go, what is unsettled is ready again, failures are told; and what a synchronous
  * reply waits for. */
 #include "base/mem.h"
+#include "cluster/topology/commands.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
@@ -142,6 +143,7 @@ static void drain_remote(struct amqp_channel *ch)
 int amqp_channel_drain(struct amqp_channel *ch)
 {
     struct amqp_session *s = ch->session;
+    bool asked = ch->state == AMQP_CHANNEL_OPEN; /* by its client; no close-ok follows a failure */
 
     ch->state = AMQP_CHANNEL_CLOSING;
     amqp_tx_rollback(ch);
@@ -149,6 +151,7 @@ int amqp_channel_drain(struct amqp_channel *ch)
     while (!list_empty(&ch->consumers)) {
         struct amqp_consumer *c = LIST_ENTRY(ch->consumers.next, struct amqp_consumer, node);
         struct partition_guard g;
+        const struct queue *q;
         int err;
 
         if (c->remote != NULL) {
@@ -163,7 +166,10 @@ int amqp_channel_drain(struct amqp_channel *ch)
             amqp_consumer_abandon(c);
             continue;
         }
+        q = c->qc.queue;
         amqp_consumer_detach(c, worker_wall_ms(s->aw->worker));
+        if (asked && q != NULL && queue_has_ended(q))
+            s->ended_queue = queue_id(q);
         (void)partition_leave(&g);
     }
     drain_remote(ch);
@@ -171,6 +177,24 @@ int amqp_channel_drain(struct amqp_channel *ch)
         return ERR_PARKED;
     ch->drained = true;
     return 0;
+}
+
+int amqp_await_deletion(struct amqp_session *s, uint64_t queue_id)
+{
+    struct amqp_wait *w = amqp_session_wait(s);
+
+    buf_clear(&w->proposal.command);
+    topo_cmd_queue_delete(&w->proposal.command, queue_id);
+    return amqp_propose(s);
+}
+
+/* The deletions of the others were proposed before the last one's. */
+int amqp_await_ended_queues(struct amqp_session *s)
+{
+    uint64_t id = s->ended_queue;
+
+    s->ended_queue = 0;
+    return id != 0 && topo_queue_by_id(amqp_session_view(s), id) != NULL ? amqp_await_deletion(s, id) : 0;
 }
 
 /* Whether what it settled as this node led its queue is final although it leads it no more, or again. */

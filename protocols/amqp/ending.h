@@ -6,6 +6,11 @@
 
 /* Removes consumers and requeues what is unsettled. 0, or ERR_PARKED: call again. */
 int amqp_channel_drain(struct amqp_channel *ch);
+/* Proposes the deletion of a queue that has ended by itself, to wait for it: AMQP_AGAIN. Its engine has asked for
+ * that, too; the second finds nothing. */
+int amqp_await_deletion(struct amqp_session *s, uint64_t queue_id);
+/* Before a close-ok: the auto-delete queues that draining has ended are gone. 0 or AMQP_AGAIN. */
+int amqp_await_ended_queues(struct amqp_session *s);
 void amqp_channel_free(struct amqp_channel *ch); /* drained */
 int amqp_channels_drain(
     struct amqp_session *s); /* those that end, all of a connection that does; ERR_PARKED: call again */

@@ -6,6 +6,7 @@
 #include "metrics/metrics.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
+#include "protocols/amqp/ending.h"
 #include "protocols/amqp/forward.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/policy.h"
@@ -97,6 +98,10 @@ static int declare_ok(struct amqp_channel *ch, const struct topo_queue *tq, bool
     if (err < 0)
         return amqp_queue_unavailable(ch, tq->name, err);
     q = amqp_queue_enter(s, partition_queues(g.p), tq->id, &err);
+    if (q != NULL && queue_has_ended(q)) { /* it would be deleted under the client */
+        (void)partition_leave(&g);
+        return amqp_await_deletion(s, tq->id);
+    }
     if (q != NULL) {
         queue_touch(q, worker_wall_ms(s->aw->worker));
         ok.message_count = (uint32_t)MIN_OF(queue_ready(q), UINT32_MAX);
@@ -173,6 +178,14 @@ static int declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
                                       &(struct amqp_queue_declare_ok){name, 0, 1});
         return 0;
     }
+    /* The queue that had this name was about to go, and has gone. */
+    if (w != NULL && w->answered && w->proposal.command.data[0] == TOPO_CMD_QUEUE_DELETE) {
+        w->answered = w->proposed = false;
+        if (w->proposal.err < 0 && w->proposal.err != ERR_NOT_FOUND)
+            return amqp_proposal_failed(ch, w->proposal.err);
+    }
+    if (w != NULL && w->asked && w->ask_err == ERR_NOT_FOUND)
+        w->asked = false;
     if (m->passive)
         return declare_passive(ch, m);
     if (name.len == 0) {

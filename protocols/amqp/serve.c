@@ -553,6 +553,8 @@ static int on_control(struct ask *a)
         return refuse(a, err);
     if (queue_awaits_claims(a->q))
         return ERR_AGAIN;
+    if (what == FORWARD_TOUCH && queue_has_ended(a->q))
+        return ERR_AGAIN; /* asked again until it is gone */
     if (what == FORWARD_PEEK)
         return answer_peek(a);
     n = queue_ready(a->q);

@@ -250,6 +250,7 @@ struct amqp_session {
     struct mail rest; /* to its own worker */
     struct amqp_wait *wait;
     struct amqp_admission *admission; /* owned: limits.h; NULL: it does not count */
+    uint64_t ended_queue;   /* the last auto-delete queue that went with a channel; 0: none */
     uint32_t ending;        /* deletions of exclusive queues that a connection.close waits for */
     struct buf exclusive;   /* u64 ids of exclusive queues declared here; some may be gone */
     uint64_t content_bytes; /* held in assemblies */

@@ -244,6 +244,11 @@ void queue_end_if_unused(struct queue *q)
     queue_end(q, QUEUE_END_AUTO_DELETE);
 }
 
+bool queue_has_ended(const struct queue *q)
+{
+    return q->ending && q->consumer_count == 0 && (q->extra == NULL || !q->extra->end_put_off);
+}
+
 void queue_end(struct queue *q, enum queue_end reason)
 {
     q->ending = true;

@@ -252,6 +252,7 @@ uint64_t queue_opened(const struct queue *q);
 uint64_t queue_ready(const struct queue *q);
 uint64_t queue_unacked(const struct queue *q);
 uint32_t queue_consumers(const struct queue *q);
+bool queue_has_ended(const struct queue *q); /* `ended` was called, and no consumer has come since */
 int queue_failed(const struct queue *q); /* 0 or the ERR_* that stopped it */
 /* Settled, and not in its log: the disk is full, and the tick tries again. */
 bool queue_owes_settles(const struct queue *q);
