@@ -1,9 +1,9 @@
 /* basic.consume, cancel and qos. */
 #include "base/mem.h"
-#include "cluster/topology/commands.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/deliver.h"
+#include "protocols/amqp/ending.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/queue_type.h"
 #include "protocols/amqp/queues.h"
@@ -48,6 +48,7 @@ static struct amqp_consumer *consumer_new(struct amqp_channel *ch, const struct 
     buf_put_u8(&c->prefix, (uint8_t)tag.len);
     buf_put_slice(&c->prefix, tag);
     c->qc.prefetch = m->no_ack ? 0 : ch->prefetch;
+    c->qc.shared_prefetch = m->no_ack ? 0 : ch->prefetch_global;
     c->qc.priority = priority;
     c->qc.no_ack = m->no_ack;
     c->qc.exclusive = m->exclusive;
@@ -223,14 +224,8 @@ int amqp_on_basic_cancel(struct amqp_channel *ch, const struct amqp_basic_cancel
         unused = q != NULL && queue_consumers(q) == 0 && !queue_has_letters(q); /* else it ends when they have left */
         (void)partition_leave(&g);
         tq = topo_queue_by_id(amqp_session_view(s), id);
-        if (unused && tq != NULL && tq->auto_delete && !m->nowait) {
-            struct amqp_wait *w = amqp_session_wait(s);
-
-            buf_clear(&w->proposal.command);
-            topo_cmd_queue_delete(&w->proposal.command,
-                                  id); /* the engine asks for it, too; the second finds nothing */
-            return amqp_propose(s);
-        }
+        if (unused && tq != NULL && tq->auto_delete && !m->nowait)
+            return amqp_await_deletion(s, id);
     }
     if (!m->nowait)
         amqp_put_basic_cancel_ok(conn_out(s->conn), ch->number,
@@ -258,6 +253,8 @@ int amqp_on_basic_qos(struct amqp_channel *ch, const struct amqp_basic_qos *m)
 
             if (c->remote != NULL)
                 amqp_remote_prefetch_changed(c);
+            else if (c->stream == NULL)
+                amqp_consumer_ready(c); /* which tells its queue */
         }
         amqp_channel_wake(ch);
     } else {

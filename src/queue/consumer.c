@@ -244,6 +244,11 @@ void queue_end_if_unused(struct queue *q)
     queue_end(q, QUEUE_END_AUTO_DELETE);
 }
 
+bool queue_has_ended(const struct queue *q)
+{
+    return q->ending && q->consumer_count == 0 && (q->extra == NULL || !q->extra->end_put_off);
+}
+
 void queue_end(struct queue *q, enum queue_end reason)
 {
     q->ending = true;
@@ -294,6 +299,8 @@ void queue_detach_all(struct queue *q, bool lost)
 
 void queue_consumer_resume(struct queue_consumer *c)
 {
+    if (c->paused && c->queue != NULL)
+        c->queue->lagging = true;
     c->paused = false;
     if (c->queue == NULL)
         return;
