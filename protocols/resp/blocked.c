@@ -578,6 +578,7 @@ static struct blocked *blocked_new(struct exec *x, uint32_t count, uint64_t time
     x->s->blocked = b;
     __atomic_add_fetch(&x->w->blocked_now, 1, __ATOMIC_RELAXED);
     session_block(x->s);
+    conn_watch_end(x->s->c);
     x->outcome = EXEC_BLOCKED;
     return b;
 }

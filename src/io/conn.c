@@ -440,7 +440,7 @@ static void readable(struct ev_loop *loop, ev_io *watcher, int revents)
             peer_ended(c);
         else if (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR)
             conn_abort(&c->pub, err_from_errno(errno));
-        else
+        else if (n < 0 || !c->watched || !collect(c))
             stop_reading(c);
         return;
     }
@@ -544,13 +544,22 @@ void conn_pause_full(struct conn *conn)
     start_reading(c); /* an earlier pause may have ended it */
 }
 
+void conn_watch_end(struct conn *conn)
+{
+    struct conn_impl *c = conn_impl(conn);
+
+    CHECK(c->pauses > 0);
+    c->watched = true;
+    start_reading(c); /* an earlier pause may have ended it */
+}
+
 void conn_resume_input(struct conn *conn)
 {
     struct conn_impl *c = conn_impl(conn);
 
     CHECK(c->pauses > 0);
     if (c->pauses == 1)
-        c->collects = false;
+        c->collects = c->watched = false;
     if (--c->pauses == 0 && !c->dead && !c->closing && !list_linked(&c->resume))
         list_push_back(&c->pub.worker->resumes, &c->resume);
 }

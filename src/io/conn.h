@@ -133,6 +133,8 @@ void conn_pause_input(struct conn *c);
 /* The same because output is full. What comes is still taken from the socket, up to output_hard_max, and kept: a client may send a long
  * pipeline to its end before it reads a reply, and would wait for ever if nobody read on. */
 void conn_pause_full(struct conn *c);
+/* Until this pause ends, what comes is kept in the same way, so that `hangup` hears of an end behind it. */
+void conn_watch_end(struct conn *c);
 void conn_resume_input(struct conn *c);
 /* While it is paused, outside of `input`: these bytes come before those that are kept. */
 void conn_put_back(struct conn *c, struct slice bytes);

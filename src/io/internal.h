@@ -82,6 +82,7 @@ struct conn_impl {
     bool want_writable : 1;
     bool counted : 1;    /* in its listener's count */
     bool collects : 1;   /* paused, and input is kept meanwhile (conn_pause_full) */
+    bool watched : 1;    /* the same, so that the peer's end is seen (conn_watch_end) */
     bool behind : 1;     /* paused until no hold is open */
     bool kept : 1;       /* conn_keep */
     bool bulky : 1;      /* more comes at once than is worth reading ahead */

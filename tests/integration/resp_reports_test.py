@@ -96,6 +96,20 @@ def a_client_that_has_closed_its_side_gets_every_answer() -> None:
         eventually(lambda: count_blocked(c) == 0)
 
 
+def a_waiter_that_says_more_and_leaves_takes_nothing() -> None:
+    with serving() as (node, c):
+        for more in ("PING", "SET k " + "v" * 300000):
+            waiter = blocked(node, c, "BLPOP list 0")
+            waiter.send(encoded(waiter, more))
+            waiter.sock.close()
+            eventually(lambda: count_blocked(c) == 0)
+            assert run(c, "RPUSH list a; LPOP list") == [1, b"a"]
+            waiter = blocked(node, c, "BLPOP list 0")
+            waiter.send(encoded(waiter, more + "; ECHO last"))
+            c.call("RPUSH", "list", "a")
+            assert [waiter.reply() for _ in range(3)][::2] == [[b"list", b"a"], b"last"]
+
+
 def noloop_does_not_hide_what_a_woken_client_changes() -> None:
     with serving() as (node, c):
         waiter = blocked(node, c, "BLMOVE {a}from {a}to LEFT LEFT 0")
@@ -229,6 +243,7 @@ if __name__ == "__main__":
             a_waiter_is_served_before_the_next_command_of_a_pipeline,
             client_reply_holds_back_answers_that_come_later,
             a_client_that_has_closed_its_side_gets_every_answer,
+            a_waiter_that_says_more_and_leaves_takes_nothing,
             noloop_does_not_hide_what_a_woken_client_changes,
             client_caching_is_used_up_by_a_command_that_is_refused,
             a_key_may_be_waited_for_twice_in_one_command,
