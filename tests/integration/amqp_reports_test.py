@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""What other AMQP servers were publicly reported to get wrong, mostly where two features meet. The tests share one
-node. --long adds those that need a cluster."""
+"""What other AMQP servers were publicly reported to get wrong, mostly where two features meet. All but the last
+test share one node."""
 
 import json
 import struct
@@ -415,12 +415,13 @@ TESTS = [
     a_key_is_free_however_its_message_has_left,
     direct_replies_all_arrive_in_order_and_end_with_their_channel,
     purges_counts_and_delays_outlive_a_kill,
+    the_same_holds_through_other_nodes,
 ]
 
 if __name__ == "__main__":
     with Node("--node.threads=2", "--cluster.total_partitions=2").start() as node:
         try:
-            run_tests(TESTS + ([the_same_holds_through_other_nodes] if "--long" in sys.argv else []))
+            run_tests(TESTS)
         except SystemExit as e:  # the node still has to end in order, and a sanitizer to be heard
             status = e.code
     sys.exit(status)
