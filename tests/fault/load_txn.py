@@ -53,7 +53,7 @@ class TxnLoad:
             a.begin()
         for topic, size in self.sizes.items():
             self.hanging += [(topic, i) for i in range(size) if b.latest(topic, i, True) != b.latest(topic, i, False)]
-            self.found[topic] = [Consumer(topic, i).read(b) for i in range(size)]  # at the leaders, which b knows now
+            self.found[topic] = [Consumer(topic, i).read_all(b) for i in range(size)]
         for who in self.tellers + self.appenders:
             for k in who.brokers.open.values():
                 k.close()

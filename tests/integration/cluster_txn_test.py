@@ -174,7 +174,7 @@ def lists_have_each_committed_append_once_and_in_order_whatever_becomes_of_leade
             w.result()
         b = Brokers(c.ports())
         assert all(b.latest("lists", i, True) == b.latest("lists", i, False) for i in range(LISTS)), "one hangs"
-        check_lists(appenders, [Consumer("lists", i).read(b) for i in range(LISTS)])
+        check_lists(appenders, [Consumer("lists", i).read_all(b) for i in range(LISTS)])
 
 
 def each_anomaly_of_a_list_is_found():

@@ -7,7 +7,7 @@ structures, {.} one of plain values.
 import struct
 import time
 
-from node import PATIENCE
+from node import PATIENCE, eventually
 from wire import Kafka, batch, batch_values, crc32c
 
 FLEXIBLE = {0: 9, 1: 12, 2: 6, 3: 9, 9: 6, 22: 2, 24: 3, 25: 3, 26: 3, 27: 1, 28: 3, 61: 0, 65: 0, 66: 0}
@@ -178,6 +178,12 @@ class Consumer:
         while not (said := brokers.insist((self.topic, self.index), lambda k: self.poll(k, **how)))[1]:
             assert said[0] == 0, said
         assert said[0] == 0, said
+        return self.values
+
+    def read_all(self, brokers):
+        """What the leader calls stable now. After a handover a follower answers, which may know less."""
+        end = brokers.latest(self.topic, self.index, True)
+        eventually(lambda: self.read(brokers) is not None and self.offset >= end, 60)
         return self.values
 
 
