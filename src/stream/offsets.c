@@ -14,7 +14,7 @@
 #define SNAPSHOT_EVERY_BYTES (32u << 20) /* what a restart after a crash reads again, at most and about */
 #define SNAPSHOT_BYTES_MAX (256u << 20)
 #define DOUBTED_RECORDS 10000
-#define OVERDUE_WINDOW_BYTES (64u << 10)
+#define OLD_WINDOW_BYTES (64u << 10)
 
 int stream_find_time(struct stream *s, int64_t timestamp_ms, int64_t *ret_offset, int64_t *ret_timestamp)
 {
@@ -81,71 +81,116 @@ int stream_delete_records(struct stream *s, int64_t offset, int64_t *ret_start)
     return err;
 }
 
-/* As in Kafka, a segment whose records have no timestamps is as old as the last write to its file. */
-static int64_t segment_time(const struct stream *s, const struct log_segment_info *segment)
+/* Of the last write to the segment's file. */
+static int64_t written_ms(const struct stream *s, const struct log_segment_info *segment)
 {
+    char *path = mem_printf("%s/%s/%020lld.log", stream_table_data_dir(s->table), log_dir(s->log),
+                            (long long)segment->base);
     struct stat st;
-    char *path;
-    int64_t ms;
+    int64_t ms = stat(path, &st) == 0 ? (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000 : INT64_MAX;
 
-    if (segment->max_timestamp >= 0)
-        return segment->max_timestamp;
-    path = mem_printf("%s/%s/%020lld.log", stream_table_data_dir(s->table), log_dir(s->log),
-                      (long long)segment->base);
-    ms = stat(path, &st) == 0 ? (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000 : INT64_MAX;
     mem_free(path);
     return ms;
 }
 
-/* The new start: behind the segments that are too old, then behind those that are too many bytes. The active
- * segment goes, by age only, when everything before it has gone: the start moves to the end, as Kafka rolls
- * such a segment and drops it. */
+/* -1: the header does not tell. Records may have no timestamps, and earlier builds stored whatever maximum a
+ * client had left in it. */
+static int64_t batch_time(const struct batch_header *h)
+{
+    if (h->attributes & (BATCH_ATTR_LOG_APPEND_TIME | BATCH_ATTR_DELETE_HORIZON)) /* the server has set it */
+        return h->max_timestamp;
+    return h->base_timestamp < 0 || h->max_timestamp < h->base_timestamp ? -1 : h->max_timestamp;
+}
+
+struct old_batches {
+    int64_t end;     /* of the last one */
+    bool all;        /* nothing else lies below the limit */
+    int64_t next_ms; /* of the batch that is not old; -1: not known */
+};
+
+/* The batches from `from` on that are known to be older than before_ms. A filler counts only in front of one:
+ * its records may have been new, and a consumer that stands there must not fall out of the log. */
+static struct old_batches find_old_batches(struct log *l, int64_t from, int64_t limit, int64_t before_ms)
+{
+    struct old_batches old = {.end = from, .next_ms = -1};
+    struct batch_header h;
+    struct log_cursor c;
+    struct slice batch;
+
+    log_cursor_init(&c, l, from, OLD_WINDOW_BYTES);
+    while (from < limit && log_cursor_next(&c, &h, &batch) == 1 && h.base_offset + h.last_offset_delta < limit) {
+        int64_t ms = batch_time(&h);
+
+        if (ms >= before_ms || (ms < 0 && h.record_count != 0)) {
+            old.next_ms = ms;
+            break;
+        }
+        from = h.base_offset + h.last_offset_delta + 1;
+        if (ms >= 0)
+            old.end = from;
+    }
+    log_cursor_fini(&c);
+    old.all = from >= limit;
+    return old;
+}
+
+/* Up to where a segment is too old. Records without a time are as old as the last write to the file, so a
+ * segment whose times are old and whose file is not may hold some that stay. */
+static int64_t expired_end(const struct stream *s, const struct log_segment_info *segment, int64_t before_ms)
+{
+    struct old_batches old;
+
+    if (segment->max_timestamp >= before_ms)
+        return segment->base;
+    if (written_ms(s, segment) < before_ms)
+        return segment->next;
+    if (segment->max_timestamp < 0)
+        return segment->base;
+    old = find_old_batches(s->log, MAX_OF(segment->base, log_start(s->log)), segment->next, before_ms);
+    return old.all ? segment->next : old.end;
+}
+
+/* The new start: behind the segments that are too old or too many bytes. The active segment goes, by age
+ * only, when everything before it has gone: the start moves to the end, as Kafka rolls such a segment and
+ * drops it. */
 static int64_t retained_start(const struct stream *s, const struct log_segment_info *segments, size_t n,
                               const struct stream_retention *r, int64_t now_ms, unsigned *ret_dropped)
 {
     uint64_t bytes = 0;
+    int64_t start = -1;
     size_t i = 0;
 
     for (size_t k = 0; k < n; k++)
         bytes += segments[k].bytes;
-    for (; i < n; i++) {
-        bool old = r->max_age_ms >= 0 && segment_time(s, &segments[i]) < now_ms - r->max_age_ms;
-        bool much =
-            r->max_bytes >= 0 && bytes - segments[i].bytes >= (uint64_t)r->max_bytes && !segments[i].active;
-
-        if ((!old && !much) || segments[i].next == segments[i].base)
-            break;
+    for (; i < n && segments[i].next != segments[i].base; i++) {
         bytes -= segments[i].bytes;
+        if (r->max_bytes >= 0 && bytes >= (uint64_t)r->max_bytes && !segments[i].active)
+            start = segments[i].next;
+        else if (r->max_age_ms >= 0)
+            start = expired_end(s, &segments[i], now_ms - r->max_age_ms);
+        if (start < segments[i].next)
+            break;
     }
     *ret_dropped = (unsigned)i;
-    return i == 0 ? -1 : segments[i - 1].next;
+    return start;
 }
 
 /* A partition that is written slowly and steadily has a segment that is neither full nor old for years. Kafka
  * rolls it after segment.ms. Here the start moves behind the batches that would have gone by then. */
 static void drop_overdue(struct stream *s, const struct stream_retention *r, int64_t now_ms)
 {
-    int64_t start = log_start(s->log), hw = log_hw(s->log), before_ms;
-    struct batch_header h;
-    struct log_cursor c;
-    struct slice batch;
+    struct old_batches old;
+    int64_t before_ms, start;
 
     if (r->max_age_ms < 0 || r->segment_ms == 0 || r->segment_ms >= now_ms - r->max_age_ms)
         return;
     before_ms = now_ms - r->max_age_ms - r->segment_ms;
     if (s->oldest_ms >= before_ms)
         return;
-    log_cursor_init(&c, s->log, start, OVERDUE_WINDOW_BYTES);
-    while (log_cursor_next(&c, &h, &batch) == 1 && h.base_offset + h.last_offset_delta < hw) {
-        if (h.record_count != 0 && (h.max_timestamp < 0 || h.max_timestamp >= before_ms)) {
-            s->oldest_ms = h.max_timestamp;
-            break;
-        }
-        start = h.base_offset + h.last_offset_delta + 1;
-    }
-    log_cursor_fini(&c);
+    old = find_old_batches(s->log, log_start(s->log), log_hw(s->log), before_ms);
+    s->oldest_ms = old.next_ms;
     if (!s->deleted)
-        (void)stream_delete_records(s, start, &start);
+        (void)stream_delete_records(s, old.end, &start);
 }
 
 unsigned stream_retain(struct stream *s, const struct stream_retention *r, int64_t now_ms)
@@ -161,11 +206,14 @@ unsigned stream_retain(struct stream *s, const struct stream_retention *r, int64
     n = log_segments(s->log, NULL, 0);
     segments = mem_calloc(n + 1, sizeof(*segments));
     n = MIN_OF(log_segments(s->log, segments, n), n);
-    start = MIN_OF(retained_start(s, segments, n, r, now_ms, &dropped), log_hw(s->log));
+    mutex_unlock(&s->mu);
+    start = retained_start(s, segments, n, r, now_ms, &dropped); /* may read much */
+    mem_free(segments);
+    mutex_lock(&s->mu);
+    start = MIN_OF(start, log_hw(s->log));
     if (start > log_start(s->log) && !s->deleted && !s->closed && log_advance_start(s->log, start) != 0)
         dropped = 0;
     mutex_unlock(&s->mu);
-    mem_free(segments);
     drop_overdue(s, r, now_ms);
     return dropped;
 }

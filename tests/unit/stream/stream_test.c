@@ -406,6 +406,64 @@ Test(stream, records_without_a_time_are_as_old_as_their_file)
     end();
 }
 
+/* Past the checks, which would mend the maximum or refuse a filler. */
+static void store(struct stream *s, unsigned records, int64_t first_ms, int64_t max_ms)
+{
+    struct slice b = batch(1, first_ms, -1, -1, 10);
+    uint8_t *data = (uint8_t *)(uintptr_t)b.data;
+    size_t len = records == 0 ? BATCH_HEADER_SIZE : b.len;
+    int64_t next;
+
+    batch_assign(data, log_end(stream_log(s)), 0);
+    be32_put(data + 8, (uint32_t)len - 12);
+    be64_put(data + 35, (uint64_t)max_ms);
+    be32_put(data + 57, records);
+    be32_put(data + 17, crc32c(0, data + 21, len - 21));
+    cr_assert_eq(log_append_replica(stream_log(s), data, len, &next), 0);
+}
+
+Test(stream, a_batch_of_unknown_age_does_not_go_with_old_ones)
+{
+    struct stream_retention age = {.max_age_ms = 3600000, .max_bytes = -1, .segment_ms = 1};
+    int64_t now = clock_wall_ms();
+    /* No time; none, in a topic with ids; a maximum that the client left unset, in two ways. */
+    const int64_t times[][2] = {{-1, -1}, {-1, 1000}, {now, -1}, {now, 0}};
+
+    begin();
+    for (uint32_t i = 0; i < 8; i++) {
+        struct stream *s = open_stream(1, "orders", i);
+
+        store(s, 1, 1000, 1000);
+        store(s, 1, times[i / 2][0], times[i / 2][1]);
+        store(s, 1, i % 2 ? now : 2000, i % 2 ? now : 2000);
+        (void)stream_retain(s, &age, now);
+        cr_expect_eq(stream_start(s), 1, "case %u", i);
+        (void)stream_retain(s, &age, now + 2 * age.max_age_ms);
+        cr_expect_eq(stream_start(s), 3, "case %u", i);
+        stream_unref(s);
+    }
+    end();
+}
+
+Test(stream, a_filler_goes_only_in_front_of_an_old_batch)
+{
+    struct stream_retention age = {.max_age_ms = 1000, .max_bytes = -1, .segment_ms = 1000};
+    struct stream *s;
+
+    begin();
+    s = open_stream(1, "orders", 0);
+    store(s, 0, -1, -1);
+    store(s, 1, 1000, 1000);
+    store(s, 0, -1, -1);
+    store(s, 1, 9000, 9000);
+    (void)stream_retain(s, &age, 2500);
+    cr_assert_eq(stream_start(s), 0);
+    (void)stream_retain(s, &age, 9000);
+    cr_assert_eq(stream_start(s), 2);
+    stream_unref(s);
+    end();
+}
+
 Test(stream, old_records_go_from_a_segment_that_is_still_written)
 {
     struct stream_retention age = {.max_age_ms = 1000, .max_bytes = -1, .segment_ms = 2000};
