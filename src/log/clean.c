@@ -11,6 +11,7 @@
  * when their segments are cut. */
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -94,6 +95,23 @@ static int64_t first_time(struct log *l, const struct segment *seg)
     return rc == 1 ? h.max_timestamp : -1;
 }
 
+/* Of a segment's newest record; as in Kafka, of the last write to its file when no record has a time. */
+static int64_t last_time(struct log *l, const struct segment *seg)
+{
+    int64_t ms = INT64_MAX;
+    struct segfile *f;
+    struct stat st;
+
+    if (seg->max_ts >= 0)
+        return seg->max_ts;
+    if (segment_open(l, seg->base, &f) != 0)
+        return ms;
+    if (fstat(f->fd, &st) == 0)
+        ms = (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000;
+    segfile_unref(f);
+    return ms;
+}
+
 static void take_segments(struct pass *p)
 {
     struct log *l = p->log;
@@ -171,7 +189,7 @@ static int64_t cleanable_end(const struct pass *p, int64_t bound)
         if (seg->next <= p->cleaned)
             continue;
         if ((seg->flags & (SEG_SUMMED | SEG_LISTED | SEG_GOING)) != (SEG_SUMMED | SEG_LISTED) ||
-            seg->next > bound || (r->min_lag_ms > 0 && seg->max_ts > r->now_ms - r->min_lag_ms))
+            seg->next > bound || (r->min_lag_ms > 0 && last_time(p->log, seg) > r->now_ms - r->min_lag_ms))
             break;
         end = seg->next;
     }
