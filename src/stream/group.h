@@ -63,6 +63,7 @@ struct group_member {
     struct buf assignment;
     bool is_new;                 /* has never been given a generation: waits up to 5 minutes for it */
     bool synced;                 /* in CompletingRebalance: has sent its SyncGroup */
+    bool renamed;                /* static: got its id in a rebalance; the store may have a former one */
     uint64_t deadline_ms;        /* session */
     void *join_wait, *sync_wait; /* the front end's, given back through group_ops */
     bool skip_assignment;        /* KIP-814: of the answer being given */

@@ -286,6 +286,8 @@ static void add_and_rebalance(struct groups *gs, struct group *g, struct slice i
     m->rebalance_timeout_ms = j->rebalance_timeout_ms;
     m->session_timeout_ms = j->session_timeout_ms;
     m->is_new = true;
+    m->renamed = m->instance != NULL; /* it may have left since the stored generation */
+    g->changed = g->changed || m->renamed;
     group_member_set_protocols(m, j);
     if (g->member_count == 0)
         group_set_text(&g->protocol_type, j->protocol_type);
@@ -354,6 +356,7 @@ static void replace_static_member(struct groups *gs, struct group *g, struct gro
     m->rebalance_timeout_ms = j->rebalance_timeout_ms;
     m->session_timeout_ms = j->session_timeout_ms;
     if (!keep) {
+        m->renamed = true;
         update_and_rebalance(gs, g, m, j, now_ms);
         return;
     }

@@ -206,6 +206,35 @@ void group_load_all(struct kv_ctx *c, struct groups *gs, uint64_t now_ms)
     buf_fini(&ids);
 }
 
+/* The stored generation gets the new id of a static member, or the next coordinator would fence it. */
+static void save_new_id(struct kv_ctx *c, const struct group *g, struct group_member *m)
+{
+    struct slice pair[2] = {SLICE_LIT("m")};
+    struct group_member *former = NULL;
+    struct groups scratch;
+    struct buf bytes = {0};
+    struct group_key k;
+    struct group *stored;
+    uint64_t added;
+
+    m->renamed = false;
+    groups_init(&scratch, NULL, 0);
+    stored = group_add(&scratch, slice_str(g->id));
+    if (kv_hash_get(c, key_of(&k, slice_str(g->id)), pair[0], &pair[1]) == 0 && group_decode(stored, pair[1]) == 0)
+        former = group_static_member(stored, slice_str(m->instance));
+    if (former != NULL) {
+        if (group_is_leader(stored, former))
+            group_set_text(&stored->leader, slice_str(m->id));
+        group_set_text(&former->id, slice_str(m->id));
+        group_encode(stored, &bytes);
+        pair[1] = buf_slice(&bytes);
+        (void)kv_hash_set(c, k.key, pair, 1, &added);
+    }
+    key_fini(&k);
+    buf_fini(&bytes);
+    groups_fini(&scratch);
+}
+
 void group_save(struct kv_ctx *c, struct group *g, int64_t wall_ms)
 {
     struct buf bytes = {0};
@@ -215,8 +244,17 @@ void group_save(struct kv_ctx *c, struct group *g, int64_t wall_ms)
 
     /* As Kafka has it: what a new coordinator goes on with is a generation that has its assignments, or none. Whoever joined a later one
      * is told that the generation is not known, and joins again. */
-    if (!g->changed || g->state == GROUP_PREPARING || g->state == GROUP_COMPLETING)
+    if (!g->changed)
         return;
+    if (g->state == GROUP_PREPARING || g->state == GROUP_COMPLETING) {
+        LIST_FOREACH (n, &g->members) {
+            struct group_member *m = LIST_ENTRY(n, struct group_member, node);
+
+            if (m->renamed)
+                save_new_id(c, g, m);
+        }
+        return;
+    }
     g->changed = false;
     if (g->member_count != 0)
         g->empty_since_ms = -1;
