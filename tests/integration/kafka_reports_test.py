@@ -5,16 +5,17 @@ import gzip
 import struct
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from access_wire import Client, i64
-from compaction_test import create
+from compaction_test import EAGER, QUICK, create, read
 from kafka_group_test import SMALL, commit
 from kafka_log_test import EARLIEST, MAX_TIME
 from node import Node, eventually, run_tests
 from txn_wire import UNSTABLE, Brokers, Consumer, Producer, ask
 from wire import batch, batch_values, crc32c, longstr, varint
 
-INVALID_TIMESTAMP, FENCED_INSTANCE = 32, 82
+ILLEGAL_GENERATION, INVALID_TIMESTAMP, FENCED_INSTANCE = 22, 32, 82
 HOUR, FOR_EVER = 3_600_000, 2**31 - 1
 
 
@@ -226,6 +227,66 @@ def a_static_members_new_id_outlasts_a_kill():
         assert [k.code(12, 3, "i", "g", *who, "instance") for who in (former, present)] == [FENCED_INSTANCE, 0]
 
 
+def a_static_member_that_came_back_in_a_rebalance_outlasts_a_kill():
+    def join(protocol, member=""):
+        fields = "g", 30000, 30000, member, "instance", "consumer", [(protocol, longstr(b""))]
+        _, code, generation, _, leader, member = k.ask(11, 5, "ihisss", *fields)
+        assert (code, leader) == (0, member)
+        return generation, member
+
+    def sync(generation, member):
+        return k.ask(14, 3, "ihB", "g", generation, member, "instance", [(member, longstr(b"a"))])[1]
+
+    with started() as node:
+        k = Client(node)
+        former = join("range")
+        assert sync(*former) == 0
+        present = join("sticky")
+        k = Client(node.restart())
+        assert [sync(*former), sync(*present)] == [FENCED_INSTANCE, ILLEGAL_GENERATION]
+        assert sync(*join("sticky", present[1])) == 0
+
+
+def a_static_member_that_left_and_came_back_outlasts_a_kill():
+    def join(instance, member=""):
+        fields = "g", 30000, 30000, member, instance, "consumer", [("range", longstr(b""))]
+        _, code, generation, _, _, member = Client(node).ask(11, 5, "ihisss", *fields)
+        assert code == 0
+        return generation, member, instance
+
+    def sync(who):
+        return k.ask(14, 3, "ihB", "g", *who, [])[1]
+
+    def second_joins(first):
+        second = pool.submit(join, "b")
+        eventually(lambda: any(m[1] == "b" for m in k.ask(15, 4, described, ["g"], b"\0")[1][0][5]))
+        return join("a", first[1]), second.result()
+
+    described = ["i", ["hssss", ["ssssBB"]]]
+    with ThreadPoolExecutor() as pool, started() as node:
+        k = Client(node)
+        a, b = second_joins(join("a"))
+        assert [sync(a), sync(b), k.code(13, 3, "i", "g", [b[1:]])] == [0] * 3
+        _, b = second_joins(a)
+        k = Client(node.restart())
+        assert sync(b) == ILLEGAL_GENERATION
+
+
+def records_without_a_time_wait_for_the_compaction_lag():
+    def offsets(topic):
+        return [record[0] for record in read(k, topic)]
+
+    with started(QUICK) as node:
+        k = Client(node)
+        for topic, lag in ("waits", HOUR), ("brief", 1):
+            create(k, topic, {**EAGER, "min.compaction.lag.ms": str(lag)})
+            put(k, topic, timed(-1, -1))
+        eventually(lambda: offsets("brief") == [1])
+        put(k, "brief", timed(-1))  # one more round of the cleaner
+        eventually(lambda: offsets("brief") == [2])
+        assert offsets("waits") == [0, 1]
+
+
 def an_offset_does_not_expire_under_an_open_transaction():
     with started("--kafka.offsets_retention=1s") as node:
         k, p = Client(node), producer(node)
@@ -237,7 +298,7 @@ def an_offset_does_not_expire_under_an_open_transaction():
 
 
 def retention_takes_what_is_old_and_nothing_else():
-    with started() as node:
+    with started(QUICK) as node:
         k, t = Client(node), now()
         topics = {
             "unset": ({}, [timed(t, newest=-1)], 0),
@@ -250,6 +311,9 @@ def retention_takes_what_is_old_and_nothing_else():
                 2,
             ),
             "steady-timeless": ({"retention.ms": str(HOUR), "segment.ms": "1"}, [timed(-1), timed(t)], 0),
+            "mixed": ({}, [timed(1000), timed(-1), timed(2000)], 1),
+            "with-ids": ({"redis.stream": "true", "retention.ms": str(HOUR)}, [timed(-1)], 0),
+            "compacted": ({**EAGER, "cleanup.policy": "compact,delete"}, [timed(t), timed(t)], 0),
         }
         for topic, (configs, batches, _) in topics.items():
             create(k, topic, configs)
@@ -264,7 +328,7 @@ def retention_takes_what_is_old_and_nothing_else():
         eventually(lambda: all(start >= wanted[topic] for topic, start in starts().items()), 90, 1)
         node.stop()  # the round has ended then
         k = Client(node.start())
-        assert starts() == wanted
+        assert starts() == wanted, {t: (s, wanted[t]) for t, s in starts().items() if s != wanted[t]}
 
 
 if __name__ == "__main__":
@@ -283,5 +347,8 @@ if __name__ == "__main__":
         a_topic_made_again_has_only_its_own_offsets,
         a_deleted_group_stays_deleted,
         a_static_members_new_id_outlasts_a_kill,
+        a_static_member_that_came_back_in_a_rebalance_outlasts_a_kill,
+        a_static_member_that_left_and_came_back_outlasts_a_kill,
+        records_without_a_time_wait_for_the_compaction_lag,
         *LONG * ("--long" in sys.argv),
     ])  # fmt: skip
