@@ -46,9 +46,14 @@ uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n)
     return n;
 }
 
+bool pause_is_ordered(const struct resp_front *f)
+{
+    return clock_mono_us() < __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED);
+}
+
 bool pause_is_asked(const struct resp_front *f)
 {
-    return pause_holds_all(f) || clock_mono_us() < __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED);
+    return pause_holds_all(f) || pause_is_ordered(f);
 }
 
 /* ---- waiting ---- */
@@ -75,6 +80,8 @@ void pause_wait(struct session *s)
     list_push_back(&w->paused, &s->paused);
     count_waiting(w, 1);
     conn_pause_input(s->c);
+    if (s->authenticated && pause_is_ordered(w->front)) /* a stranger's input is not gathered */
+        conn_watch_end(s->c);
 }
 
 void pause_forget(struct session *s)

@@ -17,6 +17,8 @@ static inline bool pause_is_on(const struct resp_front *f)
 }
 /* How many of these requests, from the first on, need not wait, for a pause or for a long command (away.h). */
 uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n);
+/* By CLIENT PAUSE. */
+bool pause_is_ordered(const struct resp_front *f);
 /* By CLIENT PAUSE, or by who holds all commands. */
 bool pause_is_asked(const struct resp_front *f);
 /* The session waits: its input is paused and goes on behind the pause. */

@@ -144,14 +144,14 @@ static void session_closed(struct conn *c, int reason)
 
 /* The client went while its input is paused. Commands that only wait for a partition's lock, their turn or other threads are
  * executed first, as those are that wait for nothing: who pipes commands and leaves finds them done, and who only
- * says that no more come gets all replies. Who is blocked ends, and so does who waits for the end of a pause: by then the command may be of no use. */
+ * says that no more come gets all replies. Who is blocked ends, and so does who waits for the end of a CLIENT PAUSE: by then the command may be of no use. */
 static void session_hangup(struct conn *c)
 {
     struct session *s = c->session;
 
     if (s->migration != NULL || transaction_in_pieces(s))
         return;
-    if (blocked_may_last(s) || s->sync != NULL || s->follower != NULL || (pause_waits(s) && pause_is_asked(s->w->front)))
+    if (blocked_may_last(s) || s->sync != NULL || s->follower != NULL || (pause_waits(s) && pause_is_ordered(s->w->front)))
         conn_abort(c, ERR_CLOSED);
 }
 

@@ -110,6 +110,36 @@ def a_waiter_that_says_more_and_leaves_takes_nothing() -> None:
             assert [waiter.reply() for _ in range(3)][::2] == [[b"list", b"a"], b"last"]
 
 
+def a_client_that_has_closed_its_side_outlasts_a_command_that_holds_all() -> None:
+    with serving() as (node, c), socket.create_server(("127.0.0.1", 0)) as target:
+        c.call("SET", "k", "v")
+        port = target.getsockname()[1]
+        c.send(encoded(c, f"MULTI; MIGRATE 127.0.0.1 {port} k 0 600000; EXEC"))
+        with target.accept()[0]:
+            target.close()
+            before, piper = node.metric("gomsg_commands_parked_total"), client(node)
+            piper.send(encoded(piper, "INCR done"))
+            piper.sock.shutdown(socket.SHUT_WR)
+            eventually(lambda: node.metric("gomsg_commands_parked_total") > before)
+            piper.sock.settimeout(0.1)
+            assert not piper.at_end()
+        piper.sock.settimeout(c.sock.gettimeout())
+        assert piper.reply() == 1 and piper.at_end()
+
+
+def a_paused_client_that_says_more_and_leaves_changes_nothing() -> None:
+    with serving() as (node, c):
+        for n, more in enumerate(("PING", "SET k " + "v" * 300000), 1):
+            c.call("CLIENT", "PAUSE", 600000, "WRITE")
+            stays, leaves = blocked(node, c, "INCR done"), blocked(node, c, "INCR done")
+            stays.send(encoded(stays, more + "; ECHO last"))
+            leaves.send(encoded(leaves, more))
+            leaves.sock.close()
+            eventually(lambda: count_blocked(c) == 1)
+            c.call("CLIENT", "UNPAUSE")
+            assert [stays.reply() for _ in range(3)][::2] == [n, b"last"]
+
+
 def noloop_does_not_hide_what_a_woken_client_changes() -> None:
     with serving() as (node, c):
         waiter = blocked(node, c, "BLMOVE {a}from {a}to LEFT LEFT 0")
@@ -244,6 +274,8 @@ if __name__ == "__main__":
             client_reply_holds_back_answers_that_come_later,
             a_client_that_has_closed_its_side_gets_every_answer,
             a_waiter_that_says_more_and_leaves_takes_nothing,
+            a_client_that_has_closed_its_side_outlasts_a_command_that_holds_all,
+            a_paused_client_that_says_more_and_leaves_changes_nothing,
             noloop_does_not_hide_what_a_woken_client_changes,
             client_caching_is_used_up_by_a_command_that_is_refused,
             a_key_may_be_waited_for_twice_in_one_command,
