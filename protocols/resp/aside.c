@@ -328,7 +328,9 @@ void aside_start(struct exec *x)
     for (uint32_t i = 0; i < x->argc; i++)
         bytes += x->argv[i].len;
     a->counted = x->guards != NULL;
-    if (bytes >= ASIDE_BYTES)
+    /* When the input is taken, what follows the command in it is copied: behind a wait that may be far more.
+     * A word takes up to 16 bytes more on the wire. */
+    if (bytes >= ASIDE_BYTES && bytes + 16ull * x->argc >= x->w->current_len / 2)
         a->input = conn_take_input(x->s->c);
     taken = a->input.data != NULL;
     if (!taken)

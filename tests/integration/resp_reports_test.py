@@ -140,6 +140,16 @@ def a_paused_client_that_says_more_and_leaves_changes_nothing() -> None:
             assert [stays.reply() for _ in range(3)][::2] == [n, b"last"]
 
 
+def long_commands_that_gather_behind_a_wait_stay_whole() -> None:
+    with serving() as (node, c):
+        values = [os.urandom(2200000) for _ in range(5)]
+        waiter = blocked(node, c, "BLPOP list 0")
+        waiter.send(b"".join(waiter.encode("RPUSH", "long", value) for value in values))
+        c.call("RPUSH", "list", "a")
+        assert [waiter.reply() for _ in range(6)] == [[b"list", b"a"], 1, 2, 3, 4, 5]
+        assert c.call("LRANGE", "long", 0, -1) == values
+
+
 def noloop_does_not_hide_what_a_woken_client_changes() -> None:
     with serving() as (node, c):
         waiter = blocked(node, c, "BLMOVE {a}from {a}to LEFT LEFT 0")
@@ -276,6 +286,7 @@ if __name__ == "__main__":
             a_waiter_that_says_more_and_leaves_takes_nothing,
             a_client_that_has_closed_its_side_outlasts_a_command_that_holds_all,
             a_paused_client_that_says_more_and_leaves_changes_nothing,
+            long_commands_that_gather_behind_a_wait_stay_whole,
             noloop_does_not_hide_what_a_woken_client_changes,
             client_caching_is_used_up_by_a_command_that_is_refused,
             a_key_may_be_waited_for_twice_in_one_command,
