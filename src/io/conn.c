@@ -440,7 +440,7 @@ static void readable(struct ev_loop *loop, ev_io *watcher, int revents)
             peer_ended(c);
         else if (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR)
             conn_abort(&c->pub, err_from_errno(errno));
-        else if (n < 0 || !c->watched || !collect(c))
+        else if (!c->watched || (n > 0 && !collect(c))) /* TLS often has nothing to give yet */
             stop_reading(c);
         return;
     }

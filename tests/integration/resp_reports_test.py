@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from node import BUILD, Node, eventually, run_tests
+from secure import Authority, secure_node
 from wire import Resp, RespError
 
 LONG = "--long" in sys.argv
@@ -148,6 +149,20 @@ def long_commands_that_gather_behind_a_wait_stay_whole() -> None:
         c.call("RPUSH", "list", "a")
         assert [waiter.reply() for _ in range(6)] == [[b"list", b"a"], 1, 2, 3, 4, 5]
         assert c.call("LRANGE", "long", 0, -1) == values
+
+
+def a_waiter_that_says_more_over_tls_and_leaves_takes_nothing() -> None:
+    with Authority() as ca, secure_node(ca) as node:
+        c = client(node.start())
+        waiter = Resp(node.ports["resp_tls"], tls=ca.context())
+        waiter.call("PING")
+        waiter.send(encoded(waiter, "BLPOP list 0"))
+        eventually(lambda: count_blocked(c) == 1)
+        waiter.send(encoded(waiter, "PING"))
+        eventually(lambda: b" qbuf=14 " in c.call("CLIENT", "LIST"))
+        waiter.sock.close()
+        eventually(lambda: count_blocked(c) == 0)
+        assert run(c, "RPUSH list a; LPOP list") == [1, b"a"]
 
 
 def noloop_does_not_hide_what_a_woken_client_changes() -> None:
@@ -287,6 +302,7 @@ if __name__ == "__main__":
             a_client_that_has_closed_its_side_outlasts_a_command_that_holds_all,
             a_paused_client_that_says_more_and_leaves_changes_nothing,
             long_commands_that_gather_behind_a_wait_stay_whole,
+            a_waiter_that_says_more_over_tls_and_leaves_takes_nothing,
             noloop_does_not_hide_what_a_woken_client_changes,
             client_caching_is_used_up_by_a_command_that_is_refused,
             a_key_may_be_waited_for_twice_in_one_command,
