@@ -217,6 +217,10 @@ void queue_claims_told(struct queue_table *t, uint64_t id, uint64_t opened)
         queue_adjust(q);
     queue_bound_length(q);
     queue_end_if_unused(q);
+    if (q->spec.expires_ms >= 0) {
+        queue_touch(q, t->now_ms); /* nobody could use it so far */
+        queue_mark_timed(q, t->now_ms + q->spec.expires_ms);
+    }
     if (q->has_ttl && q->ready > 0)
         queue_mark_timed(q, t->now_ms);
     if (queue_extra_due(q) != INT64_MAX)

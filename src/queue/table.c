@@ -339,6 +339,12 @@ int queue_table_flush(struct queue_table *t, struct log_commit *commit)
     return err;
 }
 
+/* By x-expires. While claims are awaited, the consumers of other nodes are not known yet. */
+static bool may_expire(const struct queue *q)
+{
+    return q->spec.expires_ms >= 0 && q->consumer_count == 0 && !q->ending && !q->unclaimed;
+}
+
 /* When this queue wants its next tick; INT64_MAX: not at all. */
 static int64_t due_at(const struct queue *q)
 {
@@ -349,7 +355,7 @@ static int64_t due_at(const struct queue *q)
         due = q->next_expiry;
     if (q->warm == NULL && !q->unclaimed)
         due = MIN_OF(due, queue_extra_due(q));
-    if (q->spec.expires_ms >= 0 && q->consumer_count == 0 && !q->ending)
+    if (may_expire(q))
         due = MIN_OF(due, q->unused_since + q->spec.expires_ms);
     if (q->adjusting && !q->unclaimed)
         due = t->now_ms;
@@ -371,8 +377,7 @@ static void tick_queue(struct queue *q, int64_t now_ms)
         q->ending = false; /* the topology had no controller, say */
         queue_end_if_unused(q);
     }
-    if (q->spec.expires_ms >= 0 && q->consumer_count == 0 && !q->ending &&
-        q->unused_since + q->spec.expires_ms <= now_ms)
+    if (may_expire(q) && q->unused_since + q->spec.expires_ms <= now_ms)
         queue_end(q, QUEUE_END_EXPIRED);
     if (q->waiter != NULL && !q->wait_cold && q->reserve_end == 0) {
         q->waiter = NULL; /* its reservation found the disk full: try again */

@@ -350,6 +350,29 @@ Test(forward, nothing_is_dealt_dropped_or_expired_before_all_claims_are_told)
     cr_assert_eq(f.ended_count, 1u);
 }
 
+Test(forward, a_queue_is_not_unused_while_claims_are_awaited)
+{
+    static struct taster before;
+    struct queue_handle held[1];
+    struct queue_spec spec;
+
+    (void)taken_over(&before, held, 1);
+    queue_table_close(f.table);
+    f.asks = true;
+    queue_spec_init(&spec, 7);
+    spec.durable = true;
+    spec.expires_ms = 100;
+    cr_assert(queue_awaits_claims(open_with(&spec)));
+    f.now_ms += 1000;
+    queue_table_tick(f.table, f.now_ms);
+    cr_assert_eq(f.ended_count, 0u, "there may be consumers at other nodes");
+    queue_claims_told(f.table, 7, f.asked);
+    queue_table_tick(f.table, f.now_ms + 99);
+    cr_assert_eq(f.ended_count, 0u);
+    queue_table_tick(f.table, f.now_ms + 100);
+    cr_assert_eq(f.ended_count, 1u);
+}
+
 Test(forward, the_active_consumer_is_the_one_that_holds_something)
 {
     static struct taster before, first, second;
