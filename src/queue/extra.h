@@ -53,6 +53,8 @@ struct queue_extra {
     struct queue_timer open_span; /* `what` 0: none */
     uint64_t open_bytes;
     size_t spans_swept;
+    /* ready.c */
+    int64_t awaited_end; /* the leader's: consumers had room for the ready messages below it when the last came */
 };
 
 static inline bool queue_may_extend(const struct queue *q)

@@ -163,6 +163,12 @@ static inline uint8_t queue_priority(const struct queue *q, uint8_t priority, st
     return MIN_OF(priority, q->spec.max_priority);
 }
 
+/* Whether a consumer is about to take a message, or would be. */
+static inline bool queue_has_taker(const struct queue *q)
+{
+    return q->granted != 0 || !list_empty(&q->turn);
+}
+
 /* Whether anything was ever appended to it. */
 static inline bool queue_has_past(const struct queue *q)
 {

@@ -18,9 +18,12 @@ static bool exceeds(const struct queue *q, uint64_t more, uint64_t more_bytes)
            (s->max_length_bytes >= 0 && q->ready_bytes > (uint64_t)s->max_length_bytes + more_bytes);
 }
 
-static bool has_taker(const struct queue *q)
+/* How many unsettled deliveries it may have. */
+static uint32_t most_of(const struct queue_consumer *c)
 {
-    return q->granted != 0 || !list_empty(&q->turn);
+    uint32_t most = c->prefetch != 0 ? c->prefetch : UINT32_MAX;
+
+    return c->shared_prefetch != 0 ? MIN_OF(most, (uint32_t)c->shared_prefetch) : most;
 }
 
 /* How many messages consumers are about to take. The prefetch of one that lags does not tell that. */
@@ -28,16 +31,14 @@ static uint64_t room_of_consumers(const struct queue *q)
 {
     uint64_t room = 0;
 
-    if (!has_taker(q) || (q->lagging && q->ready != 0))
+    if (!queue_has_taker(q) || (q->lagging && q->ready != 0))
         return 0;
     LIST_FOREACH (n, &q->consumers) {
         const struct queue_consumer *c = LIST_ENTRY(n, struct queue_consumer, node);
-        uint32_t most = c->prefetch != 0 ? c->prefetch : UINT32_MAX;
+        uint32_t most = most_of(c);
 
         if (c->paused || (q->spec.single_active && (q->active != c || q->successor != NULL)))
             continue;
-        if (c->shared_prefetch != 0)
-            most = MIN_OF(most, c->shared_prefetch);
         room += most - MIN_OF(most, c->unsettled);
         if (room >= PASSING_MESSAGES)
             return PASSING_MESSAGES;
@@ -66,7 +67,7 @@ static bool is_full(const struct queue *q, uint64_t n, uint64_t bytes)
 static bool is_over(const struct queue *q)
 {
     return q->spec.overflow == QUEUE_DROP_HEAD && exceeds(q, 0, 0) &&
-           (!has_taker(q) || exceeds(q, PASSING_MESSAGES, PASSING_BYTES));
+           (!queue_has_taker(q) || exceeds(q, PASSING_MESSAGES, PASSING_BYTES));
 }
 
 /* Whether a consumer has room for one more message behind those that are ready. */
@@ -76,13 +77,13 @@ static bool is_awaited(const struct queue *q)
 
     LIST_FOREACH (n, &q->consumers) {
         const struct queue_consumer *c = LIST_ENTRY(n, struct queue_consumer, node);
-        uint32_t held = c->unsettled + c->granted;
+        uint32_t held = c->unsettled + c->granted, most = most_of(c);
 
         if (c->paused || (q->spec.single_active && q->active != c))
             continue;
-        if (c->prefetch == 0 || (held < c->prefetch && c->prefetch - held > before))
+        if (most == UINT32_MAX || (held < most && most - held > before))
             return true;
-        before -= c->prefetch - MIN_OF(held, c->prefetch);
+        before -= most - MIN_OF(held, most);
     }
     return q->unclaimed; /* nothing is dealt or expires now */
 }
@@ -148,6 +149,8 @@ static void note_expiry(struct queue *q, const struct queue_message *m, int64_t 
     if (at == INT64_MAX)
         return;
     q->ttl_end = offset + 1;
+    if (at - q->table->now_ms < QUEUE_ZERO_TTL_GRACE_MS && room_of_consumers(q) > q->ready && queue_may_extend(q))
+        queue_extra(q)->awaited_end = offset + 1;
     if (m->expiration_ms > 0 || q->rings != NULL) { /* it may be due before the head */
         queue_note_expiry(q, offset, at, size);
         queue_mark_timed(q, at);

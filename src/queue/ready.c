@@ -176,14 +176,26 @@ void queue_drop_head(struct queue *q)
     queue_died(q, queue_entry_offset(&n.entry), QUEUE_MAXLEN);
 }
 
-/* A TTL of 0 means "expires unless a consumer takes it at once" (queue_publish has looked for one), and at once takes a moment. What came back had that moment. */
+static bool is_passing(const struct queue *q, int64_t offset)
+{
+    return q->extra != NULL && offset < q->extra->awaited_end && queue_has_taker(q) && !q->lagging;
+}
+
+/* A TTL of 0 means "expires unless a consumer takes it at once" (queue_publish has looked for one), and at once takes a moment. What came back had that moment.
+ * A commit may take longer than a short TTL, too: the message is spared while the consumer that had room for it still has. */
 int64_t queue_expiry_of(const struct queue *q, const struct queue_entry *e, const struct record *r, const struct queue_message_view *m)
 {
     int64_t at = m->expire_at_ms >= 0 ? m->expire_at_ms : INT64_MAX;
 
     if (q->spec.message_ttl_ms >= 0 && r->timestamp + q->spec.message_ttl_ms < at)
         at = r->timestamp + q->spec.message_ttl_ms;
-    return at <= r->timestamp && (e->offset_flags & QUEUE_HANDLE_REDELIVERED) == 0 ? r->timestamp + QUEUE_ZERO_TTL_GRACE_MS : at;
+    if ((e->offset_flags & QUEUE_HANDLE_REDELIVERED) != 0)
+        return at;
+    if (at <= r->timestamp)
+        return r->timestamp + QUEUE_ZERO_TTL_GRACE_MS;
+    if (at <= q->table->now_ms && is_passing(q, r->offset))
+        return MAX_OF(at, MIN_OF(r->timestamp + QUEUE_ZERO_TTL_GRACE_MS, q->table->now_ms + LOOK_MS));
+    return at;
 }
 
 struct warm_job {
