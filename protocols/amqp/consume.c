@@ -203,7 +203,9 @@ int amqp_on_basic_cancel(struct amqp_channel *ch, const struct amqp_basic_cancel
     if (c == NULL)
         (void)amqp_reply_cancel(ch, m->consumer_tag);
     if (c != NULL && c->remote != NULL) {
-        if (c->qc.no_ack && amqp_remote_consumer_stop(c) == AMQP_AGAIN)
+        bool waits = c->qc.no_ack || (!m->nowait && amqp_may_end_remote_queue(c));
+
+        if (waits && amqp_remote_consumer_stop(c) == AMQP_AGAIN)
             return AMQP_AGAIN;
         amqp_remote_consumer_end(c);
     } else if (c != NULL) {

@@ -140,6 +140,14 @@ static void drain_remote(struct amqp_channel *ch)
     amqp_round_submit(round, false);
 }
 
+bool amqp_may_end_remote_queue(const struct amqp_consumer *c)
+{
+    const struct amqp_channel *ch = c->channel;
+    const struct topo_queue *tq = topo_queue_by_id(amqp_session_view(ch->session), ch->sources[c->source].queue_id);
+
+    return tq != NULL && tq->auto_delete && amqp_remote_is_led(c->remote);
+}
+
 int amqp_channel_drain(struct amqp_channel *ch)
 {
     struct amqp_session *s = ch->session;
@@ -155,6 +163,8 @@ int amqp_channel_drain(struct amqp_channel *ch)
         int err;
 
         if (c->remote != NULL) {
+            if (asked && amqp_may_end_remote_queue(c))
+                ch->sources[c->source].dirty = true; /* kept for drain_remote, which waits */
             amqp_remote_consumer_end(c);
             continue;
         }

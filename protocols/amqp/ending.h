@@ -9,6 +9,8 @@ int amqp_channel_drain(struct amqp_channel *ch);
 /* Proposes the deletion of a queue that has ended by itself, to wait for it: AMQP_AGAIN. Its engine has asked for
  * that, too; the second finds nothing. */
 int amqp_await_deletion(struct amqp_session *s, uint64_t queue_id);
+/* Of a consumer at another node: its end may be that of its queue, and the leader can be waited for. */
+bool amqp_may_end_remote_queue(const struct amqp_consumer *c);
 /* Before a close-ok: the auto-delete queues that draining has ended are gone. 0 or AMQP_AGAIN. */
 int amqp_await_ended_queues(struct amqp_session *s);
 void amqp_channel_free(struct amqp_channel *ch); /* drained */

@@ -349,7 +349,6 @@ static int on_detach(struct ask *a)
 {
     uint64_t id = reader_be64(&a->r);
     struct served *c;
-    uint32_t left = 0;
     int err;
 
     if (!forward_is_whole(&a->r))
@@ -370,10 +369,12 @@ static int on_detach(struct ask *a)
         if (a->q == NULL || c->holding.count == 0)
             served_forget(c);
     }
-    if (a->q != NULL)
-        left = queue_consumers(a->q);
+    if (a->q == NULL)
+        return refuse(a, err); /* the gateway asks until it knows that, too */
+    if (queue_has_ended(a->q))
+        return ERR_AGAIN; /* asked again until it is gone */
     say(a, FORWARD_OK);
-    buf_put_be32(&a->v->answer, left);
+    buf_put_be32(&a->v->answer, queue_consumers(a->q));
     return 0;
 }
 
