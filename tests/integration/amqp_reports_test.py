@@ -2,13 +2,14 @@
 """What other AMQP servers were publicly reported to get wrong, mostly where two features meet. All but the last
 test share one node."""
 
+import itertools
 import json
 import struct
 import sys
 import time
 from typing import Any
 
-from amqp_cluster import confirmed_to, formed, queue_led_by
+from amqp_cluster import confirmed_to, formed, partition_of_queue, queue_led_by
 from node import Node, eventually, run_tests
 from wire import Amqp, AmqpClosed, Resp, longstr, shortstr
 
@@ -167,6 +168,24 @@ def a_length_limit_holds_behind_a_consumer_that_does_not_read() -> None:
         deaf.close()
 
 
+def a_ttl_of_zero_heeds_a_shared_prefetch() -> None:
+    c, slow = Client(), Client()
+    slow.call(60, 10, struct.pack(">IHB", 0, 2, 1))
+    slow.consume(c.queue("instant", x_message_ttl=0))
+    c.put("instant", numbered(10))
+    assert slow.bodies(2) == numbered(2) and c.depth("instant") == 0
+
+
+def a_short_ttl_ends_what_no_consumer_has_room_for() -> None:
+    c, slow = Client(), Client()
+    q = c.queue("short", x_message_ttl=1, x_dead_letter_exchange="", x_dead_letter_routing_key=c.queue("late"))
+    slow.qos(3)
+    slow.consume(q)
+    c.put(q, numbered(10))
+    assert slow.bodies(3) == numbered(3)
+    eventually(lambda: c.depth("late") == 7)
+
+
 def what_comes_back_to_a_full_queue_that_refuses_is_kept() -> None:
     c = Client()
     q = c.queue("refusing", x_max_length=2, x_overflow="reject-publish")
@@ -199,6 +218,19 @@ def an_auto_delete_queue_is_gone_once_its_connection_is_closed() -> None:
         c.consume(c.declare("brief", durable=False, auto_delete=True)[0])
         c.leave()
         assert is_missing(other, 50, "brief")
+
+
+def check_exchange_goes_with_queue(c: Client, queue: str) -> None:
+    for cancels in False, True, False, True:
+        c.exchange("fleeting", "fanout", auto_delete=True)
+        c.declare(queue, durable=False, auto_delete=True)
+        c.bind(queue, "fleeting")
+        tag = c.consume(queue)
+        if cancels:
+            c.cancel(tag)
+        else:
+            c.reopen()
+        assert is_missing(c, 40, "fleeting")
 
 
 def so_is_an_auto_delete_exchange_whose_last_queue_it_was() -> None:
@@ -388,17 +420,22 @@ def the_same_holds_through_other_nodes() -> None:
     with formed() as cluster:
         a, b, leader = cluster.living()
         check_direct_replies(Client(a), Client(b))
-        check_declared_again(Client(a), queue_led_by(cluster, leader, "again"))
-        for i, at in enumerate((b, leader)):
+        partition = partition_of_queue(queue_led_by(cluster, leader))
+        names = (q for q in map("led{}".format, itertools.count()) if partition_of_queue(q) == partition)
+        check_declared_again(Client(a), next(names))
+        check_exchange_goes_with_queue(Client(a), next(names))
+        for at in b, leader:
             for overflow in "drop-head", "reject-publish":
-                queue = queue_led_by(cluster, leader, "%s%d-" % (overflow, i))
-                check_burst(Client(a), Client(at), queue, x_max_length=2, x_overflow=overflow)
+                check_burst(Client(a), Client(at), next(names), x_max_length=2, x_overflow=overflow)
+            check_burst(Client(a), Client(at), next(names), x_message_ttl=1)
 
 
 TESTS = [
     a_length_limit_spares_what_a_consumer_has_room_for,
     a_length_limit_holds_behind_a_slow_consumer,
     a_length_limit_holds_behind_a_consumer_that_does_not_read,
+    a_ttl_of_zero_heeds_a_shared_prefetch,
+    a_short_ttl_ends_what_no_consumer_has_room_for,
     what_comes_back_to_a_full_queue_that_refuses_is_kept,
     an_auto_delete_queue_may_be_declared_again_once_its_channel_is_closed,
     an_auto_delete_queue_is_gone_once_its_connection_is_closed,
