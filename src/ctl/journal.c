@@ -116,7 +116,7 @@ bool journal_write(struct journal *j, const char *name, bool sync)
         return rewrite(j);
     put_record(&record, name, journal_page(j, name));
     ok = file_pwrite_all(j->fd, record.data, record.len, j->size) == 0 && (!sync || fdatasync(j->fd) == 0);
-    j->size += record.len;
+    j->size += ok ? record.len : 0; /* a hole would hide the records behind it */
     buf_fini(&record);
     return ok || said(j, strerror(errno));
 }
