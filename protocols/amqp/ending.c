@@ -143,7 +143,8 @@ static void drain_remote(struct amqp_channel *ch)
 bool amqp_may_end_remote_queue(const struct amqp_consumer *c)
 {
     const struct amqp_channel *ch = c->channel;
-    const struct topo_queue *tq = topo_queue_by_id(amqp_session_view(ch->session), ch->sources[c->source].queue_id);
+    const struct topo_queue *tq =
+        topo_queue_by_id(amqp_session_view(ch->session), ch->sources[c->source].queue_id);
 
     return tq != NULL && tq->auto_delete && amqp_remote_is_led(c->remote);
 }

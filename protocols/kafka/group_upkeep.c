@@ -20,7 +20,8 @@ struct sweep {
     size_t kept;
 };
 
-static bool has_expired(const struct sweep *x, struct slice topic, uint32_t index, const struct group_offset *o)
+static bool has_expired(const struct sweep *x, struct slice topic, uint32_t index,
+                        const struct group_offset *o)
 {
     const struct group *g = x->g;
 

@@ -54,7 +54,8 @@ struct queue_extra {
     uint64_t open_bytes;
     size_t spans_swept;
     /* ready.c */
-    int64_t awaited_end; /* the leader's: consumers had room for the ready messages below it when the last came */
+    int64_t
+        awaited_end; /* the leader's: consumers had room for the ready messages below it when the last came */
 };
 
 static inline bool queue_may_extend(const struct queue *q)
@@ -126,7 +127,7 @@ uint64_t queue_retries_purge(struct queue *q);
 
 /* expiry.c */
 void queue_note_expiry(struct queue *q, int64_t offset, int64_t at_ms, size_t size);
-void queue_review_expiry(struct queue *q); /* any message may be due earlier than was noted */
+void queue_review_expiry(struct queue *q);          /* any message may be due earlier than was noted */
 void queue_expire(struct queue *q, int64_t now_ms); /* what is due, within a budget */
 
 #endif

@@ -85,8 +85,9 @@ void queue_respec(struct queue *q, const struct queue_spec *spec, int64_t now_ms
         q->next_expiry = 0;
         queue_mark_timed(q, now_ms);
     }
-    if (q->rings != NULL && (uint64_t)spec->message_ttl_ms < (uint64_t)was.message_ttl_ms) { /* none, -1, is longest */
-        queue_review_expiry(q); /* the oldest is not the head */
+    if (q->rings != NULL &&
+        (uint64_t)spec->message_ttl_ms < (uint64_t)was.message_ttl_ms) { /* none, -1, is longest */
+        queue_review_expiry(q);                                          /* the oldest is not the head */
         queue_mark_timed(q, now_ms);
     }
     if (spec->expires_ms != was.expires_ms) {
