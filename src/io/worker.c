@@ -202,6 +202,12 @@ void worker_note_reply(struct worker *w)
 }
 
 enum { NAP_GATHERS_MIN = 3, VAIN_NAPS_MAX = 8 }; /* an ack and a publish may be one client's one step */
+enum { NAP_FEW = 16 };                           /* messages in a turn */
+
+static bool turn_was_short(const struct worker *w)
+{
+    return clock_mono_us() - w->now_us < w->set->coalesce_us;
+}
 
 /* Clients that wait for each other (a remote call, a prefetch of one) send nothing during a nap, and only lose
  * its time. Each nap that gathers nothing doubles the wait for the next. */
@@ -213,14 +219,14 @@ static void judge_nap(struct worker *w)
 }
 
 /* One-way traffic that comes a message at a time costs a loop turn each, some twenty times what the message
- * does; a short sleep lets the kernel gather them into one read. */
+ * does; a short sleep lets the kernel gather them into one read. A turn that is full and long needs none. */
 static void nap_if_dense(struct worker *w)
 {
     if (w->oneway == 0)
         return;
     if (w->naps_to_skip != 0) {
         w->naps_to_skip--;
-    } else if (w->dense && !w->replied && w->oneway < 16) {
+    } else if (w->dense && !w->replied && (w->oneway < NAP_FEW || turn_was_short(w))) {
         struct timespec ts = {0, (long)w->set->coalesce_us * 1000};
 
         nanosleep(&ts, NULL);

@@ -309,6 +309,28 @@ Test(worker, dense_one_way_traffic_is_gathered_and_what_waits_for_a_reply_is_not
     server_stop();
 }
 
+static ssize_t hundred_a_read(struct conn *c, const uint8_t *data, size_t len)
+{
+    worker_note_oneway(c->worker, 100);
+    return oneway_input(c, data, len);
+}
+
+Test(worker, a_short_turn_is_followed_by_a_pause_however_many_messages_it_had)
+{
+    uint64_t naps = 0;
+    int fd;
+
+    server.ops.input = hundred_a_read;
+    server.coalesce_us = 10000;
+    server_start(1, 0);
+    fd = client_connect();
+    for (int i = 0; i < 50 && naps == 0; i++)
+        naps = naps_after(fd, 'o');
+    cr_assert_gt(naps, 0);
+    close(fd);
+    server_stop();
+}
+
 static ssize_t echo_oneway(struct conn *c, const uint8_t *data, size_t len)
 {
     worker_note_oneway(c->worker, (unsigned)len);
