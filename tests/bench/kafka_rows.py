@@ -257,6 +257,14 @@ def measure(build: str, brokers: Brokers, row: Row, words: list[str], seconds: s
     return figures | {f"p{share} ms": us / 1e3 for share, us in got["latency"].items()}
 
 
+def floor(build: str, brokers: Brokers) -> dict[str, float]:
+    """What the system alone takes for the row BATCHES, on the disk of these brokers."""
+    brokers.drop_cache()
+    argv = ["taskset", "-c", str(SERVER_CPU), os.path.join(build, "bench-kafka-floor")]
+    words = [str(brokers.folders[0] / "floor"), f"mb={RUN_MIB}", f"load_cpu={LOAD_CPU}"]
+    return dict(json.loads(subprocess.check_output(argv + words, timeout=300)))
+
+
 def take_turn(servers: list[Brokers], whose: Brokers) -> None:
     """An idle JVM is not idle, so it is stopped. Our nodes are, and would hold an election after a stop."""
     for brokers in servers:
@@ -312,7 +320,11 @@ def bench_rows(args: argparse.Namespace, results: Results, rows: list[Row], node
                             drive(args.build, brokers, [*words, "seconds=0.5", "mb=50"])
                         got = measure(args.build, brokers, row, words, f"seconds={args.seconds}")
                     results.add(row.title, brokers.name, **got)
+                    if row is BATCHES and brokers.name == "gomsg":
+                        results.add(row.title, "floor", **floor(args.build, brokers))
             results.show([row.title], "kafka")
+            if row is BATCHES and args.us:
+                results.show([row.title], "floor")
 
 
 def bench(args: argparse.Namespace, results: Results) -> None:

@@ -4,6 +4,9 @@ bench_amqp_load_SOURCES = %D%/amqp_load.c %D%/amqp_wire.h %D%/load.h
 bench_amqp_load_LDADD = libbase.a $(JEMALLOC_LIBS)
 bench_kafka_load_SOURCES = %D%/kafka_load.c %D%/kafka_wire.h %D%/load.h
 bench_kafka_load_LDADD = libbase.a $(JEMALLOC_LIBS)
+check_PROGRAMS += bench-kafka-floor
+bench_kafka_floor_SOURCES = %D%/kafka_floor.c %D%/load.h
+bench_kafka_floor_LDADD = libbase.a $(JEMALLOC_LIBS)
 EXTRA_DIST += %D%/kafka_rows.py
 bench_resp_load_SOURCES = %D%/resp_load.c %D%/load.h
 bench_resp_load_LDADD = libbase.a $(JEMALLOC_LIBS)
@@ -19,7 +22,7 @@ bench_queue_LDADD = libqueue.a liblog.a libio.a libbase.a $(LOG_LIBS) $(EV_LIBS)
 EXTRA_DIST += %D%/run %D%/dashboards %D%/peers %D%/kafka-jars.txt %D%/queue_failover.py %D%/redis_stream.py %D%/stalls.py %D%/moves.py %D%/capture.py %D%/sink.py %D%/many_queues.py
 
 .PHONY: bench
-bench: gomsgd gomsgctl bench-amqp-load bench-exchanges bench-kafka-load bench-resp-load bench-hiccups
+bench: gomsgd gomsgctl bench-amqp-load bench-exchanges bench-kafka-floor bench-kafka-load bench-resp-load bench-hiccups
 	$(srcdir)/%D%/run --build $(abs_builddir) $(BENCH_FLAGS)
 
 # What goes between the engines, beside the bridges that it replaces: make bench-bridges [BENCH_FLAGS="--only outbox"].
