@@ -189,18 +189,21 @@ def cancelling_a_consumer_without_acknowledgements_loses_nothing() -> None:
         p, c = amqp(leader), amqp(b)
         p.declare(q)
         p.confirm_select()
-        count = 30000
-        p.send(b"".join(p.publish_bytes(q, b"%d" % i) for i in range(count)))
-        assert confirmed_to(p, count) == []
-        got = []
-        while len(got) < count - 10000:
+        count, got, cut_short = 0, [], 0
+        while cut_short < 3 or len(got) < 20000:
+            if count - len(got) < 10000:  # a cancel that comes late finds the queue empty
+                assert count < 600000, "no cancel came in time"
+                p.send(b"".join(p.publish_bytes(q, b"%d" % i) for i in range(count, count + 30000)))
+                count += 30000
+                assert confirmed_to(p, count) == []
             tag = c.consume(q, no_ack=True)
             got.append(c.delivery())
             c.cancel(tag)
             got += c.deliveries
             c.deliveries = []
+            cut_short += len(got) < count
         numbers = [int(x[2]) for x in got]
-        assert numbers == list(range(len(numbers))) and len(numbers) < count
+        assert numbers == list(range(len(numbers)))
         assert amqp(a).declare(q, passive=True)[1:] == (count - len(numbers), 0)
 
 
