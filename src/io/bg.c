@@ -5,6 +5,9 @@
  * counter has moved since cannot still hold what was unpublished before. The calls that come in while one
  * period is waited for share the next one.
  *
+ * The threads serve until the workers are freed. A job never runs on the thread that submits it, which may hold a
+ * lock that the job takes.
+ *
  * Lock: bg->mutex guards queues and counts; nothing is called under it. */
 #include <pthread.h>
 #include <signal.h>
@@ -39,6 +42,10 @@ struct bg {
     struct workers *ws;
     struct mutex mutex;
     bool stopping;
+    unsigned unfinished; /* jobs and graces, queued or running */
+    pthread_cond_t finished;
+    bool workers_ended;
+    pthread_t ender; /* who stopped them */
     struct bg_queue queues[BG_CLASSES];
     struct grace *graces, **graces_end;
     pthread_cond_t grace_wake;
@@ -63,7 +70,39 @@ struct bg *bg_new(struct workers *ws)
     }
     bg->graces_end = &bg->graces;
     pthread_cond_init(&bg->grace_wake, NULL);
+    pthread_cond_init(&bg->finished, NULL);
     return bg;
+}
+
+static void finish(struct bg *bg, unsigned n) REQUIRES(bg->mutex)
+{
+    bg->unfinished -= n;
+    if (bg->unfinished == 0)
+        pthread_cond_broadcast(&bg->finished);
+}
+
+void bg_await(struct workers *ws)
+{
+    struct bg *bg = ws->bg;
+
+    mutex_lock(&bg->mutex);
+    while (bg->unfinished != 0)
+        pthread_cond_wait(&bg->finished, &bg->mutex.m);
+    mutex_unlock(&bg->mutex);
+}
+
+/* Who takes the node apart frees next what the work refers to. */
+static bool must_await(const struct bg *bg) REQUIRES(bg->mutex)
+{
+    return bg->workers_ended && pthread_equal(bg->ender, pthread_self()) && worker_current() == NULL;
+}
+
+void bg_workers_ended(struct bg *bg)
+{
+    mutex_lock(&bg->mutex);
+    bg->workers_ended = true;
+    bg->ender = pthread_self();
+    mutex_unlock(&bg->mutex);
 }
 
 static void run_job(struct bg_job *job)
@@ -105,6 +144,7 @@ static void *job_main(void *arg) NO_THREAD_SAFETY_ANALYSIS /* waits on a conditi
             mutex_unlock(&bg->mutex);
             run_job(LIST_ENTRY(n, struct bg_job, node));
             mutex_lock(&bg->mutex);
+            finish(bg, 1);
         } else if (bg->stopping) {
             break;
         } else {
@@ -133,23 +173,22 @@ void bg_submit(struct workers *ws, enum bg_class klass, struct bg_job *job)
 {
     struct bg *bg = ws->bg;
     struct bg_queue *q = &bg->queues[klass];
+    bool await;
 
     job->mail.deliver = deliver_done;
     job->node = (struct list){0};
     mutex_lock(&bg->mutex);
-    if (bg->stopping) {
-        /* The threads may be gone already; what is asked for this late is done by who asks. */
-        mutex_unlock(&bg->mutex);
-        run_job(job);
-        return;
-    }
+    bg->unfinished++;
     list_push_back(&q->jobs, &job->node);
     if (q->idle > 0)
         pthread_cond_signal(&q->wake);
     if (q->idle == 0 && q->count < q->max && start_thread(&q->threads[q->count], job_main, q) == 0)
         q->count++;
     CHECK(q->count > 0);
+    await = must_await(bg);
     mutex_unlock(&bg->mutex);
+    if (await)
+        bg_await(ws);
 }
 
 /* ---- grace periods ---- */
@@ -180,6 +219,7 @@ static void *grace_main(void *arg) NO_THREAD_SAFETY_ANALYSIS /* waits on a condi
     mutex_lock(&bg->mutex);
     for (;;) {
         struct grace *g = bg->graces;
+        unsigned n = 0;
 
         if (g == NULL) {
             if (bg->stopping)
@@ -197,8 +237,10 @@ static void *grace_main(void *arg) NO_THREAD_SAFETY_ANALYSIS /* waits on a condi
             g->fn(g->arg);
             mem_free(g);
             g = next;
+            n++;
         }
         mutex_lock(&bg->mutex);
+        finish(bg, n);
     }
     mutex_unlock(&bg->mutex);
     return NULL;
@@ -208,30 +250,27 @@ void workers_after_grace(struct workers *ws, void (*fn)(void *arg), void *arg)
 {
     struct bg *bg = ws->bg;
     struct grace *g = mem_alloc(sizeof(*g));
-    bool late;
+    bool await;
 
     *g = (struct grace){NULL, fn, arg};
     mutex_lock(&bg->mutex);
-    late = bg->stopping;
-    if (!late) {
-        *bg->graces_end = g;
-        bg->graces_end = &g->next;
-        if (!bg->grace_started) {
-            CHECK(start_thread(&bg->grace_thread, grace_main, bg) == 0);
-            bg->grace_started = true;
-        }
-        pthread_cond_signal(&bg->grace_wake);
+    bg->unfinished++;
+    *bg->graces_end = g;
+    bg->graces_end = &g->next;
+    if (!bg->grace_started) {
+        CHECK(start_thread(&bg->grace_thread, grace_main, bg) == 0);
+        bg->grace_started = true;
     }
+    pthread_cond_signal(&bg->grace_wake);
+    await = must_await(bg);
     mutex_unlock(&bg->mutex);
-    if (late) {
-        /* The workers are joined before the background stops: nobody holds anything. */
-        fn(arg);
-        mem_free(g);
-    }
+    if (await)
+        bg_await(ws);
 }
 
-void bg_stop(struct bg *bg)
+void bg_free(struct bg *bg)
 {
+    bg_await(bg->ws);
     mutex_lock(&bg->mutex);
     bg->stopping = true;
     for (unsigned i = 0; i < BG_CLASSES; i++)
@@ -240,24 +279,15 @@ void bg_stop(struct bg *bg)
     mutex_unlock(&bg->mutex);
     for (unsigned i = 0; i < BG_CLASSES; i++) {
         struct bg_queue *q = &bg->queues[i];
-        struct list *n;
 
         for (unsigned t = 0; t < q->count; t++)
             pthread_join(q->threads[t], NULL);
-        q->count = 0;
-        while ((n = list_pop_front(&q->jobs)) != NULL)
-            run_job(LIST_ENTRY(n, struct bg_job, node));
+        pthread_cond_destroy(&q->wake);
     }
     if (bg->grace_started)
         pthread_join(bg->grace_thread, NULL);
-    bg->grace_started = false;
-}
-
-void bg_free(struct bg *bg)
-{
-    for (unsigned i = 0; i < BG_CLASSES; i++)
-        pthread_cond_destroy(&bg->queues[i].wake);
     pthread_cond_destroy(&bg->grace_wake);
+    pthread_cond_destroy(&bg->finished);
     mutex_fini(&bg->mutex);
     mem_free(bg);
 }

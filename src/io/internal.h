@@ -282,8 +282,8 @@ static inline bool worker_is_here(const struct worker *w)
 
 /* bg.c */
 struct bg *bg_new(struct workers *ws);
-void bg_stop(struct bg *bg); /* runs what is queued and joins */
-void bg_free(struct bg *bg);
+void bg_workers_ended(struct bg *bg); /* from now on the caller waits for what it submits */
+void bg_free(struct bg *bg);          /* behind what is queued */
 
 /* conn.c */
 void conn_accept(struct worker *w, int fd, struct listener *l, const struct listener_options *o, const struct sockaddr_storage *peer);

@@ -465,10 +465,30 @@ static void deliver_stop(struct worker *w, struct mail *m)
     w->stopping = true;
 }
 
-void workers_stop(struct workers *ws)
+/* In the place of workers that have ended, so that its owners can let go of it. True: there was some. */
+static bool deliver_late_mail(struct workers *ws)
 {
     struct worker *before = current;
+    bool any = false;
 
+    for (unsigned i = 0; i < ws->count; i++) {
+        struct worker *w = &ws->list[i];
+
+        if (atomic_load(&w->mailbox) == NULL && list_empty(&w->conns))
+            continue;
+        any = true;
+        current = w;
+        atomic_fetch_add_explicit(&w->quiescent, 1, memory_order_seq_cst); /* odd, as in a turn */
+        worker_drain_mail(w);
+        conn_close_all(w);
+        atomic_fetch_add_explicit(&w->quiescent, 1, memory_order_release);
+        current = before;
+    }
+    return any;
+}
+
+void workers_stop(struct workers *ws)
+{
     CHECK(current == NULL || current->set != ws);
     for (unsigned i = 0; i < ws->count; i++) {
         struct worker *w = &ws->list[i];
@@ -488,29 +508,16 @@ void workers_stop(struct workers *ws)
         w->started = w->running = false;
         w->stopping = true;
     }
-    bg_stop(ws->bg);
-    /* Mail that came too late is delivered here, so that its owners can let go of it. */
-    for (bool any = true; any;) {
-        any = false;
-        for (unsigned i = 0; i < ws->count; i++) {
-            struct worker *w = &ws->list[i];
-
-            if (atomic_load(&w->mailbox) == NULL && list_empty(&w->conns))
-                continue;
-            any = true;
-            current = w;
-            worker_drain_mail(w);
-            conn_close_all(w);
-            current = before;
-        }
-    }
+    do
+        bg_await(ws);
+    while (deliver_late_mail(ws));
+    bg_workers_ended(ws->bg);
 }
 
 void workers_free(struct workers *ws)
 {
     if (ws == NULL)
         return;
-    bg_stop(ws->bg);
     bg_free(ws->bg);
     for (unsigned i = 0; i < ws->count; i++) {
         struct worker *w = &ws->list[i];

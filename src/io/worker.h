@@ -125,8 +125,8 @@ bool io_timer_active(const struct io_timer *t);
  * --------------------------------------------------------------------------------------- */
 /* A job runs once on one of a few background threads (`run`), then, when `done` is set, `done` runs: by mail
  * on the worker `reply_to`, or on the background thread when that is NULL. Embedded in its owner, which must
- * outlive it; the job may be freed by `done` (or by `run` when there is no `done`). Jobs still queued at
- * workers_stop are run to their end. */
+ * outlive it; the job may be freed by `done` (or by `run` when there is no `done`). workers_stop runs all jobs
+ * to their end; from then on bg_submit by the thread that called it returns when the job is done. */
 struct bg_job {
     struct mail mail;
     struct list node;
@@ -140,5 +140,7 @@ enum bg_class {
 };
 /* Any thread. */
 void bg_submit(struct workers *ws, enum bg_class klass, struct bg_job *job);
+/* Behind workers_stop: waits for the jobs that other threads have submitted since. */
+void bg_await(struct workers *ws);
 
 #endif

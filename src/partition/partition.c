@@ -174,8 +174,11 @@ void partitions_stop(struct partitions *ps)
 
 void partitions_join(struct partitions *ps)
 {
-    if (ps != NULL)
-        maintenance_stop(ps);
+    if (ps == NULL)
+        return;
+    maintenance_stop(ps);
+    if (ps->o.workers != NULL)
+        bg_await(ps->o.workers); /* what its last look began */
 }
 
 void partitions_free(struct partitions *ps)

@@ -153,7 +153,9 @@ static int remove_one(const char *path, const struct stat *st, int flag, struct 
 void rig_stop(struct rig *r)
 {
     workers_run_each(r->workers, close_listener, r);
+    partitions_stop(r->partitions);
     workers_stop(r->workers);
+    partitions_join(r->partitions);
     topology_close(r->topology);
     amqp_front_free(r->front);
     logins_free(r->logins);

@@ -208,6 +208,66 @@ Test(worker, jobs_run_in_the_background_and_report_where_asked)
     finish(ws);
 }
 
+static struct workers *stopped;
+static pthread_mutex_t engine = PTHREAD_MUTEX_INITIALIZER;
+static _Atomic int entered;
+
+static void enter_engine(struct bg_job *j)
+{
+    pthread_mutex_lock(&engine);
+    entered++;
+    pthread_mutex_unlock(&engine);
+    mem_free(j);
+}
+
+static void submit_entering(void)
+{
+    struct bg_job *j = mem_zalloc(sizeof(*j));
+
+    j->run = enter_engine;
+    bg_submit(stopped, BG_FREE, j);
+}
+
+static void *submit_under_lock(void *arg)
+{
+    pthread_mutex_lock(&engine);
+    submit_entering();
+    pthread_mutex_unlock(&engine);
+    return arg;
+}
+
+static void submit_while_stopping(struct bg_job *j)
+{
+    (void)j;
+    usleep(100000);
+    submit_under_lock(NULL);
+}
+
+static void submit_by_late_mail(struct bg_job *j)
+{
+    (void)j;
+    submit_under_lock(NULL);
+}
+
+Test(worker, a_job_that_comes_with_the_stop_may_take_a_lock_that_its_submitter_holds, .timeout = 60)
+{
+    struct bg_job slow = {.run = submit_while_stopping, .done = submit_by_late_mail};
+    pthread_t other;
+
+    stopped = start(2);
+    slow.reply_to = workers_get(stopped, 1);
+    bg_submit(stopped, BG_FREE, &slow);
+    workers_stop(stopped);
+    cr_assert_eq(entered, 2, "of a job, and of its mail");
+    cr_assert_eq(pthread_create(&other, NULL, submit_under_lock, NULL), 0);
+    pthread_join(other, NULL);
+    bg_await(stopped);
+    cr_assert_eq(entered, 3, "of another thread");
+    submit_entering();
+    cr_assert_eq(entered, 4, "who stopped them waits for his own");
+    workers_free(stopped);
+}
+
 static _Atomic int grace_ran, busy, let_go;
 
 static void grace_over(void *arg)
