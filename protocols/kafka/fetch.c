@@ -7,7 +7,6 @@
 #include "protocols/kafka/fetch.h"
 
 #include <fcntl.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -282,10 +281,11 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
  * that it fetches, would end again and again. What was cut or dropped since it was read is no damage. */
 static bool span_is_cut(struct log *l, const struct log_span *span)
 {
-    struct stat st;
+    /* Not fstat: behind one, the next write has to journal a new time of change. */
+    off_t size = span->fd < 0 || span->len == 0 ? -1 : lseek(span->fd, 0, SEEK_END);
 
-    if (span->fd < 0 || span->len == 0 || fstat(span->fd, &st) < 0 || (uint64_t)st.st_size >= span->pos + span->len ||
-        span->base < log_start(l) || span->next > log_end(l))
+    if (size < 0 || (uint64_t)size >= span->pos + span->len || span->base < log_start(l) ||
+        span->next > log_end(l))
         return false;
     log_damaged(l, "a segment is shorter than what was written to it");
     return true;
