@@ -10,6 +10,7 @@
 
 static uint32_t table[8][256];
 static uint32_t advance_lane[4][256]; /* a CRC advanced over LANE zero bytes */
+static uint32_t zeros_factor[64];     /* x^(8 * 2^i): what advances it over 2^i zero bytes */
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
 static uint32_t gf2_times(const uint32_t *mat, uint32_t vec)
@@ -27,6 +28,18 @@ static void gf2_square(uint32_t *square, const uint32_t *mat)
 {
     for (int n = 0; n < 32; n++)
         square[n] = gf2_times(mat, mat[n]);
+}
+
+/* Of two polynomials, modulo POLY; the highest bit is x^0. */
+static uint32_t product(uint32_t a, uint32_t b)
+{
+    uint32_t sum = 0;
+
+    for (; a != 0; a <<= 1) {
+        sum ^= b & -(a >> 31);
+        b = (b >> 1) ^ (POLY & -(b & 1));
+    }
+    return sum;
 }
 
 static void build_tables(void)
@@ -56,6 +69,17 @@ static void build_tables(void)
         for (int k = 0; k < 4; k++)
             advance_lane[k][n] = gf2_times(op, n << (8 * k));
     }
+    zeros_factor[0] = 1u << (31 - 8);
+    for (int i = 1; i < 64; i++)
+        zeros_factor[i] = product(zeros_factor[i - 1], zeros_factor[i - 1]);
+}
+
+uint32_t crc32c_join(uint32_t first, uint32_t second, size_t second_len)
+{
+    pthread_once(&once, build_tables);
+    for (uint64_t n = second_len; n != 0; n &= n - 1)
+        first = product(first, zeros_factor[__builtin_ctzll(n)]);
+    return first ^ second;
 }
 
 uint32_t crc32c_portable(uint32_t crc, const void *data, size_t len)

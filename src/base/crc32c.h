@@ -8,6 +8,8 @@
 
 /* Continues from `crc` (0 to begin). */
 uint32_t crc32c(uint32_t crc, const void *data, size_t len);
+/* Of two pieces one behind the other, from the sum of each and the length of the second. */
+uint32_t crc32c_join(uint32_t first, uint32_t second, size_t second_len);
 /* The table-driven version, for processors without the instruction and for the test that compares. */
 uint32_t crc32c_portable(uint32_t crc, const void *data, size_t len);
 

@@ -192,6 +192,22 @@ int file_replace(const char *path, const void *data, size_t n)
     return file_replace_keep(path, data, n, NULL);
 }
 
+int file_replace_unsynced(const char *path, const void *data, size_t n)
+{
+    char *tmp = mem_printf("%s.tmp", path);
+    int fd = open(tmp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0640);
+    int err = fd < 0 ? err_from_errno(errno) : file_pwrite_all(fd, data, n, 0);
+
+    if (fd >= 0 && close(fd) < 0 && err == 0)
+        err = err_from_errno(errno);
+    if (err == 0 && rename(tmp, path) < 0)
+        err = err_from_errno(errno);
+    if (err != 0 && fd >= 0)
+        unlink(tmp);
+    mem_free(tmp);
+    return err;
+}
+
 int file_make_dirs(const char *path)
 {
     char *p = mem_strdup(path);

@@ -288,9 +288,12 @@ static int write_file(struct log *l, const uint8_t *data, size_t len)
     } else {
         err = write_bytes(l, f, NULL, data, len);
         if (err == 0 && end - l->written_back >= WRITEBACK_STEP) {
-            /* Bulk writers start write-back early, so that a round does not find it all (rule 6, P14). */
-            sync_file_range(f->fd, (off_t)l->written_back, (off_t)(end - l->written_back), SYNC_FILE_RANGE_WRITE);
-            l->written_back = end;
+            /* Bulk writers start write-back early, so that a round does not find it all (rule 6, P14). Not of the
+             * last page, which the next append changes. */
+            uint64_t to = end - end % WRITEBACK_STEP;
+
+            janitor_write_back(l, f, l->written_back, to);
+            l->written_back = to;
         }
     }
     if (err == 0 && l->store->opt.disk_reserve_bytes != 0 &&
@@ -475,6 +478,7 @@ static inline __attribute__((always_inline)) int append_bytes(struct log *l, uin
             err = write_file(l, data, len);
             if (err != 0)
                 goto out;
+            segment_sum_written(l, data, len);
             slow = len < SMALL_APPEND;
         }
     }

@@ -39,6 +39,11 @@ bool batch_crc_ok(const uint8_t *data, const struct batch_header *h)
     return crc32c(0, data + CRC_FROM, h->length - CRC_FROM) == h->crc;
 }
 
+uint32_t batch_sum_by_header(uint32_t crc, const uint8_t *data, const struct batch_header *h)
+{
+    return crc32c_join(crc32c(crc, data, CRC_FROM), h->crc, h->length - CRC_FROM);
+}
+
 bool batches_are_sound(struct slice bytes)
 {
     struct batch_header h;

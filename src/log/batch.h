@@ -59,6 +59,8 @@ struct batch_header {
 int batch_header_read(const uint8_t *data, size_t len, struct batch_header *ret);
 /* The CRC of a whole batch of h->length bytes at data. */
 bool batch_crc_ok(const uint8_t *data, const struct batch_header *h);
+/* Continues a CRC32C over a whole batch, as it was when it got its own; reads only its header. */
+uint32_t batch_sum_by_header(uint32_t crc, const uint8_t *data, const struct batch_header *h);
 /* Whole batches with their CRCs, each of which begins where the one before ended. */
 bool batches_are_sound(struct slice bytes);
 /* Overwrites base offset and leader epoch in place; neither is under the CRC. */

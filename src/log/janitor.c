@@ -1,7 +1,8 @@
-/* The janitor thread (nice 10): checksums of sealed segments, unlinking, trash, unmapping. Nothing here is urgent and anything may take long on a
+/* The janitor thread (nice 10): write-back of long writes, checksums of sealed segments, unlinking, trash, unmapping. Nothing here is urgent and anything may take long on a
  * busy disk, so that neither workers nor the sync thread wait for it. An unlink is due only when the ledger durably says that the segment
  * is gone: a missing file that nothing explains is corruption (rule 4). */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,6 +19,7 @@
 #include "log/private.h"
 
 #define UNMAP_STEP (1u << 20) /* a large munmap holds the address space's lock for long (P12) */
+#define WRITEBACK_OWED_MAX (UINT64_C(128) << 20)
 
 void store_submit(struct log_store *s, struct job *job)
 {
@@ -133,41 +135,63 @@ static struct segment *find_sealed(struct log *l, int64_t base)
     return seg != NULL && seg->base == base && (seg->flags & (SEG_SEALED | SEG_GOING | SEG_REWRITTEN)) == SEG_SEALED ? seg : NULL;
 }
 
+static void put_index_entry(struct buf *entries, struct index_entry e)
+{
+    buf_put_be32(entries, e.rel);
+    buf_put_be32(entries, e.pos);
+    buf_put_be64(entries, (uint64_t)e.max_ts);
+}
+
+static void write_index(const struct log *l, int64_t base, uint64_t bytes, struct slice entries)
+{
+    struct buf b = {0};
+    char path[512];
+
+    if (bytes <= INDEX_INTERVAL)
+        return;
+    buf_put_str(&b, "GMINDEX1");
+    buf_put_be64(&b, bytes);
+    buf_put_slice(&b, entries);
+    buf_put_be32(&b, index_file_sum(b.data, b.len));
+    snprintf(path, sizeof(path), "%s/%s/%020lld.index", l->store->data_dir, l->dir, (long long)base);
+    if (file_replace_unsynced(path, b.data, b.len) != 0) /* a reader walks the segment if its sum is wrong */
+        diag_warn("an index file could not be written; lookups will walk the segment", "path=\"%s\"", path);
+    buf_fini(&b);
+}
+
 void segment_write_index(struct log *l, struct segfile *f, uint64_t bytes)
 {
     struct header_walk w;
     struct batch_header h;
-    struct buf b = {0};
-    char path[512];
+    struct buf entries = {0};
     int64_t max_ts = -1;
     uint64_t last = 0;
 
-    if (bytes <= INDEX_INTERVAL)
-        return;
     header_walk_init(&w, f, 0, bytes);
-    buf_put_str(&b, "GMINDEX1");
-    buf_put_be64(&b, bytes);
     while (header_walk_at(&w, &h) == 1) {
         if (w.pos - last >= INDEX_INTERVAL) {
-            buf_put_be32(&b, (uint32_t)(h.base_offset - f->base));
-            buf_put_be32(&b, (uint32_t)w.pos);
-            buf_put_be64(&b, (uint64_t)max_ts);
+            put_index_entry(&entries, (struct index_entry){(uint32_t)(h.base_offset - f->base), (uint32_t)w.pos, max_ts});
             last = w.pos;
         }
         max_ts = MAX_OF(max_ts, h.max_timestamp);
         header_walk_skip(&w, &h);
     }
-    buf_put_be32(&b, index_file_sum(b.data, b.len));
-    snprintf(path, sizeof(path), "%s/%s/%020lld.index", l->store->data_dir, l->dir, (long long)f->base);
-    if (file_replace(path, b.data, b.len) != 0)
-        diag_warn("an index file could not be written; lookups will walk the segment", "path=\"%s\"", path);
-    buf_fini(&b);
+    write_index(l, f->base, bytes, buf_slice(&entries));
+    buf_fini(&entries);
+}
+
+/* Under the stripe: the index of a segment that this process wrote whole is whole in memory. */
+static void copy_whole_index(const struct segment *seg, struct buf *entries)
+{
+    for (uint32_t i = 0; seg->written == seg->bytes && seg->index != NULL && i < seg->index->n; i++)
+        put_index_entry(entries, seg->index->e[i]);
 }
 
 static void seal(struct log_store *s, struct log *l, int64_t base)
 {
     struct segfile *f;
     struct segment *seg, copy;
+    struct buf entries = {0};
     uint32_t crc;
 
     if (segment_open(l, base, &f) != 0)
@@ -175,12 +199,18 @@ static void seal(struct log_store *s, struct log *l, int64_t base)
     mutex_lock(log_stripe(l));
     seg = find_sealed(l, base);
     copy = seg == NULL ? (struct segment){0} : *seg;
+    if (l->kind == LOG_TOPIC)
+        copy_whole_index(&copy, &entries);
     mutex_unlock(log_stripe(l));
     if (seg != NULL) {
-        bool summed = segment_sum(f, copy.bytes, &crc) == 0; /* listed in any case: what follows leans on it */
+        bool summed = segment_sum(f, &copy, &crc) == 0; /* listed in any case: what follows leans on it */
 
-        if (summed && l->kind == LOG_TOPIC && !ALOAD(&l->deleted)) /* its directory may be another log's */
-            segment_write_index(l, f, copy.bytes);
+        if (summed && l->kind == LOG_TOPIC && !ALOAD(&l->deleted)) { /* its directory may be another log's */
+            if (entries.len != 0)
+                write_index(l, base, copy.bytes, buf_slice(&entries));
+            else
+                segment_write_index(l, f, copy.bytes);
+        }
         mutex_lock(log_stripe(l));
         seg = find_sealed(l, base);
         mutex_lock(&s->mutex);
@@ -197,7 +227,53 @@ static void seal(struct log_store *s, struct log *l, int64_t base)
         mutex_unlock(&s->mutex);
         mutex_unlock(log_stripe(l));
     }
+    buf_fini(&entries);
     segfile_unref(f);
+}
+
+static void begin_writeback(const struct segfile *f, uint64_t from, uint64_t to)
+{
+    sync_file_range(f->fd, (off_t)from, (off_t)(to - from), SYNC_FILE_RANGE_WRITE);
+}
+
+/* The call waits while the disk's queue is full. Only a writer who has been quicker than the disk for long makes it
+ * himself: else the unwritten would grow to gigabytes, and everybody's sync round with it. */
+void janitor_write_back(struct log *l, const struct segfile *f, uint64_t from, uint64_t to)
+{
+    struct log_store *s = l->store;
+    struct job *job;
+
+    if (ALOADX(&s->writeback_owed) >= WRITEBACK_OWED_MAX) {
+        begin_writeback(f, from, to);
+        return;
+    }
+    __atomic_add_fetch(&s->writeback_owed, to - from, __ATOMIC_RELAXED);
+    job = mem_alloc(sizeof(*job));
+    *job = (struct job){.kind = JOB_WRITEBACK, .log = l, .base = f->base, .from = from, .to = to};
+    log_ref(l);
+    store_submit(s, job);
+}
+
+/* A file that was closed meanwhile is left to the next round. */
+static void write_back(struct log_store *s, const struct job *job)
+{
+    struct log *l = job->log;
+    struct segfile *f = NULL;
+    int i;
+
+    mutex_lock(log_stripe(l));
+    i = segment_find(l, job->base);
+    if (i >= 0 && seg_at(l, (uint32_t)i)->base == job->base)
+        f = seg_at(l, (uint32_t)i)->file;
+    if (f != NULL)
+        segfile_ref(f);
+    mutex_unlock(log_stripe(l));
+    if (f != NULL) {
+        begin_writeback(f, job->from, job->to);
+        segfile_unref(f);
+    }
+    __atomic_sub_fetch(&s->writeback_owed, job->to - job->from, __ATOMIC_RELAXED);
+    log_unref(l);
 }
 
 static void run_job(struct log_store *s, struct job *job)
@@ -206,6 +282,9 @@ static void run_job(struct log_store *s, struct job *job)
     case JOB_SEAL:
         seal(s, job->log, job->base);
         log_unref(job->log);
+        break;
+    case JOB_WRITEBACK:
+        write_back(s, job);
         break;
     case JOB_UNLINK:
         (void)unlink_segment(s, job->path);

@@ -81,6 +81,7 @@ struct segment {
     uint64_t bytes;
     uint32_t crc; /* of the whole file, when SEG_SUMMED */
     uint32_t flags;
+    uint32_t written, written_crc; /* its first bytes, as far as this process wrote them by system calls, and their sum */
     struct segfile *file;    /* counted; NULL: not open */
     struct log_index *index; /* owned; may be NULL */
 };
@@ -205,7 +206,7 @@ struct commit_queue {
     struct worker *worker;
 };
 
-enum job_kind { JOB_SEAL, JOB_UNLINK, JOB_RMTREE, JOB_UNMAP };
+enum job_kind { JOB_SEAL, JOB_UNLINK, JOB_RMTREE, JOB_UNMAP, JOB_WRITEBACK };
 struct job {
     struct list node;
     enum job_kind kind;
@@ -215,6 +216,7 @@ struct job {
     int64_t base;
     void *map;
     size_t map_len;
+    uint64_t from, to; /* of the segment at `base`, to be written back */
 };
 
 struct sealed_file {
@@ -303,6 +305,7 @@ struct log_store {
 
     bool may_grow; /* atomic */
     bool spare;    /* the prefault thread's: the file is there */
+    uint64_t writeback_owed;  /* atomic: bytes whose write-back the janitor has yet to begin */
     uint64_t unchecked_bytes; /* atomic: written since the free space was looked at */
     uint64_t disk_free; /* atomic */
     uint64_t sync_rounds, sync_last_us, sync_max_us, unprefaulted; /* atomics */
@@ -368,6 +371,8 @@ void log_table_add(struct log_store *s, struct log *l);           /* under table
 void log_table_remove(struct log_store *s, struct log *l);        /* gives the table's back */
 struct log *log_alloc(struct log_store *s, const char *dir);
 void log_fail(struct log *l, int err, const char *why, int64_t offset);
+/* Has the writing of [from, to) of a segment to the disk begun; promises nothing. */
+void janitor_write_back(struct log *l, const struct segfile *f, uint64_t from, uint64_t to);
 void store_submit(struct log_store *s, struct job *job);
 /* A segment's file is about to be made: a deletion that was due for an earlier one of that name must not come behind it. */
 void janitor_spare(struct log_store *s, const char *path);
@@ -431,8 +436,10 @@ static inline void header_walk_skip(struct header_walk *w, const struct batch_he
 void log_tail(const struct log *l, int64_t *ret_end, uint64_t *ret_pos, int64_t *ret_max_ts);
 /* The checksum at the end of an index file. */
 uint32_t index_file_sum(const void *data, size_t len);
-/* The whole-file checksum of [0, bytes). */
-int segment_sum(struct segfile *f, uint64_t bytes, uint32_t *ret);
+/* Under the append lock, before the position moves: these batches were written there. */
+void segment_sum_written(struct log *l, const uint8_t *data, size_t len);
+/* The checksum of a sealed segment. Reads what was not summed as it was written. */
+int segment_sum(struct segfile *f, const struct segment *seg, uint32_t *ret);
 
 /* append.c */
 void log_copy_run(uint8_t *to, const uint8_t *data, size_t len);

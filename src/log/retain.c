@@ -371,6 +371,7 @@ static int cut_files(struct log *l, uint32_t i, int64_t end, uint64_t pos, int64
     if (seg->flags & SEG_SEALED)
         l->sealed_bytes -= seg->bytes;
     seg->flags = 0;
+    seg->written = seg->written_crc = 0;
     while (seg->index != NULL && seg->index->n > 0 && seg->index->e[seg->index->n - 1].pos >= pos)
         seg->index->n--;
     ASTORE(&l->seq, l->seq + 1);

@@ -428,7 +428,8 @@ int header_walk_at(struct header_walk *w, struct batch_header *ret)
         p = w->map + w->pos;
     } else {
         if (w->pos < w->buf_pos || w->pos + BATCH_HEADER_SIZE > w->buf_pos + w->buf_len) {
-            size_t n = (size_t)MIN_OF((uint64_t)sizeof(w->buf), w->limit - w->pos);
+            bool leapt = w->buf_len != 0 && w->pos >= w->buf_pos + 2 * sizeof(w->buf); /* the next is likely as long */
+            size_t n = leapt ? BATCH_HEADER_SIZE : (size_t)MIN_OF((uint64_t)sizeof(w->buf), w->limit - w->pos);
             int err = 0;
 
             if (w->nowait) {
@@ -457,13 +458,35 @@ int header_walk_at(struct header_walk *w, struct batch_header *ret)
     return 1;
 }
 
-int segment_sum(struct segfile *f, uint64_t bytes, uint32_t *ret)
+/* A long batch is not looked at again: its own checksum stands for it. */
+void segment_sum_written(struct log *l, const uint8_t *data, size_t len)
 {
-    uint32_t crc = 0;
+    enum { LONG_BATCH = 4096 };
+    struct segment *seg = seg_active(l);
+    uint32_t crc = seg->written_crc;
+    struct batch_header h;
+
+    if (seg->written != l->pos || l->pos + len > UINT32_MAX)
+        return;
+    for (size_t at = 0; at < len; at += h.length) {
+        if (batch_header_read(data + at, len - at, &h) != 0 || h.length > len - at)
+            return;
+        crc = h.length >= LONG_BATCH ? batch_sum_by_header(crc, data + at, &h) : crc32c(crc, data + at, h.length);
+    }
+    mutex_lock(log_stripe(l));
+    seg->written = (uint32_t)(l->pos + len);
+    seg->written_crc = crc;
+    mutex_unlock(log_stripe(l));
+}
+
+int segment_sum(struct segfile *f, const struct segment *seg, uint32_t *ret)
+{
+    uint64_t bytes = seg->bytes;
+    uint32_t crc = seg->written_crc;
     int err = 0;
     uint8_t *block = mem_alloc(256 * 1024);
 
-    for (uint64_t at = 0; at < bytes && err == 0;) {
+    for (uint64_t at = seg->written; at < bytes && err == 0;) {
         size_t n = (size_t)MIN_OF((uint64_t)(256 * 1024), bytes - at);
 
         err = file_pread_all(f->fd, block, n, at);

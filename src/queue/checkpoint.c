@@ -27,7 +27,6 @@
  * Deleting goes by what was live at S, never by what was settled since: those acknowledgements may yet be
  * lost. */
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -510,23 +509,6 @@ unsigned queue_checkpoint_drop_dead(struct log *log, const char *data_dir, uint3
     return dropped;
 }
 
-/* Replaced without syncing: what a power cut makes of it is found out when it is read. */
-static int replace_unsynced(const char *path, struct slice bytes)
-{
-    char *tmp = mem_printf("%s.tmp", path);
-    int fd = open(tmp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0640);
-    int err = fd < 0 ? err_from_errno(errno) : file_pwrite_all(fd, bytes.data, bytes.len, 0);
-
-    if (fd >= 0 && close(fd) < 0 && err == 0)
-        err = err_from_errno(errno);
-    if (err == 0 && rename(tmp, path) < 0)
-        err = err_from_errno(errno);
-    if (err != 0 && fd >= 0)
-        unlink(tmp);
-    mem_free(tmp);
-    return err;
-}
-
 int queue_checkpoint_put(struct queue *q, struct slice bytes, int64_t end, bool durable)
 {
     char *path = path_of(q, durable ? "checkpoint" : "checkpoint.clean"), *clean = path_of(q, "checkpoint.clean");
@@ -537,7 +519,7 @@ int queue_checkpoint_put(struct queue *q, struct slice bytes, int64_t end, bool 
     if (durable && covered_by(clean) > end && unlink(clean) != 0)
         err = err_from_errno(errno);
     if (err == 0)
-        err = durable ? file_replace(path, bytes.data, bytes.len) : replace_unsynced(path, bytes);
+        err = durable ? file_replace(path, bytes.data, bytes.len) : file_replace_unsynced(path, bytes.data, bytes.len);
     mutex_unlock(&q->table->files_mutex);
     mem_free(path);
     mem_free(clean);

@@ -28,6 +28,7 @@ Test(crc32c, hardware_and_table_agree_at_every_length_and_split)
 
         cr_assert_eq(crc32c(0, data, n), want);
         cr_assert_eq(crc32c(crc32c(0, data, n / 3), data + n / 3, n - n / 3), want);
+        cr_assert_eq(crc32c_join(crc32c(0, data, n / 3), crc32c(0, data + n / 3, n - n / 3), n - n / 3), want);
     }
 }
 

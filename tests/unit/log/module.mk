@@ -1,6 +1,6 @@
 check_PROGRAMS += unit-log
 TESTS += unit-log
-unit_log_SOURCES = %D%/arrive_test.c %D%/batch_test.c %D%/clean_test.c %D%/log_test.c %D%/recover_test.c %D%/epochs_test.c %D%/crash_test.c %D%/hold_test.c %D%/replica_test.c %D%/scrub_test.c %D%/cost_test.c %D%/level_test.c %D%/rig.c %D%/rig.h %D%/ledger_test.c %D%/rewrite_test.c %D%/pages_test.c %D%/publish_test.c %D%/random_test.c %D%/message_set_test.c \
+unit_log_SOURCES = %D%/arrive_test.c %D%/writeback_test.c %D%/batch_test.c %D%/clean_test.c %D%/log_test.c %D%/recover_test.c %D%/epochs_test.c %D%/crash_test.c %D%/hold_test.c %D%/replica_test.c %D%/scrub_test.c %D%/cost_test.c %D%/level_test.c %D%/rig.c %D%/rig.h %D%/ledger_test.c %D%/rewrite_test.c %D%/pages_test.c %D%/publish_test.c %D%/random_test.c %D%/message_set_test.c \
 	%D%/fake_workers.c %D%/fake_workers.h %D%/header_test.c %D%/lookout_test.c %D%/senders_test.c %D%/stuck_test.c %D%/unmarked_test.c
 unit_log_CPPFLAGS = $(AM_CPPFLAGS) -I$(srcdir)/%D%
 unit_log_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)

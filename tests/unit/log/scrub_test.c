@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/rand.h"
 #include "rig.h"
 
 #define DIR "p-0001/topic/a-0"
@@ -38,6 +39,64 @@ static void until_passes(struct rig *r, uint64_t n)
         usleep(1000);
     }
     cr_assert(false, "%llu passes in 30 s", (unsigned long long)st.scrub_passes);
+}
+
+Test(scrub, the_sum_of_a_segment_holds_for_long_and_short_batches_over_cuts_and_starts)
+{
+    static const size_t sizes[] = {1, 900, 4000, 4096, 16384, 65000, 262144, 700000};
+    struct rig r;
+    struct rand dice;
+    struct log *l;
+
+    rig_init(&r);
+    rand_seed(&dice, 1);
+    l = rig_log(&r, LOG_TOPIC, DIR, 7);
+    for (int i = 0; i < 300; i++) {
+        size_t size = sizes[rand_below(&dice, ARRAY_LEN(sizes))];
+
+        rig_append(&r, l, 1 + (unsigned)rand_below(&dice, size < 20000 ? 40 : 2), size);
+        if (rand_below(&dice, 8) == 0) { /* and as long again, with other content */
+            cr_assert_eq(log_truncate(l, log_end(l) - 1), 0);
+            log_set_epoch(l, i + 1);
+            rig_append(&r, l, 1, size);
+        }
+        if (rand_below(&dice, 30) == 0) {
+            log_close(l);
+            rig_close(&r);
+            rig_open(&r);
+            l = rig_log(&r, LOG_TOPIC, DIR, 7);
+            log_set_epoch(l, i + 1);
+        }
+    }
+    log_close(l);
+    rig_close(&r);
+    rig_open(&r);
+    l = rig_log(&r, LOG_TOPIC, DIR, 7);
+    cr_assert_gt(log_segments(l, NULL, 0), 20);
+    for (int64_t at = log_end(l) - 1; at >= 0; at -= 7) /* by the index files */
+        cr_assert_eq(rig_check(l, at, at + 1), 1);
+    cr_assert_eq(log_verify(l), 0);
+    log_close(l);
+    rig_fini(&r);
+}
+
+Test(scrub, a_long_batch_that_changed_before_its_segment_was_sealed_is_found)
+{
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    l = rig_log(&r, LOG_TOPIC, DIR, 7);
+    rig_append(&r, l, 5, 65000);
+    rig_flip(rig_segment(&r, DIR, 0), 100000);
+    rig_append(&r, l, 20, 65000);
+    log_close(l);
+    rig_close(&r);
+    rig_open(&r);
+    l = rig_log(&r, LOG_TOPIC, DIR, 7);
+    cr_assert_eq(log_verify(l), ERR_CORRUPT);
+    log_close(l);
+    rig_fini(&r);
 }
 
 Test(scrub, a_log_with_a_bad_segment_is_suspect_and_serves_on)
