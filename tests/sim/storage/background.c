@@ -9,7 +9,9 @@
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t news = PTHREAD_COND_INITIALIZER;
+static pthread_cond_t finished = PTHREAD_COND_INITIALIZER;
 static struct list jobs;
+static unsigned unfinished;
 static bool started;
 
 static void *run_jobs(void *arg)
@@ -32,6 +34,8 @@ static void *run_jobs(void *arg)
             job->run(job);
         }
         pthread_mutex_lock(&mutex);
+        if (--unfinished == 0)
+            pthread_cond_broadcast(&finished);
     }
     return NULL;
 }
@@ -49,7 +53,17 @@ void bg_submit(struct workers *ws, enum bg_class klass, struct bg_job *job)
         started = true;
     }
     list_push_back(&jobs, &job->node);
+    unfinished++;
     pthread_cond_signal(&news);
+    pthread_mutex_unlock(&mutex);
+}
+
+void bg_await(struct workers *ws)
+{
+    (void)ws;
+    pthread_mutex_lock(&mutex);
+    while (unfinished != 0)
+        pthread_cond_wait(&finished, &mutex);
     pthread_mutex_unlock(&mutex);
 }
 
