@@ -379,10 +379,6 @@ static void move_to_data(struct link *l)
     struct move *v;
     struct conn_socket socket = conn_take_socket(c);
 
-    if (socket.fd < 0) {
-        link_end(l, BUS_DOWN_CLOSED, "");
-        return;
-    }
     io_timer_stop(l->worker, &l->timer);
     io_timer_init(&l->timer, timer_fired);
     list_remove(&l->node);

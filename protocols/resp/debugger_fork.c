@@ -190,19 +190,6 @@ static struct conn *watch_new(struct resp_worker *w, int *ret_fd)
     return c;
 }
 
-/* Without a word to the client, not even the last one of TLS. */
-static void give_away(struct conn *client, struct conn *watch)
-{
-    struct conn_socket taken = conn_take_socket(client);
-
-    if (taken.fd >= 0) {
-        conn_socket_close(taken);
-        return;
-    }
-    conn_abort(watch, ERR_LIMIT);
-    conn_abort(client, ERR_LIMIT);
-}
-
 bool debugger_fork(struct exec *x)
 {
     struct resp_front *f = x->w->front;
@@ -236,7 +223,7 @@ bool debugger_fork(struct exec *x)
     close(to_parent);
     if (child->pid < 0)
         conn_abort(watch, ERR_LIMIT);
-    else
-        give_away(x->s->c, watch);
+    else /* without a word to the client, not even the last one of TLS */
+        conn_socket_close(conn_take_socket(x->s->c));
     return false;
 }

@@ -15,7 +15,6 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -806,7 +805,7 @@ void conn_let_go(struct conn *conn)
         conn_abort(conn, c->lost);
 }
 
-/* epoll's registrations belong to the socket: one that lives on under another descriptor keeps its place in the set after the close, and every
+/* epoll's registrations belong to the socket: one that lives on with another worker or process keeps its place in the set, and every
  * event of it wakes this loop, which then asks epoll to change a descriptor that may be anybody's by now. libev, which counts on the close, has
  * no call for this and no name for its epoll descriptor but in a watcher that embeds the loop into another. */
 static void poll_set_forget(struct ev_loop *loop, int fd)
@@ -827,14 +826,13 @@ static void poll_set_forget(struct ev_loop *loop, int fd)
 struct conn_socket conn_take_socket(struct conn *conn)
 {
     struct conn_impl *c = conn_impl(conn);
-    int fd = fcntl(c->fd, F_DUPFD_CLOEXEC, 0);
+    int fd = c->fd;
 
     CHECK(worker_is_here(conn->worker));
-    if (fd < 0)
-        return (struct conn_socket){.fd = -1};
-    conn_abort(conn, ERR_CANCELLED); /* closes its descriptor, not the socket */
-    poll_set_forget(conn->worker->loop, c->fd);
-    return (struct conn_socket){fd, c->tls == NULL ? NULL : tls_detach(c, fd)};
+    conn_abort(conn, ERR_CANCELLED);
+    poll_set_forget(conn->worker->loop, fd);
+    c->fd = -1; /* a copy of it, open until this turn's end, would keep the socket in the set of a next worker that has closed it */
+    return (struct conn_socket){fd, c->tls == NULL ? NULL : tls_detach(c)};
 }
 
 bool conn_closing(const struct conn *conn)
@@ -875,7 +873,8 @@ void conn_finish_dead(struct worker *w)
             tls_say_end(c);
             tls_conn_free(c->tls);
         }
-        close(c->fd);
+        if (c->fd >= 0)
+            close(c->fd);
         if (c->counted)
             listener_conn_closed(c->listener);
         atomic_fetch_sub_explicit(&w->conn_count[c->pub.ops->protocol], 1, memory_order_relaxed);

@@ -84,7 +84,7 @@ struct conn_socket {
     int fd;
     struct tls_conn *tls;
 };
-/* On its worker: ends the connection but not its socket, which another worker may adopt. fd is -1 (errno) when nothing was done. */
+/* On its worker: ends the connection but not its socket, which another worker may adopt. */
 struct conn_socket conn_take_socket(struct conn *c);
 int conn_adopt_socket(struct worker *w, struct conn_socket taken, const struct conn_ops *ops, void *arg); /* as conn_adopt */
 void conn_socket_close(struct conn_socket taken);

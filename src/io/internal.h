@@ -227,7 +227,7 @@ void tls_read_on(struct conn_impl *c); /* the read watcher was started: it will 
 void tls_run_unread(struct worker *w);
 bool tls_has_room_to_end(const struct conn_impl *c); /* false: the socket is full */
 void tls_say_end(struct conn_impl *c); /* close_notify, once */
-struct tls_conn *tls_detach(struct conn_impl *c, int fd); /* the session goes on with this descriptor of the socket */
+struct tls_conn *tls_detach(struct conn_impl *c); /* the session goes on with the socket */
 void tls_attach(struct conn_impl *c, struct tls_conn *t);
 void tls_conn_free(struct tls_conn *t); /* NULL is fine */
 

@@ -40,13 +40,12 @@ void tls_conn_free(struct tls_conn *t)
     mem_free(t);
 }
 
-struct tls_conn *tls_detach(struct conn_impl *c, int fd)
+struct tls_conn *tls_detach(struct conn_impl *c)
 {
     struct tls_conn *t = c->tls;
 
     CHECK(t->established && !t->write_begun);
     list_remove(&t->unread);
-    BIO_set_fd(SSL_get_rbio(t->ssl), fd, BIO_NOCLOSE);
     t->conn = NULL;
     c->tls = NULL;
     return t;

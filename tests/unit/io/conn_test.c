@@ -1,4 +1,5 @@
 #include <errno.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -736,5 +737,38 @@ Test(conn, its_socket_moves_to_another_worker_and_the_peer_notices_nothing)
     cr_assert_eq(server.opened, 2);
     close(fd);
     wait_for(&server.closed, 2);
+    server_stop();
+}
+
+struct ended {
+    int client;
+    bool in_the_turn;
+    _Atomic int done;
+};
+
+static void take_and_close(struct conn *c, void *arg)
+{
+    struct ended *e = arg;
+
+    if (c == NULL)
+        return;
+    conn_socket_close(conn_take_socket(c));
+    e->in_the_turn = poll(&(struct pollfd){.fd = e->client, .events = POLLRDHUP}, 1, 5000) == 1;
+    e->done = 1;
+}
+
+Test(conn, a_socket_that_was_taken_ends_when_its_taker_closes_it)
+{
+    struct ended e = {0};
+
+    server_start(1, 0);
+    e.client = client_connect();
+    client_say(e.client, "here\n");
+    client_expect(e.client, "here\n");
+    on_conn(take_and_close, &e);
+    wait_for(&e.done, 1);
+    cr_assert(e.in_the_turn, "the worker that gave it away has kept it open");
+    wait_for(&server.closed, 1);
+    close(e.client);
     server_stop();
 }
