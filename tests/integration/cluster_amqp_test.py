@@ -124,6 +124,25 @@ def a_message_longer_than_a_connections_usual_output_gets_through():
         assert got and got[0] is not None and got[0][3] == huge
 
 
+def a_long_message_is_answered_when_the_bus_breaks_under_it():
+    with formed(cluster_replica_lag_max="30s") as cluster:
+        q, leader, (a, b) = roles(cluster)
+        c = amqp(a)
+        c.declare(q)
+        c.confirm_select()
+        frames, confirmed = publish_bytes(q, os.urandom(1 << 20) * 70), 0
+        for number, (node, after) in enumerate(((a, 0.02), (a, 0.1), (leader, 0.02), (leader, 0.15)), 1):
+            c.send(frames)
+            time.sleep(after)
+            node.pause()
+            time.sleep(6.5)  # the data channel bears five seconds of silence
+            node.resume()
+            confirmed += number not in confirmed_to(c, number)
+            eventually(lambda: healthy(cluster), 30)
+            assert confirmed <= amqp(b).declare(q, passive=True)[1] <= number
+        assert confirmed > 0
+
+
 def a_message_that_could_not_go_to_other_nodes_is_refused():
     """Whoever leads its queue: what one node takes the next must be able to give."""
     with formed(amqp_message_max_bytes="512MiB") as cluster:
@@ -558,4 +577,4 @@ run_tests([declared_on_one_published_through_another_consumed_through_the_third,
            server_properties_tell_where_queues_are_led, the_minority_is_blocked_and_what_it_publishes_is_answered_when_the_others_are_back, a_client_on_the_leader_follows_its_queue_to_the_next,
            a_queue_in_memory_goes_on_empty_when_its_leader_is_killed, followers_do_not_lead_with_what_they_saw_before, settlements_turn_from_a_silent_leader_to_the_next, a_shared_prefetch_is_one_bound_for_queues_of_several_nodes,
            what_a_dead_gateways_clients_held_comes_back, batches_count_once_while_the_leadership_wanders]
-          + [more_than_the_bus_holds_is_taken_without_acknowledgements] * ("--long" in sys.argv))
+          + [more_than_the_bus_holds_is_taken_without_acknowledgements, a_long_message_is_answered_when_the_bus_breaks_under_it] * ("--long" in sys.argv))
