@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, publish_bytes, queue_led_by, roles
-from node import PATIENCE, eventually, run_tests
+from node import PATIENCE, THREADS, eventually, run_tests
 from rig import partition_of_queue
 from wire import Amqp, AmqpClosed, Notified, longstr, shortstr
 
@@ -95,7 +95,7 @@ def a_message_longer_than_a_connections_usual_output_gets_through():
         c = amqp(a)
         c.declare(q)
         c.confirm_select()
-        huge = os.urandom(1 << 20) * 70
+        huge = os.urandom(1 << 20) * (8 if THREADS else 70)
         c.send(publish_bytes(q, huge))
         assert confirmed_to(c, 1) == []
         for node in (leader, b):

@@ -21,6 +21,8 @@ import urllib.request
 
 BUILD = os.environ.get("build") or os.path.join(os.getcwd())
 SHORT = bool(os.environ.get("GOMSG_TEST_SHORT"))
+# ThreadSanitizer takes seconds for one copy of 64 MiB: more than the bus and a gateway wait for a worker.
+THREADS = bool(os.environ.get("GOMSG_TEST_THREADS"))
 # Sanitized builds are slow; every wait is scaled.
 PATIENCE = float(os.environ.get("GOMSG_TEST_PATIENCE", "3" if SHORT else "1"))
 PROTOCOLS = ("resp", "kafka", "amqp", "http")
