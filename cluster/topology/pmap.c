@@ -1,5 +1,6 @@
 #include "cluster/topology/pmap.h"
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -159,6 +160,37 @@ void *pmap_get(const struct pmap *m, struct slice key)
         n = cmp < 0 ? n->left : n->right;
     }
     return NULL;
+}
+
+void pmap_get_numbers(const struct pmap *m, const uint64_t *numbers, size_t count, const void **ret)
+{
+    const struct pmap_node *at[PMAP_AT_ONCE];
+    bool more = m->root != NULL;
+
+    CHECK(count <= PMAP_AT_ONCE);
+    for (size_t i = 0; i < count; i++) {
+        at[i] = m->root;
+        ret[i] = NULL;
+    }
+    while (more) {
+        more = false;
+        for (size_t i = 0; i < count; i++) {
+            const struct pmap_node *n = at[i];
+            uint64_t key;
+
+            if (n == NULL)
+                continue;
+            key = be64_get(n->key);
+            if (GM_UNLIKELY(key == numbers[i])) {
+                ret[i] = n->value;
+                at[i] = NULL;
+                continue;
+            }
+            at[i] = numbers[i] < key ? n->left : n->right;
+            mem_foresee(at[i], sizeof(*n) + sizeof(key));
+            more = true;
+        }
+    }
 }
 
 bool pmap_seek(const struct pmap *m, struct slice from, struct slice *ret_key, void **ret_value)

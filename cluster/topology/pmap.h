@@ -29,6 +29,9 @@ void *pmap_put(struct pmap *m, struct slice key, void *value, struct pmap_retire
 /* Removes key; returns its value or NULL when there was none. */
 void *pmap_remove(struct pmap *m, struct slice key, struct pmap_retired *retired);
 void *pmap_get(const struct pmap *m, struct slice key);
+/* Of a map whose keys are all big-endian numbers of 64 bits. The searches go side by side, and wait for memory together. */
+enum { PMAP_AT_ONCE = 32 };
+void pmap_get_numbers(const struct pmap *m, const uint64_t *numbers, size_t count, const void **ret);
 /* The first key >= `from`; false when there is none. */
 bool pmap_seek(const struct pmap *m, struct slice from, struct slice *ret_key, void **ret_value);
 /* Calls fn for each key that begins with prefix, in order, until it returns false. True: went through all. */

@@ -272,6 +272,7 @@ const struct topo_exchange *topo_exchange_find(const struct topology *v, struct 
 const struct topo_exchange *topo_exchange_by_id(const struct topology *v, uint64_t id);
 const struct topo_queue *topo_queue_find(const struct topology *v, struct slice vhost, struct slice name);
 const struct topo_queue *topo_queue_by_id(const struct topology *v, uint64_t id);
+void topo_queues_by_ids(const struct topology *v, const uint64_t *ids, size_t count, const void **ret); /* PMAP_AT_ONCE at most; quicker than one by one */
 const struct topo_queue *topo_history_of(const struct topology *v, const struct topo_exchange *x); /* NULL: it has none */
 const struct topo_queue *topo_delays_of(const struct topology *v, const struct topo_exchange *x);  /* the same */
 const struct topo_exchange *topo_delaying_exchange(const struct topology *v, const struct topo_queue *q); /* the reverse */

@@ -63,6 +63,11 @@ const struct topo_queue *topo_queue_by_id(const struct topology *v, uint64_t id)
     return find_u64(&v->queues_by_id, id);
 }
 
+void topo_queues_by_ids(const struct topology *v, const uint64_t *ids, size_t count, const void **ret)
+{
+    pmap_get_numbers(&v->queues_by_id, ids, count, ret);
+}
+
 const struct topo_queue *topo_queue_from(const struct topology *v, uint64_t id)
 {
     uint8_t from[8];

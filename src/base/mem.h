@@ -34,4 +34,11 @@ void mem_describe(void (*put)(void *arg, const char *text), void *arg);
 /* VmRSS of this process in bytes. */
 size_t mem_rss(void);
 
+/* It is soon to be read. NULL is fine. */
+static inline void mem_foresee(const void *object, size_t size)
+{
+    for (size_t at = 0; object != NULL && at < size; at += 64)
+        __builtin_prefetch((const char *)object + at);
+}
+
 #endif

@@ -240,9 +240,8 @@ void queue_touch(struct queue *q, int64_t now_ms);
 struct queue_info {
     uint64_t id;
     uint64_t ready, unacked, consumers;
-    uint64_t log_bytes, memory_bytes; /* on disk (or in memory chunks); RAM of the engine for it */
+    uint64_t memory_bytes;            /* RAM of the engine for it */
     uint64_t ready_bytes;             /* bodies; exact only with x-max-length-bytes, else 0 */
-    int64_t log_start, log_end, log_durable;
     uint64_t published, delivered, redelivered, acked, expired, dropped; /* since opened */
     uint64_t taken[2][2]; /* `delivered` by [queue_get][no_ack] */
     bool durable;                                                        /* on disk */

@@ -109,20 +109,14 @@ struct queue *queue_find(const struct queue_table *t, uint64_t id)
     return q;
 }
 
-static void fetch_ahead(const void *object, size_t size)
-{
-    for (size_t at = 0; object != NULL && at < size; at += 64)
-        __builtin_prefetch((const uint8_t *)object + at);
-}
-
 void queue_foresee(const struct queue_table *t, const uint64_t *ids, size_t count)
 {
     for (size_t i = 0; i < count; i++)
         __builtin_prefetch(&t->buckets[bucket_of(t, ids[i])]);
     for (size_t i = 0; i < count; i++)
-        fetch_ahead(t->buckets[bucket_of(t, ids[i])], sizeof(struct queue));
+        mem_foresee(t->buckets[bucket_of(t, ids[i])], sizeof(struct queue));
     for (size_t i = 0; i < count; i++)
-        fetch_ahead(queue_find(t, ids[i]), sizeof(struct queue));
+        mem_foresee(queue_find(t, ids[i]), sizeof(struct queue));
 }
 
 static void insert(struct queue_table *t, struct queue *q)
@@ -559,12 +553,8 @@ void queue_info(const struct queue *q, struct queue_info *ret)
         .ready = q->ready,
         .unacked = q->unacked - waiting,
         .consumers = q->consumer_count,
-        .log_bytes = log_bytes(q->log),
         .memory_bytes = memory,
         .ready_bytes = q->bytes_inexact ? 0 : q->ready_bytes,
-        .log_start = log_start(q->log),
-        .log_end = log_end(q->log),
-        .log_durable = log_durable(q->log),
         .published = q->published,
         .delivered = q->taken[0][0] + q->taken[0][1] + q->taken[1][0] + q->taken[1][1],
         .taken = {{q->taken[0][0], q->taken[0][1]}, {q->taken[1][0], q->taken[1][1]}},

@@ -278,13 +278,14 @@ static json_t *queue_row(struct server *s, uint64_t id)
     struct queue *engine;
     char flags[4] = "", led[48] = "";
     json_t *row = NULL;
+    uint64_t bytes = 0;
     int err = 0;
 
     if (q == NULL)
         goto gone;
     if (q->stream) {
         strcat(flags, "S");
-        if (!amqp_stream_size(s->amqp, topology_view(s->topology), q, &info.ready, &info.log_bytes))
+        if (!amqp_stream_size(s->amqp, topology_view(s->topology), q, &info.ready, &bytes))
             snprintf(led, sizeof(led), "not all of it is led here");
         goto counted;
     }
@@ -294,8 +295,10 @@ static json_t *queue_row(struct server *s, uint64_t id)
         err = open_for_looking(s, &g, id, &engine);
     else if (engine == NULL) /* a follower's copy is not opened: what is in it is the leader's business */
         snprintf(led, sizeof(led), "led by node %u", topo_partition_at(topology_view(s->topology), q->partition)->leader);
-    if (engine != NULL)
+    if (engine != NULL) {
         queue_info(engine, &info);
+        bytes = log_bytes(queue_log(engine));
+    }
     partition_leave(&g);
 counted:
     if (q->durable)
@@ -306,7 +309,7 @@ counted:
         strcat(flags, "A");
     row = json_pack("{s:o, s:o, s:I, s:I, s:I, s:I, s:s, s:i, s:s}", "vhost", admin_json_slice(q->vhost), "name",
                     admin_json_slice(q->name), "ready", (json_int_t)info.ready, "unacked", (json_int_t)info.unacked, "consumers",
-                    (json_int_t)info.consumers, "bytes", (json_int_t)info.log_bytes, "flags", flags, "partition",
+                    (json_int_t)info.consumers, "bytes", (json_int_t)bytes, "flags", flags, "partition",
                     (int)q->partition, "error", err == 0 ? led : err_text(err));
 gone:
     topology_unpin(s->topology);

@@ -33,6 +33,7 @@ PATHS = [
     "vhosts",
     "queues?columns=name,messages",
     "queues",
+    "bindings",
     "definitions",
 ]
 

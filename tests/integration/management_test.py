@@ -8,6 +8,7 @@ import json
 import os
 import re
 import socket
+import struct
 import sys
 from pathlib import Path
 from urllib.parse import quote
@@ -20,7 +21,7 @@ from ctl_test import ctl
 from dead_letter_test import exchange
 from node import Node, eventually, run_tests, thread_held
 from secure import Authority, secure_node
-from wire import Amqp, AmqpClosed, Resp
+from wire import Amqp, AmqpClosed, Resp, longstr, shortstr
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat-tests", "lib"))
 from management import Api
@@ -423,6 +424,64 @@ def a_list_says_what_its_queues_say_while_policies_change():
         assert policies() == "---pX-X"
 
 
+def without_repeats(pairs):
+    assert len(dict(pairs)) == len(pairs), pairs
+    return dict(pairs)
+
+
+def arguments_are_the_same_in_lists_and_in_definitions():
+    """Those are written as text where they are plain; what is asked for by itself never is."""
+    plain = [("s", b"S" + longstr('"\\\n\u00e4')), ("l", b"l" + struct.pack(">q", -(2**63))), ("", b"t\1")]
+    plain += [("I", b"I" + struct.pack(">i", -7)), ("v", b"V"), ("f", b"F" + longstr(b"\1at\0")), ("s", b"t\1")]
+    plain += [("n" * 255, b"S" + longstr(b"\xff"))]
+    tables = [[], plain, [*plain, ('"\0', b"t\1")], [("x-queue-type", b"S" + longstr("quorum"))]]
+    tables += [[(f"k{i}", b"t\1") for i in range(count)] for count in (15, 16, 17)]
+    with Node().start() as node:
+        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        for i, members in enumerate(tables):
+            table = b"".join(shortstr(name) + value for name, value in members)
+            c.declare(f"q{i}", arguments=table)
+            c.method(1, 50, 20, b"\0\0" + shortstr(f"q{i}") + shortstr("amq.direct") + b"\1\t\0" + longstr(table))
+            c.expect(50, 21)
+
+        def whole(path):
+            with begun(node, api, "GET /api" + path, 0, "Connection: close\r\n") as s:
+                return json.loads(s.makefile("rb").read().partition(b"\r\n\r\n")[2], object_pairs_hook=without_repeats)
+
+        alone = [api.get(f"/queues/%2F/q{i}") for i in range(len(tables))]
+        arguments = [q["arguments"] for q in alone]
+        assert arguments[1]["s"] == '"\\\n\u00e4' and arguments[1]["l"] == -(2**63)
+        assert [q["arguments"] for q in whole("/queues")] == arguments
+        bindings = whole("/bindings")
+        assert bindings == api.get("/bindings?columns=" + ",".join([*bindings[0], "no.part"]))
+        assert [b["destination"] for b in bindings] == [q["name"] for q in alone] * 2
+        for path, more in (("/definitions", {"vhost": "/"}), ("/definitions/%2F", {})):
+            file = whole(path)
+            assert file["queues"] == [
+                {"name": q["name"], "durable": True, "auto_delete": False, **more}
+                | {"arguments": {**q["arguments"], "x-queue-type": q["type"]}}
+                for q in alone
+            ]
+            assert file["bindings"] == [
+                {k: v for k, v in b.items() if k not in {"properties_key", "vhost"}} | more
+                for b in bindings[len(alone) :]
+            ]
+
+
+def each_of_many_queues_is_listed_with_its_own_counts():
+    with Node().start() as node:
+        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        counts = {f"q{i}": i % 7 for i in range(2100)}
+        api("POST", "/definitions", {"queues": [{"name": name, "vhost": "/", "durable": False} for name in counts]})
+        for name, count in counts.items():
+            c.send(c.publish_bytes(name, b"m") * count)
+        c.sync()
+        eventually(lambda: api.get("/overview")["queue_totals"].get("messages") == sum(counts.values()))
+        assert [(q["name"], q["messages"]) for q in api.get("/queues")] == sorted(counts.items())
+        page = api.get("/queues?page=2&page_size=333")["items"]
+        assert [(q["name"], q["messages"]) for q in page] == sorted(counts.items())[333:666]
+
+
 def sleeps(node, thread):
     return any(f"({thread}) S " in path.read_text() for path in Path(f"/proc/{node.pid}/task").glob("*/stat"))
 
@@ -614,6 +673,8 @@ if __name__ == "__main__":
             hashes_of_each_algorithm_of_rabbitmq_log_in_and_are_exported,
             streams_delays_and_the_firehose_are_shown,
             a_list_says_what_its_queues_say_while_policies_change,
+            arguments_are_the_same_in_lists_and_in_definitions,
+            each_of_many_queues_is_listed_with_its_own_counts,
             sizes_are_true_or_absent,
             counters_have_rates_that_follow_them,
             the_tls_port_serves_it,

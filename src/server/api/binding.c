@@ -28,28 +28,37 @@ static void put_key(struct buf *out, struct slice routing_key, struct slice argu
         buf_put_u8(out, '~');
 }
 
-json_t *api_binding_json(const struct topology *v, const struct topo_binding *b)
+/* The default exchange binds each queue by its name. */
+static struct slice destination_of(const struct topology *v, const struct topo_exchange *source,
+                                   const struct topo_binding *b)
 {
-    const struct topo_exchange *source = topo_exchange_by_id(v, b->source_id);
-    bool to_queue = b->kind == TOPO_TO_QUEUE;
-    struct slice destination = to_queue ? topo_queue_by_id(v, b->destination_id)->name
-                                        : topo_exchange_by_id(v, b->destination_id)->name;
-
-    return json_pack("{s:o, s:o, s:o, s:s, s:o, s:o}", "source", api_text(source->name), "vhost",
-                     api_text(source->vhost), "destination", api_text(destination), "destination_type",
-                     to_queue ? "queue" : "exchange", "routing_key", api_text(b->routing_key), "arguments",
-                     api_table_json(b->args));
+    if (source->name.len == 0)
+        return b->routing_key;
+    return b->kind == TOPO_TO_QUEUE ? topo_queue_by_id(v, b->destination_id)->name
+                                    : topo_exchange_by_id(v, b->destination_id)->name;
 }
 
-static json_t *with_key(const struct topology *v, const struct topo_binding *b)
+void api_binding_put(struct row *row, const struct topology *v, const struct topo_binding *b, bool with_vhost)
 {
-    json_t *object = api_binding_json(v, b);
+    const struct topo_exchange *source = topo_exchange_by_id(v, b->source_id);
+
+    ROW_TEXT(row, "source", source->name);
+    if (with_vhost)
+        ROW_TEXT(row, "vhost", source->vhost);
+    ROW_TEXT(row, "destination", destination_of(v, source, b));
+    ROW_TEXT(row, "destination_type", slice_str(b->kind == TOPO_TO_QUEUE ? "queue" : "exchange"));
+    ROW_TEXT(row, "routing_key", b->routing_key);
+    ROW_TABLE(row, "arguments", b->args);
+}
+
+static void put_with_key(struct row *row, const struct topology *v, const struct topo_binding *b)
+{
     struct buf key = {0};
 
+    api_binding_put(row, v, b, true);
     put_key(&key, b->routing_key, b->args);
-    json_object_set_new(object, "properties_key", api_text(buf_slice(&key)));
+    ROW_TEXT(row, "properties_key", buf_slice(&key));
     buf_fini(&key);
-    return object;
 }
 
 /* ---- finding ---- */
@@ -132,7 +141,7 @@ struct bindings {
 
 static void fill_binding(struct row *row, const void *item, void *arg)
 {
-    json_object_update_new(row->object, with_key(((struct bindings *)arg)->view, item));
+    put_with_key(row, ((struct bindings *)arg)->view, item);
 }
 
 static void add_binding(const struct topo_binding *b, bool stored, void *arg)
@@ -154,6 +163,7 @@ void api_bindings(struct api_request *r)
     struct bindings bs = {0};
 
     if (listing_begin(&bs.listing, r, fill_binding, &bs)) {
+        bs.listing.as_text = true;
         bs.view = api_pin(r);
         api_each_vhost(r, bs.view, search_vhost,
                        &(struct search){.view = bs.view, .path = &r->path, .fn = add_binding, .arg = &bs});
@@ -203,7 +213,8 @@ static void match_key(const struct topo_binding *b, bool stored, void *arg)
     put_key(&k->key, b->routing_key, b->args);
     if (k->object != NULL || !slice_eq(buf_slice(&k->key), k->path->key))
         return;
-    k->object = with_key(k->view, b);
+    k->object = json_object();
+    put_with_key(&(struct row){.object = k->object}, k->view, b);
     put_method(&k->unbind, false, k->path, b->routing_key, b->args);
 }
 

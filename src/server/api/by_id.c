@@ -46,8 +46,15 @@ struct slice api_by_id_find(const struct api_by_id *t, uint64_t id)
     return t->places == NULL ? SLICE_NONE : place_of(t, id)->record;
 }
 
-void api_by_id_foresee(const struct api_by_id *t, uint64_t id)
+void api_by_id_foresee(const struct api_by_id *t, const uint64_t *ids, size_t count)
 {
-    if (t->places != NULL)
-        __builtin_prefetch(&t->places[home_of(t, id)]);
+    if (t->places == NULL)
+        return;
+    for (size_t i = 0; i < count; i++)
+        __builtin_prefetch(&t->places[home_of(t, ids[i])]);
+    for (size_t i = 0; i < count; i++) {
+        struct slice record = place_of(t, ids[i])->record;
+
+        mem_foresee(record.data, record.len);
+    }
 }

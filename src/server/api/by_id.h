@@ -15,6 +15,6 @@ void api_by_id_fini(struct api_by_id *t);
 /* The record is borrowed. No queue has the id 0. */
 void api_by_id_put(struct api_by_id *t, uint64_t id, struct slice record);
 struct slice api_by_id_find(const struct api_by_id *t, uint64_t id); /* SLICE_NONE: it has none */
-void api_by_id_foresee(const struct api_by_id *t, uint64_t id);      /* it is soon to be found */
+void api_by_id_foresee(const struct api_by_id *t, const uint64_t *ids, size_t count); /* are found next */
 
 #endif

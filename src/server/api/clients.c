@@ -144,7 +144,7 @@ static void fill_connection(struct row *row, const void *item, void *arg)
     ROW(row, "ssl", json_boolean(c.tls));
     ROW(row, "peer_cert_subject",
         c.certificate.len == 0 ? json_null() : json_sprintf("CN=%.*s", SHOWN(c.certificate)));
-    ROW(row, "client_properties", api_table_json(c.properties));
+    ROW_TABLE(row, "client_properties", c.properties);
     if (amqp_table_find(c.properties, "connection_name", &given) && given.type == 'S')
         ROW(row, "user_provided_name", api_text(given.bytes));
     ROW_NUMBER(row, "channels", c.channels);

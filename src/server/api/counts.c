@@ -54,8 +54,9 @@ struct counting {
     bool noting; /* for api_counts_note */
 };
 
-/* Which member stands at this place of a record. Other releases read it, so no place changes. */
-static size_t member_at(size_t place)
+/* Which member stands at this place of a record. Other releases read it, so no place changes. A loop
+ * over the places is unrolled, which makes this a constant. */
+static inline size_t member_at(size_t place)
 {
     if (place >= SINGLES + 2 * LEVELS)
         return place;
@@ -65,17 +66,20 @@ static size_t member_at(size_t place)
 static void put_count(struct counting *c, const struct api_count *count)
 {
     uint8_t record[MEMBERS * VARINT_MAX];
-    uint64_t members[MEMBERS];
-    size_t len = 0, end = MEMBERS;
+    size_t len = 0, least = 0;
 
-    memcpy(members, count, sizeof(members));
-    while (end > SINGLES && members[member_at(end - 1)] == 0) /* what a record lacks is read as 0 */
-        end--;
-    for (size_t i = 0; i < end; i++)
-        len += uvarint_put(record + len, members[member_at(i)]);
+#pragma GCC unroll 64
+    for (size_t i = 0; i < MEMBERS; i++) {
+        uint64_t member;
+
+        memcpy(&member, (const uint8_t *)count + member_at(i) * sizeof(member), sizeof(member));
+        len += uvarint_put(record + len, member);
+        least = i < SINGLES ? len : least;
+    }
+    while (len > least && record[len - 1] == 0) /* what a record lacks is read as 0 */
+        len--;
     buf_put_lslice(c->out, slice_of(record, len));
 }
-
 /* To the engine a delivery without acknowledgement is acknowledged at once; to RabbitMQ it never is. */
 static void put_open_queue(struct counting *c, const struct queue *q)
 {
@@ -259,9 +263,17 @@ static uint64_t id_in(struct slice record)
 static void take_report(struct api_counts *c, struct slice bytes)
 {
     for (struct reader r = reader_of(bytes); reader_left(&r) > 0;) {
-        struct slice record = reader_lslice(&r);
+        struct slice records[AHEAD];
+        uint64_t ids[AHEAD];
+        size_t count = 0;
 
-        api_by_id_put(&c->records, id_in(record), record);
+        for (; count < AHEAD && reader_left(&r) > 0; count++) {
+            records[count] = reader_lslice(&r);
+            ids[count] = id_in(records[count]);
+        }
+        api_counts_foresee(c, ids, count);
+        for (size_t i = 0; i < count; i++)
+            api_by_id_put(&c->records, ids[i], records[i]);
     }
 }
 
@@ -310,12 +322,19 @@ bool api_counts_here(struct server *s, struct api_counts *ret)
 bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret)
 {
     struct reader r = reader_of(api_by_id_find(&c->records, id));
-    uint64_t members[MEMBERS] = {0};
 
-    for (size_t i = 0; i < MEMBERS && reader_left(&r) > 0; i++)
-        members[member_at(i)] = reader_uvarint(&r);
-    memcpy(ret, members, sizeof(members));
+#pragma GCC unroll 64
+    for (size_t i = 0; i < MEMBERS; i++) {
+        uint64_t member = GM_LIKELY(r.p < r.end && *r.p < 0x80) ? *r.p++ : reader_uvarint(&r);
+
+        memcpy((uint8_t *)ret + member_at(i) * sizeof(member), &member, sizeof(member));
+    }
     return ret->id != 0;
+}
+
+void api_counts_foresee(const struct api_counts *c, const uint64_t *ids, size_t count)
+{
+    api_by_id_foresee(&c->records, ids, count);
 }
 
 void api_counts_fini(struct api_counts *c)
@@ -328,6 +347,9 @@ struct summing {
     const struct topology *view;
     const struct api_counts *counts;
     struct api_totals *sum;
+    const struct topo_queue *queues[AHEAD]; /* still to be added */
+    uint64_t ids[AHEAD];
+    size_t count;
 };
 
 /* A Kafka topic of several partitions that is read as a stream may have no node that tells of it. */
@@ -349,24 +371,39 @@ void api_totals_add(struct api_totals *sum, const struct api_count *c)
     api_events_add(&sum->events, c->now.events, c->before.events, c->span_ms);
 }
 
-static bool add_queue(const struct topo_queue *q, void *arg)
+static void add_queues(struct summing *s)
 {
-    const struct summing *s = arg;
-    struct api_count count;
+    api_counts_foresee(s->counts, s->ids, s->count);
+    for (size_t i = 0; i < s->count; i++) {
+        struct api_count count;
 
-    s->sum->queues++;
-    if (api_counts_find(s->counts, q->id, &count) && !count.failed) {
-        api_totals_add(s->sum, &count);
-    } else if (q->id < s->counts->next_id && has_teller(s->view, q)) {
-        s->sum->unknown++;
+        if (api_counts_find(s->counts, s->ids[i], &count) && !count.failed)
+            api_totals_add(s->sum, &count);
+        else if (s->ids[i] < s->counts->next_id && has_teller(s->view, s->queues[i]))
+            s->sum->unknown++;
     }
+    s->sum->queues += s->count;
+    s->count = 0;
+}
+
+static bool take_queue(const struct topo_queue *q, void *arg)
+{
+    struct summing *s = arg;
+
+    s->queues[s->count] = q;
+    s->ids[s->count] = q->id;
+    if (++s->count == AHEAD)
+        add_queues(s);
     return true;
 }
 
 void api_counts_add(const struct api_counts *c, const struct topology *v, struct slice vhost,
                     struct api_totals *sum)
 {
-    topo_each_queue(v, vhost, add_queue, &(struct summing){v, c, sum});
+    struct summing s = {.view = v, .counts = c, .sum = sum};
+
+    topo_each_queue(v, vhost, take_queue, &s);
+    add_queues(&s);
 }
 
 void api_totals_put(const struct api_totals *sum, struct row *row)
@@ -390,7 +427,7 @@ void api_totals_put_events(const struct api_totals *sum, struct row *row)
 
     if (sum->unknown != 0 || !api_events_any(&sum->events) || !row_wants(row, "message_stats"))
         return;
-    stats = row_open_object(row, "message_stats");
+    stats = row_open(row, "message_stats", '{');
     api_events_put(&sum->events, API_EVENTS_OF_QUEUES, &stats);
-    row_close_object(&stats);
+    row_close(&stats, '}');
 }

@@ -26,7 +26,7 @@ static void fill_exchange(struct row *row, const void *item, void *arg)
     ROW(row, "durable", json_boolean(x->durable));
     ROW(row, "auto_delete", json_boolean(x->auto_delete));
     ROW(row, "internal", json_boolean(x->internal));
-    ROW(row, "arguments", api_table_json(x->args));
+    ROW_TABLE(row, "arguments", x->args);
     api_flows_put(&xs->flows, x->id, row);
     if (row_wants(row, "policy")) {
         struct policies p = amqp_exchange_policies(xs->view, x);

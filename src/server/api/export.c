@@ -9,6 +9,7 @@ struct exporting {
     const struct topology *view;
     struct slice vhost; /* data NULL: all */
     bool first;
+    struct buf arguments; /* of the queue in hand */
 };
 
 static void put_member(struct exporting *e, const char *name, json_t *value)
@@ -24,13 +25,35 @@ static void begin_list(struct exporting *e, const char *name, bool behind_anothe
     e->first = true;
 }
 
+static struct buf *begin_item(struct exporting *e)
+{
+    buf_put_str(&e->request->call->out, e->first ? "\n" : ",\n");
+    e->first = false;
+    return &e->request->call->out;
+}
+
 static bool put_item(struct exporting *e, json_t *item)
 {
     if (e->vhost.data != NULL)
         json_object_del(item, "vhost");
-    buf_put_str(&e->request->call->out, e->first ? "\n" : ",\n");
-    e->first = false;
+    (void)begin_item(e);
     api_write(e->request, item);
+    return true;
+}
+
+/* Items of which there may be very many are written as text. */
+static struct row open_row(struct exporting *e)
+{
+    struct row row = {.text = begin_item(e)};
+
+    buf_put_u8(row.text, '{');
+    return row;
+}
+
+static bool close_row(struct exporting *e, struct row *row)
+{
+    row_close(row, '}');
+    http_call_spill(e->request->call);
     return true;
 }
 
@@ -66,15 +89,22 @@ static bool put_parameter(const struct topo_parameter *p, void *arg)
 /* With its type, which an import would take from the vhost otherwise. */
 static bool put_queue(const struct topo_queue *q, void *arg)
 {
-    json_t *arguments;
+    struct exporting *e = arg;
+    struct row row;
 
     if (q->exclusive)
         return true;
-    arguments = api_table_json(q->args);
-    json_object_set_new(arguments, "x-queue-type", api_text(api_queue_type(q)));
-    return put_item(arg, json_pack("{s:o, s:o, s:b, s:b, s:o}", "name", api_text(q->name), "vhost",
-                                   api_text(q->vhost), "durable", q->durable, "auto_delete", q->auto_delete,
-                                   "arguments", arguments));
+    buf_clear(&e->arguments);
+    amqp_table_put_str(&e->arguments, "x-queue-type", api_queue_type(q));
+    buf_put_slice(&e->arguments, q->args);
+    row = open_row(e);
+    ROW_TEXT(&row, "name", q->name);
+    if (e->vhost.data == NULL)
+        ROW_TEXT(&row, "vhost", q->vhost);
+    ROW_FLAG(&row, "durable", q->durable);
+    ROW_FLAG(&row, "auto_delete", q->auto_delete);
+    ROW_TABLE(&row, "arguments", buf_slice(&e->arguments));
+    return close_row(e, &row);
 }
 
 static bool put_exchange(const struct topo_exchange *x, void *arg)
@@ -89,9 +119,13 @@ static bool put_exchange(const struct topo_exchange *x, void *arg)
 static bool put_binding(const struct topo_binding *b, void *arg)
 {
     struct exporting *e = arg;
+    struct row row;
 
-    return (b->kind == TOPO_TO_QUEUE && topo_queue_by_id(e->view, b->destination_id)->exclusive) ||
-           put_item(e, api_binding_json(e->view, b));
+    if (b->kind == TOPO_TO_QUEUE && topo_queue_by_id(e->view, b->destination_id)->exclusive)
+        return true;
+    row = open_row(e);
+    api_binding_put(&row, e->view, b, e->vhost.data == NULL);
+    return close_row(e, &row);
 }
 
 static bool put_bindings_of(const struct topo_exchange *x, void *arg)
@@ -153,6 +187,7 @@ void api_definitions_get(struct api_request *r)
     topo_each_exchange(e.view, e.vhost, put_bindings_of, &e);
     buf_put_str(&r->call->out, "]}\n");
     api_unpin(r);
+    buf_fini(&e.arguments);
     json_decref(topic_permissions);
     if (r->route != NULL) /* it holds the hashes of passwords; a verb is told by itself */
         audit_verb(&who, "definitions.export", e.vhost, 0);

@@ -226,7 +226,7 @@ void listing_put(struct listing *l, const void *item)
         row.text = out;
         buf_put_u8(out, '{');
         l->fill(&row, item, l->arg);
-        row_close_object(&row);
+        row_close(&row, '}');
         http_call_spill(l->request->call);
         return;
     }

@@ -119,8 +119,8 @@ int64_t api_notes_same_since(struct api_notes *n, const struct api_noted *now)
 void api_notes_foresee(struct api_notes *n, const uint64_t *ids, size_t count)
 {
     mutex_lock(&n->lock);
-    for (size_t i = 0; i < 2 * count; i++)
-        api_by_id_foresee(&n->of[i % 2].by_id, ids[i / 2]);
+    for (size_t i = 0; i < 2; i++)
+        api_by_id_foresee(&n->of[i].by_id, ids, count);
     mutex_unlock(&n->lock);
 }
 

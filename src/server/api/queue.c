@@ -4,11 +4,12 @@
 #include "server/api/listing.h"
 #include "server/api/reports.h"
 
-enum { ROWS_A_PIN = 1000, NODES_KEPT = 16 };
+enum { AHEAD = PMAP_AT_ONCE, ROWS_A_PIN = 32 * AHEAD, NAME_AHEAD = 64, NODES_KEPT = 16 };
 
 struct queues {
     struct listing listing;
     const struct topology *view;
+    uint64_t total; /* of all vhosts */
     struct api_counts counts;
     struct api_matches *matches; /* owned; NULL: of a single queue */
     /* What many rows share is made once. */
@@ -16,8 +17,6 @@ struct queues {
     uint32_t nodes[NODES_KEPT];
     struct policies defined; /* what `definition` is of */
     struct buf definition;
-    struct slice declared; /* in the view: what `arguments` is of */
-    struct buf arguments;
     uint64_t idle_since_ms;
     char idle_since[CLOCK_TEXT + sizeof("+00:00")];
 };
@@ -28,7 +27,6 @@ static void pin(struct queues *qs)
     if (qs->matches != NULL)
         api_matches_use(qs->matches, qs->view);
     buf_clear(&qs->definition);
-    buf_clear(&qs->arguments);
 }
 
 static void queues_fini(struct queues *qs)
@@ -37,7 +35,6 @@ static void queues_fini(struct queues *qs)
     for (size_t i = 0; i < NODES_KEPT; i++)
         buf_fini(&qs->node_names[i]);
     buf_fini(&qs->definition);
-    buf_fini(&qs->arguments);
 }
 
 static struct slice node_name(struct queues *qs, uint32_t node)
@@ -58,10 +55,10 @@ static void put_nodes(struct row *row, const char *name, struct queues *qs, stru
 
     if (!row_wants(row, name))
         return;
-    names = row_open_array(row, name);
+    names = row_open(row, name, '[');
     for (unsigned i = 0; i < set.count; i++)
         row_put_json(&names, NULL, node_name(qs, set.nodes[i]));
-    row_close_array(&names);
+    row_close(&names, ']');
 }
 
 /* Every durable queue has the replicas of its partition. */
@@ -153,20 +150,6 @@ static void fill_counts(struct row *row, struct queues *qs, const struct api_cou
     api_totals_put_events(&own, row);
 }
 
-static void put_arguments(struct row *row, const char *name, struct queues *qs, struct slice declared)
-{
-    if (row->text == NULL) {
-        row_put(row, name, api_table_json(declared));
-        return;
-    }
-    if (qs->arguments.len == 0 || !slice_eq(declared, qs->declared)) {
-        buf_clear(&qs->arguments);
-        api_json_append(&qs->arguments, api_table_json(declared));
-        qs->declared = declared;
-    }
-    row_put_json(row, name, buf_slice(&qs->arguments));
-}
-
 static void fill_queue(struct row *row, const void *item, void *arg)
 {
     const struct topo_queue *q = item;
@@ -180,8 +163,7 @@ static void fill_queue(struct row *row, const void *item, void *arg)
     ROW_FLAG(row, "durable", q->durable);
     ROW_FLAG(row, "auto_delete", q->auto_delete);
     ROW_FLAG(row, "exclusive", q->exclusive);
-    if (row_wants(row, "arguments"))
-        put_arguments(row, "arguments", qs, q->args);
+    ROW_TABLE(row, "arguments", q->args);
     fill_counts(row, qs, &count);
     fill_place(row, qs, q, count.failed);
     fill_policies(row, qs, q);
@@ -207,6 +189,7 @@ static uint64_t *choose_ids(struct queues *qs, size_t *ret_count)
     uint64_t *ids = NULL;
 
     pin(qs);
+    qs->total = qs->view->queues.count;
     api_each_vhost(l->request, qs->view, add_vhost, qs);
     if (listing_open(l)) {
         *ret_count = l->end - l->first;
@@ -218,22 +201,32 @@ static uint64_t *choose_ids(struct queues *qs, size_t *ret_count)
     return ids;
 }
 
+/* With very many queues, most of the time goes into waiting for memory. */
+static void write_some(struct queues *qs, const uint64_t *ids, size_t count)
+{
+    const void *some[AHEAD];
+
+    topo_queues_by_ids(qs->view, ids, count, some);
+    for (size_t i = 0; i < count; i++)
+        mem_foresee(some[i], sizeof(struct topo_queue) + NAME_AHEAD);
+    api_counts_foresee(&qs->counts, ids, count);
+    for (size_t i = 0; i < count; i++)
+        if (some[i] != NULL)
+            listing_put(&qs->listing, some[i]);
+}
+
 static void write_rows(struct queues *qs, const uint64_t *ids, size_t count)
 {
     for (size_t i = 0; i < count;) {
         pin(qs);
-        for (size_t end = MIN_OF(count, i + ROWS_A_PIN); i < end; i++) {
-            const struct topo_queue *q = topo_queue_by_id(qs->view, ids[i]);
-
-            if (q != NULL)
-                listing_put(&qs->listing, q);
-        }
+        for (size_t end = MIN_OF(count, i + ROWS_A_PIN); i < end; i += AHEAD)
+            write_some(qs, ids + i, MIN_OF(end - i, (size_t)AHEAD));
         api_unpin(qs->listing.request);
     }
     listing_close(&qs->listing);
 }
 
-/* The counts of all queues are fetched only when the order depends on them. */
+/* The counts of all queues are fetched only when the order depends on them, or most are listed. */
 void api_queues(struct api_request *r)
 {
     bool counted = !api_flag(r, "disable_stats") || api_flag(r, "enable_queue_totals"), by_counts;
@@ -251,7 +244,8 @@ void api_queues(struct api_request *r)
             api_counts_ask(r->server, NULL, 0, &qs.counts);
         ids = choose_ids(&qs, &count);
         if (ids != NULL && counted && !by_counts)
-            api_counts_ask(r->server, ids, count, &qs.counts);
+            api_counts_ask(r->server, count > ROWS_A_PIN && count > qs.total / 2 ? NULL : ids, count,
+                           &qs.counts);
         if (ids != NULL)
             write_rows(&qs, ids, count);
     }

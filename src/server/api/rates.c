@@ -31,15 +31,12 @@ json_t *api_rate_json(double rate)
     return row.object;
 }
 
-void api_rate_put(struct row *row, const char *name, double rate)
+void api_rate_put_any(struct row *row, const char *name, double rate)
 {
-    struct row inner;
+    struct row inner = row_open(row, name, '{');
 
-    if (!row_wants(row, name))
-        return;
-    inner = row_open_object(row, name);
     put_rate(&inner, rate);
-    row_close_object(&inner);
+    row_close(&inner, '}');
 }
 
 void api_events_add(struct api_events *sum, const uint64_t *now, const uint64_t *before, uint64_t span_ms)

@@ -19,7 +19,17 @@ enum {
 
 double api_rate(uint64_t now, uint64_t before, uint64_t span_ms);
 json_t *api_rate_json(double rate);
-void api_rate_put(struct row *row, const char *name, double rate); /* if it is wanted */
+void api_rate_put_any(struct row *row, const char *name, double rate);
+/* If it is wanted. */
+ROW_INLINE void api_rate_put(struct row *row, const char *name, double rate)
+{
+    if (!row_wants(row, name))
+        return;
+    if (rate == 0 && row->text != NULL) /* most are */
+        row_put_json(row, name, SLICE_LIT("{\"rate\":0.0}"));
+    else
+        api_rate_put_any(row, name, rate);
+}
 
 /* span_ms 0: `before` is not known. */
 void api_events_add(struct api_events *sum, const uint64_t *now, const uint64_t *before, uint64_t span_ms);

@@ -1,7 +1,9 @@
 /* AMQP's field tables as JSON and back. Whole numbers become 64 bits wide, as in RabbitMQ. */
 #include <math.h>
 
-#include "server/api/request.h"
+#include "server/api/row.h"
+
+enum { PLAIN_MEMBERS_MAX = 16 };
 
 static json_t *value_json(const struct amqp_value *v);
 
@@ -56,6 +58,58 @@ json_t *api_table_json(struct slice table)
         json_decref(key);
     }
     return object;
+}
+
+/* Arguments mostly are: few, and their names need no escaping. */
+static bool is_plain(struct slice table)
+{
+    struct amqp_table_iter it;
+    struct amqp_value v;
+    struct slice name;
+    size_t count = 0;
+
+    for (amqp_table_iter_init(&it, table); amqp_table_next(&it, &name, &v);)
+        if (++count > PLAIN_MEMBERS_MAX || !row_text_is_plain(name))
+            return false;
+    return true;
+}
+
+static void put_plain(struct row *row, struct slice table)
+{
+    struct slice names[PLAIN_MEMBERS_MAX + 1];
+    struct amqp_table_iter it;
+    struct amqp_value v;
+    size_t count = 0;
+
+    for (amqp_table_iter_init(&it, table); amqp_table_next(&it, &names[count], &v); count++) {
+        char name[UINT8_MAX + 1];
+        size_t first = 0;
+
+        while (!slice_eq(names[first], names[count]))
+            first++;
+        if (first < count)
+            continue;
+        *(char *)mempcpy(name, names[count].data, names[count].len) = '\0';
+        if (v.type == 'S')
+            row_put_text(row, name, v.bytes);
+        else if (v.type == 'l' || v.type == 'I')
+            row_put_number(row, name, v.i);
+        else
+            row_put(row, name, value_json(&v));
+    }
+}
+
+void row_put_table(struct row *row, const char *name, struct slice table)
+{
+    struct row members;
+
+    if (row->text == NULL || !is_plain(table)) {
+        row_put(row, name, api_table_json(table));
+        return;
+    }
+    members = row_open(row, name, '{');
+    put_plain(&members, table);
+    row_close(&members, '}');
 }
 
 static bool put_members(struct api_request *r, const json_t *container, unsigned depth, struct buf *out);

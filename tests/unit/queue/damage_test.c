@@ -27,7 +27,7 @@ static void lower_the_second_batch(uint64_t log_bytes)
 Test(damage, a_batch_with_another_offset_is_not_delivered)
 {
     for (int first_is_taken = 0; first_is_taken < 2; first_is_taken++) {
-        struct queue_info info;
+        uint64_t bytes;
         struct queue *q;
         int err;
 
@@ -36,11 +36,11 @@ Test(damage, a_batch_with_another_offset_is_not_delivered)
         q = fixture_queue(&f, 1, true);
         for (uint64_t i = 0; i < BATCHES; i++)
             publish_n(&f, q, i * EACH, EACH);
-        queue_info(q, &info);
+        bytes = log_bytes(queue_log(q));
         taster_init(&a, &f);
         for (int i = 0; first_is_taken && i < EACH; i++)
             cr_assert_eq(taster_get(&a, q, true), 0);
-        lower_the_second_batch(info.log_bytes);
+        lower_the_second_batch(bytes);
         cr_assert_eq(queue_consumer_add(q, &a.c, f.now_ms), 0);
         queue_table_flush(f.table, NULL);
         while ((err = taster_take(&a, QUEUE_TAKE_MAX)) == 0 && a.take.count > 0)

@@ -144,10 +144,7 @@ Test(queue_restart, priorities_and_bytes_are_found_again)
 
 static uint64_t bytes_on_disk(uint64_t id)
 {
-    struct queue_info i;
-
-    queue_info(queue_find(f.table, id), &i);
-    return i.log_bytes;
+    return log_bytes(queue_log(queue_find(f.table, id)));
 }
 
 Test(queue_restart, acknowledged_segments_go_and_a_held_message_survives_between_holes)

@@ -1,6 +1,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
+#include "base/bytes.h"
 #include "base/rand.h"
 #include "cluster/topology/pmap.h"
 
@@ -84,6 +85,33 @@ Test(pmap, prefixes_and_seek)
     cr_assert(pmap_seek(&m, slice_str("abd"), &found, &value));
     cr_assert(slice_eq(found, slice_str("b")));
     cr_assert_not(pmap_seek(&m, slice_str("d"), &found, &value));
+    pmap_retired_free(&retired);
+    pmap_free(&m);
+}
+
+Test(pmap, numbers_are_found_side_by_side_as_one_by_one)
+{
+    struct pmap m = {0};
+    struct pmap_retired retired = {0};
+    const void *found[PMAP_AT_ONCE] = {&m};
+    uint64_t numbers[PMAP_AT_ONCE] = {0};
+    uint8_t key[8];
+
+    pmap_get_numbers(&m, numbers, 1, found);
+    cr_assert_null(found[0]);
+    for (uint64_t i = 0; i < KEYS; i += 2) {
+        be64_put(key, i * 0x9e3779b97f4a7c15u);
+        pmap_put(&m, slice_of(key, sizeof(key)), (void *)(uintptr_t)(i + 1), &retired);
+    }
+    for (uint64_t first = 0; first < KEYS - PMAP_AT_ONCE; first++) {
+        size_t count = first % (PMAP_AT_ONCE + 1);
+
+        for (size_t i = 0; i < count; i++)
+            numbers[i] = (first + i) * 0x9e3779b97f4a7c15u;
+        pmap_get_numbers(&m, numbers, count, found);
+        for (size_t i = 0; i < count; i++)
+            cr_assert_eq((uintptr_t)found[i], (first + i) % 2 == 0 ? first + i + 1 : 0);
+    }
     pmap_retired_free(&retired);
     pmap_free(&m);
 }
