@@ -981,6 +981,8 @@ static void stop(struct server *s)
     api_free(s->api);
     sinks_free(s->sinks);
     topology_close(s->topology);
+    if (s->workers != NULL) /* the last changes may have begun jobs, which use the fronts */
+        bg_await(s->workers);
     server_policies_free(s->policies);
     server_events_free(s);
     server_audit_stop(s);
