@@ -1,6 +1,6 @@
 /* Handing a partition's leadership over (rule 21).
  *
- *     asked     the successor is in sync and active, no other handover is under way
+ *     asked     the successor is in sync and active, no other handover is under way. A node that stops and has no such takes one that lags: it catches up while the partition is parked
  *     copying   what queues in memory hold goes to the successor while the partition still serves (rule 18; from feature level 3 on)
  *     parking   as work: who enters waits from now on, and the HANDOVER record goes into the main log
  *     carrying  the rest of those queues, and what of them is live
@@ -126,13 +126,24 @@ static bool tell_successor(struct rpart *part, enum carry_flag flag)
     return sent;
 }
 
+static bool is_leaving(const struct replication *r)
+{
+    return replication_now_us() < r->leave_until_us;
+}
+
+static bool is_in_sync(const struct rpart *part, uint32_t node)
+{
+    int member = record_member(&part->rec, node);
+
+    return member >= 0 && (part->rec.insync >> member & 1);
+}
+
 /* The partition serves again. Without a lease and without the successor, a node that stops has nobody to wait for. */
 static void end_given_up(struct rpart *part)
 {
     struct replication *r = part->r;
     struct handover *h = part->handover;
-    bool again = h->held_up && replication_now_us() < r->leave_until_us &&
-                 (partitions_lease_ok(r->o.partitions) || (h->carries && tell_successor(part, CARRY_FORGET)));
+    bool again = h->held_up && is_leaving(r) && (partitions_lease_ok(r->o.partitions) || (h->carries && tell_successor(part, CARRY_FORGET)));
 
     __atomic_add_fetch(&r->handing_over, 1, __ATOMIC_ACQ_REL); /* replication_leave sees no gap */
     handover_forget(part);
@@ -230,7 +241,7 @@ static void send(struct rpart *part)
     struct handover *h = part->handover;
     const struct topo_partition *tp = topo_partition_at(topology_view(part->r->o.topology), part->index);
 
-    if (tp == NULL || tp->version != part->rec.version || !(part->rec.insync >> record_member(&part->rec, h->to) & 1)) {
+    if (tp == NULL || tp->version != part->rec.version || !is_in_sync(part, h->to)) {
         resume_held_up(part, "the partition's record changed");
         return;
     }
@@ -301,7 +312,7 @@ void handover_progress(struct rpart *part)
     case RESUMING:
         break;
     case DRAINING:
-        if (drained(part) && successor_has_synced(part, now))
+        if (drained(part) && (is_in_sync(part, h->to) || !is_leaving(part->r)) && successor_has_synced(part, now))
             send(part);
         else if (now - h->since_us > (part->r->single_copies || h->sync_asked_us != 0 ? DRAIN_SYNCED_US : DRAIN_US))
             resume_held_up(part, "in-sync members did not reach the ends in time");
@@ -495,7 +506,7 @@ static void begin(struct replication *r, uint32_t partition, uint32_t to)
     uint64_t epoch;
 
     if (part->role != PARTITION_LEADER || part->handover != NULL || part->step_wanted || part->working == WORK_STEP || to == r->node_id || member < 0 ||
-        !(part->rec.insync >> member & 1) || !record_node_active(r, to, &epoch)) {
+        !(is_in_sync(part, to) || is_leaving(r)) || !record_node_active(r, to, &epoch)) {
         diag_info("a handover is refused", "partition=%u to=%u role=%s", partition, to, partition_role_name((enum partition_role)part->role));
         return;
     }
@@ -562,10 +573,33 @@ static uint32_t any_successor(struct rpart *part)
     return best;
 }
 
+/* Of the active followers that may join the in-sync set, the one that lacks least; 0: none. Left behind, it might be elected without what was answered. */
+static uint32_t nearest_follower(struct rpart *part)
+{
+    uint64_t least = UINT64_MAX, epoch;
+    uint32_t best = 0;
+
+    for (unsigned i = 0; i < part->follower_count; i++) {
+        struct follower *f = &part->followers[i];
+        uint64_t lacks = f->subscribed ? ALOADX(&f->lag_records) : UINT64_MAX - 1;
+
+        if (lacks >= least || !record_node_active(part->r, f->node_id, &epoch) || !record_node_may_join(part->r, f->node_id))
+            continue;
+        least = lacks;
+        best = f->node_id;
+    }
+    return best;
+}
+
 void handover_to_any(struct rpart *part)
 {
-    uint32_t to = part->role == PARTITION_LEADER ? any_successor(part) : 0;
+    uint32_t to;
 
+    if (part->role != PARTITION_LEADER)
+        return;
+    to = any_successor(part);
+    if (to == 0 && is_leaving(part->r))
+        to = nearest_follower(part);
     if (to != 0)
         begin(part->r, part->index, to);
 }

@@ -374,6 +374,39 @@ def who_is_stopped_outwaits_a_successor_that_stalls():
             client.close()
 
 
+def who_is_stopped_waits_for_followers_that_left_the_in_sync_set():
+    """One would lead next, without what was answered at level leader. They leave before the stop, or during it."""
+    for before in (True, False):
+        with Cluster(5, "--cluster.total_partitions=1", "--kv.ack=leader", "--cluster.failure_timeout=60s") as c:
+            client = Client(c)
+            assert client.call("k", "SET", "k", "0") == b"OK"
+            eventually(lambda: all(m.gomsg("cluster", "health")["healthy"] for m in c.members), timeout=20)
+            replicas = [c.members[int(n) - 1] for n in c.members[0].gomsg("cluster", "partitions")[0]["replicas"].split(",")]
+            leaver, controller = replicas[0], eventually(c.controller)
+            if controller in replicas[1:]:  # its stall would end the lease
+                leaver = controller
+                leaver.gomsg("cluster", "transfer-leader", "0", str(c.members.index(leaver) + 1))
+            eventually(lambda: client.call("k", "SET", "k", "1") == b"OK" and client.last["k"] is leaver, timeout=20)
+            followers = [m for m in replicas if m is not leaver]
+            for m in followers:
+                m.signal(signal.SIGSTOP)
+            for n in range(12):
+                assert client.call("k", "SET", "k", b"%02d" % n + os.urandom(1 << 20)) == b"OK"
+            stopping = threading.Thread(target=leaver.stop)
+            if not before:
+                stopping.start()
+            eventually(lambda: leaver.log().count("left the in-sync set") >= 2, timeout=20)
+            if before:
+                stopping.start()
+            stopping.join(1)
+            for m in followers:
+                m.signal(signal.SIGCONT)
+            stopping.join()
+            assert re.search(r"partition 0: led by node \d instead of node %d" % (c.members.index(leaver) + 1), leaver.log())
+            assert client.call("k", "GETRANGE", "k", "0", "1") == b"11"
+            client.close()
+
+
 def a_paused_leader_takes_nothing_with_it():
     """Cut off by a pause: whoever led comes back as a follower, and what it took without its lease is nobody's promise."""
     with Cluster(3, "--kv.ack=quorum") as c:
@@ -400,4 +433,4 @@ def a_paused_leader_takes_nothing_with_it():
 
 
 if __name__ == "__main__":
-    run_tests([replicas_hold_the_same, who_is_stopped_hands_over_first, who_is_stopped_outwaits_a_successor_that_stalls, what_is_acknowledged_at_quorum_survives_its_leader, a_paused_leader_takes_nothing_with_it, followers_drop_what_is_settled_in_a_queue, a_value_of_any_size_survives_its_leader, who_is_the_last_waits_for_no_snapshot_when_it_stops, who_asks_for_two_copies_gets_them_of_two, who_was_away_gets_a_snapshot])
+    run_tests([replicas_hold_the_same, who_is_stopped_hands_over_first, who_is_stopped_outwaits_a_successor_that_stalls, who_is_stopped_waits_for_followers_that_left_the_in_sync_set, what_is_acknowledged_at_quorum_survives_its_leader, a_paused_leader_takes_nothing_with_it, followers_drop_what_is_settled_in_a_queue, a_value_of_any_size_survives_its_leader, who_is_the_last_waits_for_no_snapshot_when_it_stops, who_asks_for_two_copies_gets_them_of_two, who_was_away_gets_a_snapshot])
