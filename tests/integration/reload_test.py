@@ -99,8 +99,8 @@ def write_waits_for_a_sync(node):
 
 
 def written_is_synced_soon(node):
-    Resp(node.ports["resp"]).call("SET", next(names), "v")
     before = rounds(node)
+    Resp(node.ports["resp"]).call("SET", next(names), "v")
     time.sleep(1)
     return rounds(node) > before
 
