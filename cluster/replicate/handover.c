@@ -25,6 +25,7 @@
 #define DRAIN_SYNCED_US 2000000 /* disks are waited for (synced.c) */
 #define AGAIN_US 100000
 #define LEAVE_US 10000000 /* a node that stops begins handovers anew for so long */
+#define SHIP_US 1000000   /* ... and then waits so long for the followers of what it still leads */
 #define CARRY_LEVEL 3
 #define CARRY_BYTES (1u << 20) /* copied under one hold of the lock */
 #define CARRY_TIMEOUT_MS 5000  /* of one such piece */
@@ -177,8 +178,18 @@ static void resume(struct rpart *part, const char *why)
     work_kick(part);
 }
 
+static bool has_follower(const struct rpart *part)
+{
+    for (unsigned i = 0; i < part->follower_count; i++)
+        if (part->followers[i].peer->session != NULL)
+            return true;
+    return false;
+}
+
 static void resume_held_up(struct rpart *part, const char *why)
 {
+    if (is_leaving(part->r) && !has_follower(part)) /* they have stopped first: what it took now would be here alone */
+        partitions_end_serving(part->r->o.partitions);
     part->handover->held_up = true;
     resume(part, why);
 }
@@ -266,6 +277,11 @@ static void wait_for_record(struct rpart *part, uint64_t now)
 
 /* ---- progress -------------------------------------------------------------------------------------------------------------------------- */
 
+static bool lacks(const struct rlog *l, unsigned slot)
+{
+    return (!l->pos[slot].known || l->pos[slot].end < log_end(l->log)) && log_end(l->log) > 0;
+}
+
 static bool drained(struct rpart *part)
 {
     LIST_FOREACH(node, &part->logs)
@@ -278,7 +294,7 @@ static bool drained(struct rpart *part)
             return false;
         /* The successor itself, in case it counts for nothing yet. */
         for (unsigned i = 0; i < part->follower_count; i++)
-            if (part->followers[i].node_id == part->handover->to && (!l->pos[i].known || l->pos[i].end < log_end(l->log)) && log_end(l->log) > 0)
+            if (part->followers[i].node_id == part->handover->to && lacks(l, i))
                 return false;
     }
     return true;
@@ -616,14 +632,73 @@ static void deliver_leave(struct worker *w, struct mail *m)
     ASTORE(&r->left, true);
 }
 
+static bool is_shipped(struct rpart *part, unsigned slot)
+{
+    LIST_FOREACH(node, &part->logs)
+    {
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+
+        if (l->log != NULL && l->pos != NULL && log_failed(l->log) == 0 && lacks(l, slot))
+            return false;
+    }
+    return true;
+}
+
+static void deliver_last_look(struct worker *w, struct mail *m)
+{
+    struct replication *r = CONTAINER_OF(m, struct replication, leave_mail);
+    bool shipped = true;
+
+    (void)w;
+    for (uint32_t i = 0; r->started && !r->stopping && i < r->count && shipped; i++) {
+        struct rpart *part = &r->parts[i];
+
+        if (!rpart_leads(part))
+            continue;
+        shipped = part->working != WORK_STEP;
+        for (unsigned k = 0; k < part->follower_count && shipped; k++) {
+            const struct follower *f = &part->followers[k];
+
+            shipped = !is_in_sync(part, f->node_id) || f->peer->session == NULL || is_shipped(part, k);
+        }
+    }
+    ASTORE(&r->shipped, shipped);
+    ASTORE(&r->left, true);
+}
+
+static void nap(void)
+{
+    nanosleep(&(struct timespec){0, 1000000}, NULL);
+}
+
+/* What is still led here, or again because its leader stops too, will have a failover: the followers get all that was answered. */
+static void ship_the_rest(struct replication *r)
+{
+    uint64_t until = replication_now_us() + SHIP_US;
+
+    partitions_end_serving(r->o.partitions);
+    for (uint32_t i = 0; i < r->count; i++) {
+        if (ALOAD(&r->parts[i].replicated))
+            stream_table_admit(r->o.streams, i, false);
+    }
+    r->leave_mail.deliver = deliver_last_look;
+    while (!ALOAD(&r->shipped) && replication_now_us() < until) {
+        ASTORE(&r->left, false);
+        worker_post(r->w, &r->leave_mail);
+        do
+            nap();
+        while (!ALOAD(&r->left));
+    }
+}
+
 void replication_leave(struct replication *r, uint32_t timeout_ms)
 {
     uint64_t timeout_us = (uint64_t)timeout_ms * 1000, until = replication_now_us() + timeout_us;
-    struct timespec nap = {0, 1000000};
 
     r->leave_mail.deliver = deliver_leave;
     worker_post(r->w, &r->leave_mail);
-    while ((!ALOAD(&r->left) || ALOAD(&r->handing_over) != 0) &&
-           replication_now_us() < MAX_OF(until, ALOAD(&r->carried_us) + timeout_us)) /* large queues in memory take their time */
-        nanosleep(&nap, NULL);
+    while (!ALOAD(&r->left) || (ALOAD(&r->handing_over) != 0 &&
+                                replication_now_us() < MAX_OF(until, ALOAD(&r->carried_us) + timeout_us))) /* large queues in memory take their time */
+        nap();
+    ship_the_rest(r);
 }

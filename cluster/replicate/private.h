@@ -95,6 +95,7 @@ struct rpart {
     struct rlog *work_log;
     uint64_t retry_step_us; /* a step failed: not before */
     struct pull *pull;   /* owned; NULL: none */
+    bool took_part;      /* since this node started it has led, or been in sync with a leader */
     int32_t pulled_epoch; /* the epoch before which the others were asked (rule 19) */
     /* leading */
     struct follower *followers; /* owned; NULL when not leading */
@@ -307,6 +308,7 @@ struct replication {
     struct list pulls;    /* of struct pull */
     struct mail leave_mail;
     bool left;             /* atomic: leave_mail was delivered */
+    bool shipped;          /* atomic: at that time the followers had all that is led here */
     uint32_t handing_over; /* atomic: handovers under way */
     uint64_t carried_us;   /* atomic: a successor took something of queues in memory, or a handover began anew */
     uint64_t leave_until_us; /* the node stops: until then handovers begin anew */
@@ -325,6 +327,12 @@ struct replication {
 static inline bool rpart_leads(const struct rpart *part)
 {
     return part->role == PARTITION_LEADER || part->role == PARTITION_PARKED;
+}
+
+/* The leader has taken the subscription, and so has opened its own copy. */
+static inline bool leader_has_answered(const struct rpart *part)
+{
+    return part->following != NULL && part->subscribed && part->following->answered >= part->subscribed_in;
 }
 
 uint64_t replication_now_us(void); /* monotonic */

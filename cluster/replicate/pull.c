@@ -6,7 +6,10 @@
  *     done      the step that opens the partition runs
  *
  * Who does not answer for PATIENCE is left out: what only it had is lost, and that is said. But a compacted log that missed a purge is
- * copied from its beginning (log/clean.h), and what was given up for that is waited for until it is back. */
+ * copied from its beginning (log/clean.h), and what was given up for that is waited for until it is back.
+ *
+ * Gleaning is the same with less at stake. After all nodes were stopped or killed, the sets elect whoever they name first, who has all that was committed; what the last leader answered at level leader may be with that one alone.
+ * So a replica that is elected before it has taken part in this start asks all others, and appends what continues its logs, the main log too, as if it had followed a moment longer. It cuts nothing, and waits little for the absent. */
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -16,7 +19,9 @@
 
 #define CALL_TIMEOUT_MS 5000
 #define PATIENCE_US 10000000
+#define ABSENT_US 2000000 /* gleaning: from its beginning, for nodes that are not there */
 #define AGAIN_US 200000
+#define GLEAN_AGAIN_US 20000
 #define READ_BYTES (1u << 20)
 #define LONG_TRIES 40 /* one a tick */
 
@@ -36,6 +41,8 @@ struct pull {
     unsigned count, asked;
     struct pull_item *items; /* owned */
     size_t n, cap, at;
+    bool gleans, took;
+    uint64_t begun_us;
     bool busy;          /* a call is under way */
     struct bus_call call;
     uint64_t since_us, not_before_us; /* of the node that is asked now */
@@ -54,13 +61,21 @@ static void end(struct pull *p)
     mem_free(p);
 }
 
-/* A leader that the sets allowed is not in last_known itself: it has all that was committed, and waits for nobody. */
-bool pull_is_due(const struct rpart *part)
+/* A leader that the sets allowed is not in last_known itself: it has all that was committed. */
+static bool is_last_known(const struct rpart *part)
 {
     const struct part_record *rec = &part->rec;
     int me = record_member(rec, part->r->node_id);
 
-    return rec->leader == part->r->node_id && me >= 0 && (rec->last_known >> me & 1) && (rec->last_known & ~(1u << me)) != 0 && part->pulled_epoch != rec->epoch;
+    return me >= 0 && (rec->last_known >> me & 1) && (rec->last_known & ~(1u << me)) != 0;
+}
+
+bool pull_is_due(const struct rpart *part)
+{
+    const struct part_record *rec = &part->rec;
+    bool gleans = !part->took_part && rec->count > 1 && rec->epoch > 1;
+
+    return rec->leader == part->r->node_id && part->pulled_epoch != rec->epoch && (gleans || is_last_known(part));
 }
 
 void pull_begin(struct rpart *part)
@@ -73,13 +88,15 @@ void pull_begin(struct rpart *part)
     p = mem_zalloc(sizeof(*p));
     p->part = part;
     p->r = r;
+    p->gleans = !is_last_known(part);
     for (unsigned i = 0; i < part->rec.count; i++)
-        if ((part->rec.last_known >> i & 1) && part->rec.nodes[i] != r->node_id)
+        if (((p->gleans ? ~part->rec.adding : part->rec.last_known) >> i & 1) && part->rec.nodes[i] != r->node_id)
             p->nodes[p->count++] = part->rec.nodes[i];
-    p->since_us = replication_now_us();
+    p->begun_us = p->since_us = replication_now_us();
     part->pull = p;
     list_push_back(&r->pulls, &p->node);
-    diag_info("asks the other replicas for what they have more of", "partition=%u epoch=%d replicas=%u", part->index, part->rec.epoch, p->count);
+    if (!p->gleans)
+        diag_info("asks the other replicas for what they have more of", "partition=%u epoch=%d replicas=%u", part->index, part->rec.epoch, p->count);
     go_on(p);
 }
 
@@ -118,7 +135,12 @@ static bool try_later(struct pull *p, uint32_t node, int err)
 {
     uint64_t now = replication_now_us();
 
-    p->not_before_us = now + AGAIN_US;
+    p->not_before_us = now + (p->gleans ? GLEAN_AGAIN_US : AGAIN_US);
+    if (p->gleans && err != ERR_AGAIN && now - p->begun_us >= ABSENT_US) {
+        DIAG_EVERY(DIAG_INFO, "a partition opens without hearing from a replica", "partition=%u node=%u error=%s", p->part->index, node, err_name(err));
+        p->not_before_us = 0;
+        return true;
+    }
     if (now - p->since_us < PATIENCE_US)
         return false;
     diag_warn("a replica cannot be asked for its logs; what only it has is lost", "partition=%u node=%u error=%s", p->part->index, node,
@@ -127,10 +149,27 @@ static bool try_later(struct pull *p, uint32_t node, int err)
     return true;
 }
 
+/* Who has missed a leadership in which something was written here has nothing that this history could go on with. */
+static void drop_if_stale(struct pull *p, size_t first)
+{
+    int32_t theirs = -1;
+
+    for (size_t i = first; i < p->n; i++)
+        theirs = MAX_OF(theirs, p->items[i].epoch);
+    LIST_FOREACH(node, &p->part->logs)
+    {
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+
+        if (l->log != NULL && log_last_epoch(l->log) > theirs)
+            p->n = first;
+    }
+}
+
 static void got_ends(struct bus_call *c, int err, struct slice payload)
 {
     struct pull *p = CONTAINER_OF(c, struct pull, call);
     struct reader rd = reader_of(payload);
+    size_t first = p->n;
 
     p->busy = false;
     if (p->part == NULL || p->r->stopping) {
@@ -144,9 +183,11 @@ static void got_ends(struct bus_call *c, int err, struct slice payload)
         struct log_end_entry e;
 
         err = log_end_get(&rd, p->part->index, &e);
-        if (err == 0 && e.key.kind != LOG_MAIN && e.end > 0)
+        if (err == 0 && (e.key.kind != LOG_MAIN || p->gleans) && e.end > 0)
             add_item(p, p->nodes[p->asked], &e);
     }
+    if (p->gleans)
+        drop_if_stale(p, first);
     if (err == 0 || try_later(p, p->nodes[p->asked], err)) {
         p->asked++;
         p->since_us = replication_now_us();
@@ -166,12 +207,32 @@ static bool missed_purge(struct pull *p, const struct pull_item *it, const struc
     return l->key.kind == LOG_TOPIC && !(p->fresh == it && p->fresh_purges == purges) && batches_were_purged(batches);
 }
 
+/* Batches that follow the log's end without a hole, and from which compaction has taken nothing that matters. */
+static bool continues(const struct rlog *l, const struct fetch_log *a)
+{
+    struct batch_header h;
+
+    return (a->status == FETCH_DATA || a->status == FETCH_LONG) && batch_header_read(a->data.data, a->data.len, &h) == 0 && h.base_offset == log_end(l->log) &&
+           !(l->key.kind == LOG_TOPIC && batches_were_purged(a->data));
+}
+
+static int append(struct rlog *l, struct slice batches)
+{
+    int64_t end_now;
+
+    return l->key.kind == LOG_MAIN ? partition_append_replica(l->part->p, batches.data, batches.len, &end_now) : log_append_replica(l->log, batches.data, batches.len, &end_now);
+}
+
 static void take(struct pull *p, struct pull_item *it, struct rlog *l, const struct fetch_log *a, uint32_t purges)
 {
     struct batch_header h;
-    int64_t end_now;
     int err;
 
+    if (p->gleans && !continues(l, a)) {
+        p->at++;
+        return;
+    }
+    p->took = true;
     follower_take_senders(l, a);
     if ((a->status == FETCH_DATA || a->status == FETCH_LONG) && missed_purge(p, it, l, a->data, purges)) {
         diag_info("missed tombstones that are gone by now; it copies the log again", "log=\"%s\" node=%u end=%lld", log_dir(l->log), it->node,
@@ -193,7 +254,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
             return;
         }
         if (err == 0)
-            err = h.base_offset < log_end(l->log) ? ERR_OUT_OF_ORDER : log_append_replica(l->log, a->data.data, a->data.len, &end_now);
+            err = h.base_offset < log_end(l->log) ? ERR_OUT_OF_ORDER : append(l, a->data);
         if (err != 0) {
             diag_error("a log cannot be pulled", "log=\"%s\" node=%u error=%s", log_dir(l->log), it->node, err_name(err));
             p->at++;
@@ -298,8 +359,10 @@ static void go_on(struct pull *p)
 
     if (p->busy || p->r->stopping)
         return;
-    if (replication_now_us() < p->not_before_us)
-        return; /* the tick comes back */
+    if (replication_now_us() < p->not_before_us) {
+        replication_arm_soon(p->r); /* which comes back */
+        return;
+    }
     if (p->asked < p->count) {
         struct buf b = {0};
 
@@ -307,7 +370,7 @@ static void go_on(struct pull *p)
         buf_put_varint(&b, part->rec.epoch);
         p->busy = true;
         p->call = (struct bus_call){.worker = p->r->w, .done = got_ends};
-        bus_call(p->r->o.bus, p->nodes[p->asked], BUS_LOG_ENDS, buf_slice(&b), CALL_TIMEOUT_MS, &p->call);
+        bus_call(p->r->o.bus, p->nodes[p->asked], BUS_LOG_ENDS, buf_slice(&b), p->gleans ? ABSENT_US / 1000 : CALL_TIMEOUT_MS, &p->call);
         buf_fini(&b);
         return;
     }
@@ -324,7 +387,8 @@ static void go_on(struct pull *p)
     }
     if (must_go_round_again(p))
         return;
-    diag_info("has what the other replicas had", "partition=%u epoch=%d logs=%zu", part->index, part->rec.epoch, p->n);
+    if (!p->gleans || p->took)
+        diag_info("has what the other replicas had", "partition=%u epoch=%d logs=%zu", part->index, part->rec.epoch, p->n);
     part->pulled_epoch = part->rec.epoch;
     part->pull = NULL;
     end(p);

@@ -262,12 +262,6 @@ void repair_suspects(struct rpart *part, uint64_t now)
 
 /* ---- steps ---------------------------------------------------------------------------------------------------------------------- */
 
-/* The leader has taken the subscription, and so has opened its own copy. */
-static bool leader_has_answered(const struct rpart *part)
-{
-    return part->following != NULL && part->subscribed && part->following->answered >= part->subscribed_in;
-}
-
 static void put_aside(struct repair *p)
 {
     p->stage = REPAIRING;

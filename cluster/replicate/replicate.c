@@ -118,6 +118,7 @@ static void fire_soon(struct worker *w, struct io_timer *t)
     seeds_soon(r);
     sessions_soon(r, now);
     fetchers_soon(r, now);
+    pulls_tick(r);
     for (uint32_t i = 0; i < r->count; i++) {
         struct rpart *part = &r->parts[i];
 

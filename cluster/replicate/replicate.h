@@ -42,7 +42,8 @@ void replication_start(struct replication *r);
 void replication_set_timing(struct replication *r, uint32_t lease_ms, uint32_t replica_lag_max_ms); /* any thread, one at a time */
 /* A copy that has left its partition is deleted after so long; 0, as at first: never. Any thread. */
 void replication_set_discard_after(struct replication *r, uint64_t ms);
-/* Before a planned stop, while workers and bus run; not on a worker: hands every partition led here over to another in-sync member, or to an active one that gets in sync meanwhile, and waits until that is done or given up. */
+/* Before a planned stop, while workers and bus run; not on a worker: hands every partition led here over to another in-sync member, or to an active one that gets in sync meanwhile, and waits until that is done or given up.
+ * From then on nothing that is led here serves clients, and it waits until the followers have what was answered. */
 void replication_leave(struct replication *r, uint32_t timeout_ms);
 void replication_stop(struct replication *r);
 void replication_free(struct replication *r);

@@ -132,6 +132,17 @@ static void follow_min_insync(struct rpart *part, uint32_t min_insync)
     insync_note_record(part);
 }
 
+/* A node that starts leaves the in-sync sets when it is taken in, so it is there again by its leader's word. */
+static bool has_joined(const struct rpart *part)
+{
+    struct replication *r = part->r;
+    int me = record_member(&part->rec, r->node_id);
+    uint64_t epoch = 0;
+
+    (void)record_node_active(r, r->node_id, &epoch);
+    return me >= 0 && (part->rec.insync >> me & 1) && part->rec.leader != 0 && part->rec.leader != r->node_id && epoch == topology_node_epoch(r->o.topology);
+}
+
 void step_plan(struct rpart *part)
 {
     const struct topology *v = topology_view(part->r->o.topology);
@@ -146,6 +157,7 @@ void step_plan(struct rpart *part)
     }
     record_read(part->r, v, part->index, &part->rec);
     part->seen = tp->version;
+    part->took_part |= has_joined(part) || leader_has_answered(part);
     repair_mask(part);
     ASTOREX(&part->insync_seen, part->rec.insync);
     if (part->working == WORK_STEP)
@@ -286,6 +298,7 @@ static void begin_leading(struct rpart *part)
     struct replication *r = part->r;
 
     followers_set(part);
+    part->took_part = true;
     part->hold_until_us = part->target.lease_may_run ? replication_now_us() + ALOAD(&r->lease_us) : 0;
     if (part->target.lease_may_run)
         part->hold_until_us = MAX_OF(part->hold_until_us, ALOADX(&r->longer_until_us));

@@ -110,6 +110,7 @@ struct partitions {
     uint32_t followers; /* atomic */
     struct partition_tapper *tapper; /* atomic, borrowed; NULL: none so far */
     bool judging; /* atomic: recovery has not looked for incomplete commands yet */
+    bool serving_ended;      /* atomic */
     uint64_t lease_until_us; /* atomic: CLOCK_BOOTTIME; UINT64_MAX: for ever */
 
     struct mutex mutex;
@@ -219,9 +220,10 @@ static inline bool partition_keys_rest(const struct partition *p)
 }
 int partition_stale_refusal(const struct partition *p);
 /* Looked at again when a command was executed (rule 20): ERR_NO_LEASE. */
+bool partitions_serve(const struct partitions *ps); /* the lease runs, and is still used */
 static inline int partition_still_leased(const struct partition *p)
 {
-    return GM_LIKELY(!__atomic_load_n(&p->leased, __ATOMIC_RELAXED)) || partitions_lease_ok(p->ps) ? 0 : ERR_NO_LEASE;
+    return GM_LIKELY(!__atomic_load_n(&p->leased, __ATOMIC_RELAXED)) || partitions_serve(p->ps) ? 0 : ERR_NO_LEASE;
 }
 
 /* apply.c: memory anew from snapshot and log, as far as the role may show; under the lock. */

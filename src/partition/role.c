@@ -152,6 +152,16 @@ bool partitions_lease_ok(const struct partitions *ps)
     return until == UINT64_MAX || clock_boot_us() < until;
 }
 
+bool partitions_serve(const struct partitions *ps)
+{
+    return !__atomic_load_n(&ps->serving_ended, __ATOMIC_SEQ_CST) && partitions_lease_ok(ps);
+}
+
+void partitions_end_serving(struct partitions *ps)
+{
+    __atomic_store_n(&ps->serving_ended, true, __ATOMIC_SEQ_CST);
+}
+
 bool partitions_lease_over(const struct partitions *ps)
 {
     return ALOAD(&ps->lease_until_us) != 0 && !partitions_lease_ok(ps);
