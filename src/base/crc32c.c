@@ -4,6 +4,9 @@
 
 #include <pthread.h>
 #include <string.h>
+#if defined(__x86_64__)
+#include <immintrin.h>
+#endif
 
 #define POLY 0x82f63b78u
 #define LANE 1024u /* bytes a stream and round */
@@ -74,11 +77,28 @@ static void build_tables(void)
         zeros_factor[i] = product(zeros_factor[i - 1], zeros_factor[i - 1]);
 }
 
+#if defined(__x86_64__)
+/* The same; the crc32 instruction reduces the half that is above x^31. */
+__attribute__((target("sse4.2,pclmul"))) static uint32_t product_pclmul(uint32_t a, uint32_t b)
+{
+    __m128i wide = _mm_clmulepi64_si128(_mm_cvtsi64_si128(a), _mm_cvtsi64_si128(b), 0);
+    uint64_t bits = (uint64_t)_mm_cvtsi128_si64(wide) << 1;
+
+    return _mm_crc32_u32(0, (uint32_t)bits) ^ (uint32_t)(bits >> 32);
+}
+#endif
+
 uint32_t crc32c_join(uint32_t first, uint32_t second, size_t second_len)
 {
+    uint32_t (*times)(uint32_t, uint32_t) = product;
+
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("sse4.2") && __builtin_cpu_supports("pclmul"))
+        times = product_pclmul;
+#endif
     pthread_once(&once, build_tables);
     for (uint64_t n = second_len; n != 0; n &= n - 1)
-        first = product(first, zeros_factor[__builtin_ctzll(n)]);
+        first = times(first, zeros_factor[__builtin_ctzll(n)]);
     return first ^ second;
 }
 
