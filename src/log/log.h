@@ -117,11 +117,12 @@ void log_store_set_scrub(struct log_store *s, uint64_t interval_ms, uint64_t byt
 uint32_t log_store_suspects(const struct log_store *s);
 
 struct log_store_stats {
-    uint64_t logs, hot_logs, open_files, sync_rounds, sync_last_us, sync_max_us, unprefaulted, bytes_appended, disk_free;
+    uint64_t logs, hot_logs, open_files, sync_rounds, sync_last_us, sync_max_us, unprefaulted, disk_free;
     uint64_t sync_running_us; /* age of the round that is running, 0: none (rule 25) */
     uint64_t scrub_bytes, scrub_passes, suspects;
 };
 void log_store_stats(struct log_store *s, struct log_store_stats *ret); /* any thread */
+uint64_t log_store_appended(struct log_store *s); /* bytes; any thread. It looks at every log */
 
 /* ---- opening --------------------------------------------------------------------------------------------------- */
 

@@ -667,6 +667,19 @@ uint32_t log_store_sync_age_ms(const struct log_store *s)
     return (uint32_t)(MAX_OF(running, last) / 1000);
 }
 
+uint64_t log_store_appended(struct log_store *s)
+{
+    uint64_t bytes = 0;
+
+    mutex_lock(&s->table_mutex);
+    for (uint32_t i = 0; i < s->table_size; i++) {
+        for (const struct log *l = s->table[i]; l != NULL; l = l->table_next)
+            bytes += ALOADX(&l->appended);
+    }
+    mutex_unlock(&s->table_mutex);
+    return bytes + ALOADX(&s->memory_appended);
+}
+
 void log_store_stats(struct log_store *s, struct log_store_stats *ret)
 {
     uint64_t began = ALOAD(&s->round_began_us);
@@ -674,12 +687,7 @@ void log_store_stats(struct log_store *s, struct log_store_stats *ret)
     memset(ret, 0, sizeof(*ret));
     mutex_lock(&s->table_mutex);
     ret->logs = s->table_count;
-    for (uint32_t i = 0; i < s->table_size; i++) {
-        for (const struct log *l = s->table[i]; l != NULL; l = l->table_next)
-            ret->bytes_appended += ALOADX(&l->appended);
-    }
     mutex_unlock(&s->table_mutex);
-    ret->bytes_appended += ALOADX(&s->memory_appended);
     ret->hot_logs = ALOADX(&s->hot_count);
     ret->open_files = ALOADX(&s->open_files);
     ret->sync_rounds = ALOADX(&s->sync_rounds);

@@ -125,11 +125,15 @@ LOG_GAUGE(sync_rounds, 1)
 LOG_GAUGE(sync_last_us, 1e-6)
 LOG_GAUGE(sync_max_us, 1e-6)
 LOG_GAUGE(unprefaulted, 1)
-LOG_GAUGE(bytes_appended, 1)
 LOG_GAUGE(disk_free, 1)
 LOG_GAUGE(scrub_bytes, 1)
 LOG_GAUGE(scrub_passes, 1)
 LOG_GAUGE(suspects, 1)
+
+static double log_bytes_appended(void *arg)
+{
+    return (double)log_store_appended(((struct server *)arg)->logs);
+}
 
 #define WORKER_GAUGE(field)                                                                                  \
     static double worker_##field(void *arg)                                                                  \
