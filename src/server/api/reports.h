@@ -68,7 +68,7 @@ struct api_counts {
 /* `ids` NULL: of all queues. */
 void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct api_counts *ret);
 bool api_counts_here(struct server *s, struct api_counts *ret); /* of this node; as api_counts_report */
-bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret); /* false: zeros */
+bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret);   /* false: zeros */
 void api_counts_foresee(const struct api_counts *c, const uint64_t *ids, size_t count); /* are found next */
 void api_counts_fini(struct api_counts *c);
 

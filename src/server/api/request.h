@@ -155,7 +155,8 @@ json_t *api_user_json(const struct topology *v, const struct topo_user *u);
 json_t *api_permission_json(const struct topo_permission *p);
 json_t *api_parameter_json(const struct topo_parameter *p, bool in_own_form);
 struct row;
-void api_binding_put(struct row *row, const struct topology *v, const struct topo_binding *b, bool with_vhost);
+void api_binding_put(struct row *row, const struct topology *v, const struct topo_binding *b,
+                     bool with_vhost);
 json_t *api_cluster_name(const struct topology *v);
 json_t *api_node_name(const struct topology *v, uint32_t node); /* JSON's null: there is none */
 json_t *api_consumers_of(struct api_request *r, uint64_t queue_id);

@@ -43,7 +43,7 @@ ROW_INLINE void row_end_member(const struct row *row, const uint8_t *end)
 bool row_text_is_plain(struct slice text); /* it needs no escaping */
 
 /* Names need no escaping. NULL: the row is an array. */
-void row_put(struct row *row, const char *name, json_t *value); /* takes it */
+void row_put(struct row *row, const char *name, json_t *value);            /* takes it */
 void row_put_table(struct row *row, const char *name, struct slice table); /* of AMQP: tables.c */
 void row_put_hundredths(struct row *row, const char *name, int64_t hundredths);
 
