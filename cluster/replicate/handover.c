@@ -178,6 +178,12 @@ static void resume(struct rpart *part, const char *why)
     work_kick(part);
 }
 
+static void end_serving(struct replication *r)
+{
+    partitions_end_serving(r->o.partitions);
+    stream_table_admit_none(r->o.streams);
+}
+
 static bool has_follower(const struct rpart *part)
 {
     for (unsigned i = 0; i < part->follower_count; i++)
@@ -189,7 +195,7 @@ static bool has_follower(const struct rpart *part)
 static void resume_held_up(struct rpart *part, const char *why)
 {
     if (is_leaving(part->r) && !has_follower(part)) /* they have stopped first: what it took now would be here alone */
-        partitions_end_serving(part->r->o.partitions);
+        end_serving(part->r);
     part->handover->held_up = true;
     resume(part, why);
 }
@@ -676,10 +682,11 @@ static void ship_the_rest(struct replication *r)
 {
     uint64_t until = replication_now_us() + SHIP_US;
 
-    partitions_end_serving(r->o.partitions);
     for (uint32_t i = 0; i < r->count; i++) {
-        if (ALOAD(&r->parts[i].replicated))
-            stream_table_admit(r->o.streams, i, false);
+        if (!ALOAD(&r->parts[i].replicated))
+            continue;
+        end_serving(r);
+        stream_table_admit(r->o.streams, i, false); /* waits for appends under way */
     }
     r->leave_mail.deliver = deliver_last_look;
     while (!ALOAD(&r->shipped) && replication_now_us() < until) {

@@ -404,6 +404,9 @@ static void note_found(void *arg, const char *dir, uint64_t log_id)
 
     if (!key_of_dir(f->r, dir, log_id, &key))
         return;
+    /* A topic of that name may have been made again. */
+    if (key.kind == LOG_TOPIC && record_topic(f->r, key.id) == NULL && log_store_id_on_disk(f->r->o.logs, dir, &log_id) == 0 && !key_of_dir(f->r, dir, log_id, &key))
+        return;
     if (f->n == f->cap) {
         f->cap = f->cap == 0 ? 64 : f->cap * 2;
         f->keys = mem_realloc(f->keys, f->cap * sizeof(f->keys[0]));
@@ -421,6 +424,12 @@ void rlogs_start(struct replication *r)
     for (uint32_t i = 0; i < r->count; i++)
         adopt(&r->parts[i], &(struct log_key){.partition = i, .kind = LOG_MAIN, .id = i});
     log_store_each(r->o.logs, note_found, &f);
+    for (uint32_t i = 0; i < 2 * r->count; i++) { /* they, too, may hold what was committed */
+        char parent[32];
+
+        snprintf(parent, sizeof(parent), "p-%04u/%s", i / 2, i % 2 == 0 ? "queue" : "topic");
+        log_store_each_unlisted(r->o.logs, parent, note_found, &f);
+    }
     for (size_t i = 0; i < f.n; i++)
         adopt(&r->parts[f.keys[i].partition], &f.keys[i]);
     mem_free(f.keys);

@@ -9,7 +9,8 @@
  * copied from its beginning (log/clean.h), and what was given up for that is waited for until it is back.
  *
  * Gleaning is the same with less at stake. After all nodes were stopped or killed, the sets elect whoever they name first, who has all that was committed; what the last leader answered at level leader may be with that one alone.
- * So a replica that is elected before it has taken part in this start asks all others, and appends what continues its logs, the main log too, as if it had followed a moment longer. It cuts nothing, and waits little for the absent. */
+ * So a replica that is elected before it has taken part in this start asks all others, and appends what continues its logs, the main log too, as if it had followed a moment longer. Only those count that have the latest epoch that anybody has. It waits little
+ * for the absent, and cuts its own logs only for a replica that the sets vouch for: a later epoch alone does not show that a tail was never committed, since a leader commits it without writing. */
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -136,7 +137,7 @@ static bool try_later(struct pull *p, uint32_t node, int err)
     uint64_t now = replication_now_us();
 
     p->not_before_us = now + (p->gleans ? GLEAN_AGAIN_US : AGAIN_US);
-    if (p->gleans && err != ERR_AGAIN && now - p->begun_us >= ABSENT_US) {
+    if (p->gleans && err != ERR_AGAIN && err != ERR_TIMEOUT && now - p->begun_us >= ABSENT_US) {
         DIAG_EVERY(DIAG_INFO, "a partition opens without hearing from a replica", "partition=%u node=%u error=%s", p->part->index, node, err_name(err));
         p->not_before_us = 0;
         return true;
@@ -149,27 +150,37 @@ static bool try_later(struct pull *p, uint32_t node, int err)
     return true;
 }
 
-/* Who has missed a leadership in which something was written here has nothing that this history could go on with. */
-static void drop_if_stale(struct pull *p, size_t first)
+/* Who has missed a leadership in which something was written has nothing that this history could go on with. */
+static void keep_the_latest(struct pull *p)
 {
-    int32_t theirs = -1;
+    int32_t latest = -1;
+    size_t kept = 0;
 
-    for (size_t i = first; i < p->n; i++)
-        theirs = MAX_OF(theirs, p->items[i].epoch);
     LIST_FOREACH(node, &p->part->logs)
     {
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
 
-        if (l->log != NULL && log_last_epoch(l->log) > theirs)
-            p->n = first;
+        latest = l->log == NULL ? latest : MAX_OF(latest, log_last_epoch(l->log));
     }
+    for (size_t i = 0; i < p->n; i++)
+        latest = MAX_OF(latest, p->items[i].epoch);
+    for (size_t first = 0, next; first < p->n; first = next) {
+        bool has = false;
+
+        for (next = first; next < p->n && p->items[next].node == p->items[first].node; next++)
+            has |= p->items[next].epoch == latest;
+        if (!has)
+            continue;
+        memmove(p->items + kept, p->items + first, (next - first) * sizeof(p->items[0]));
+        kept += next - first;
+    }
+    p->n = kept;
 }
 
 static void got_ends(struct bus_call *c, int err, struct slice payload)
 {
     struct pull *p = CONTAINER_OF(c, struct pull, call);
     struct reader rd = reader_of(payload);
-    size_t first = p->n;
 
     p->busy = false;
     if (p->part == NULL || p->r->stopping) {
@@ -186,12 +197,12 @@ static void got_ends(struct bus_call *c, int err, struct slice payload)
         if (err == 0 && (e.key.kind != LOG_MAIN || p->gleans) && e.end > 0)
             add_item(p, p->nodes[p->asked], &e);
     }
-    if (p->gleans)
-        drop_if_stale(p, first);
     if (err == 0 || try_later(p, p->nodes[p->asked], err)) {
         p->asked++;
         p->since_us = replication_now_us();
     }
+    if (p->gleans && p->asked == p->count)
+        keep_the_latest(p);
     go_on(p);
 }
 
@@ -216,6 +227,15 @@ static bool continues(const struct rlog *l, const struct fetch_log *a)
            !(l->key.kind == LOG_TOPIC && batches_were_purged(a->data));
 }
 
+/* It has all that was committed (R28), so what it parts from here in a later epoch was not. */
+static bool may_cut_for(const struct pull_item *it, const struct rlog *l)
+{
+    const struct part_record *rec = &l->part->rec;
+    int member = record_member(rec, it->node);
+
+    return member >= 0 && ((rec->insync | rec->eligible) >> member & 1) && it->epoch > log_last_epoch(l->log);
+}
+
 static int append(struct rlog *l, struct slice batches)
 {
     int64_t end_now;
@@ -228,7 +248,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
     struct batch_header h;
     int err;
 
-    if (p->gleans && !continues(l, a)) {
+    if (p->gleans && !(a->status == FETCH_DIVERGED ? may_cut_for(it, l) : continues(l, a))) {
         p->at++;
         return;
     }

@@ -133,6 +133,42 @@ int salvage_logs(struct log_store *s)
     return syncfs(s->dirfd) < 0 ? err_from_errno(errno) : 0;
 }
 
+static bool is_known(struct log_store *s, const char *dir)
+{
+    bool known;
+
+    mutex_lock(&s->table_mutex);
+    known = log_table_find(s, dir) != NULL;
+    mutex_unlock(&s->table_mutex);
+    return known;
+}
+
+int log_store_id_on_disk(struct log_store *s, const char *dir, uint64_t *ret)
+{
+    return identity_read(s, dir, ret);
+}
+
+void log_store_each_unlisted(struct log_store *s, const char *parent,
+                             void (*fn)(void *arg, const char *dir, uint64_t log_id), void *arg)
+{
+    int fd = openat(s->dirfd, parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *d = fd < 0 ? NULL : fdopendir(fd);
+
+    for (struct dirent *e; d != NULL && (e = readdir(d)) != NULL;) {
+        char *dir = mem_printf("%s/%s", parent, e->d_name);
+        uint64_t id;
+
+        if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 && !is_known(s, dir) &&
+            identity_read(s, dir, &id) == 0)
+            fn(arg, dir, id);
+        mem_free(dir);
+    }
+    if (d != NULL)
+        closedir(d);
+    else if (fd >= 0)
+        close(fd);
+}
+
 /* What the ledger does not list, or lists as a log that was there before: it may come back when power fails
  * before its way to trash/ was durable, and would pass for new after a start that did not open it. */
 static int drop_unlisted(struct log_store *s, const char *dir)

@@ -62,6 +62,7 @@ void stream_delete(struct stream_table *t, const struct stream_place *place);
  * partition before it looks at the ends of its logs: who looked at the role before and appends after that gets ERR_NOT_LEADER (rule 21). Any thread;
  * shutting waits for appends under way. */
 void stream_table_admit(struct stream_table *t, uint32_t partition, bool appends);
+void stream_table_admit_none(struct stream_table *t); /* for good, whatever is said of a partition later; it waits for nothing */
 /* This node's role in a partition changes: its streams leave the table, so that a new leader reads anew what they know. Appends and commits
  * that wait end with ERR_NOT_LEADER, waiting fetches are told, who holds one finds it closed and lets go; the logs stay open for whoever else
  * holds them. Called when the partition stopped leading, and again before it begins to lead. Any thread; waits for an append under way. */

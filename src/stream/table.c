@@ -34,6 +34,7 @@ struct stream_table {
     uint64_t gone[GONE_MAX]; /* ids of topics deleted of late, a ring: a request with an older view must not
                                 bring one back */
     unsigned gone_next;
+    atomic_bool shut_for_good;
     _Atomic uint64_t shut[PARTITIONS_MAX / 64]; /* a bit a partition: its streams take no appends */
     _Atomic uint32_t closings; /* raised by stream_table_close_partition: what was being opened then is read anew */
 };
@@ -436,7 +437,12 @@ static uint32_t take_out(struct stripe *st, uint32_t partition, struct stream **
 
 bool stream_table_admits(const struct stream_table *t, uint32_t partition)
 {
-    return !(atomic_load(&t->shut[partition / 64]) >> partition % 64 & 1);
+    return !(atomic_load(&t->shut[partition / 64]) >> partition % 64 & 1) && !atomic_load(&t->shut_for_good);
+}
+
+void stream_table_admit_none(struct stream_table *t)
+{
+    atomic_store(&t->shut_for_good, true);
 }
 
 static void wait_for_append(struct stream *s, void *arg)

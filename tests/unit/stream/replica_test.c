@@ -280,6 +280,9 @@ Test(stream_replica, a_partition_that_is_shut_takes_no_appends_whoever_opened_th
     cr_assert_eq(produce(after, 9, 1, NULL, &a), 0);
     cr_assert_eq(a.base, 1);
     cr_assert_eq(produce(before, 9, 2, NULL, &a), ERR_NOT_LEADER, "it is closed for good");
+    stream_table_admit_none(t);
+    stream_table_admit(t, stream_partition(after), true);
+    cr_assert_eq(produce(after, 9, 2, NULL, &a), ERR_NOT_LEADER, "the node stops");
     stream_unref(before);
     stream_unref(after);
     stream_unref(other);
