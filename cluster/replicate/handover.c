@@ -603,11 +603,11 @@ static uint32_t nearest_follower(struct rpart *part)
 
     for (unsigned i = 0; i < part->follower_count; i++) {
         struct follower *f = &part->followers[i];
-        uint64_t lacks = f->subscribed ? ALOADX(&f->lag_records) : UINT64_MAX - 1;
+        uint64_t lag = f->subscribed ? ALOADX(&f->lag_records) : UINT64_MAX - 1;
 
-        if (lacks >= least || !record_node_active(part->r, f->node_id, &epoch) || !record_node_may_join(part->r, f->node_id))
+        if (lag >= least || !record_node_active(part->r, f->node_id, &epoch) || !record_node_may_join(part->r, f->node_id))
             continue;
-        least = lacks;
+        least = lag;
         best = f->node_id;
     }
     return best;

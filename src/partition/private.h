@@ -219,8 +219,8 @@ static inline bool partition_keys_rest(const struct partition *p)
     return __atomic_load_n(&p->ps->expiry_off, __ATOMIC_RELAXED) & (EXPIRY_SCRIPT | EXPIRY_EXEC);
 }
 int partition_stale_refusal(const struct partition *p);
-/* Looked at again when a command was executed (rule 20): ERR_NO_LEASE. */
 bool partitions_serve(const struct partitions *ps); /* the lease runs, and is still used */
+/* Looked at again when a command was executed (rule 20): ERR_NO_LEASE. */
 static inline int partition_still_leased(const struct partition *p)
 {
     return GM_LIKELY(!__atomic_load_n(&p->leased, __ATOMIC_RELAXED)) || partitions_serve(p->ps) ? 0 : ERR_NO_LEASE;

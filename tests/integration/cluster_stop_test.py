@@ -129,8 +129,10 @@ def begin_last(c, last):
     last.begin()
 
 
-def values_in_topic(c):
-    return [value for _, value in Kafka(leader_of_all(c).ports["kafka"]).read_all("t", 0)]
+def topic_comes_to_hold(c, values):
+    eventually(lambda: all(m.is_ready() for m in c.members), timeout=15)
+    c.learn()
+    eventually(lambda: [v for _, v in Kafka(leader_of_all(c).ports["kafka"]).read_all("t", 0)] == values, timeout=20)
 
 
 def what_the_last_leader_alone_has_is_there_after_the_start():
@@ -150,9 +152,7 @@ def what_the_last_leader_alone_has_is_there_after_the_start():
         client = Client(c)
         assert [client.get(f"k{i}") for i in range(len(values))] == values
         client.close()
-        eventually(last.is_ready, timeout=15)
-        c.learn()
-        eventually(lambda: values_in_topic(c) == [b"all have it", b"one has it"], timeout=20)
+        topic_comes_to_hold(c, [b"all have it", b"one has it"])
 
 
 def so_is_what_it_has_of_a_topic_that_was_made_again():
@@ -172,9 +172,7 @@ def so_is_what_it_has_of_a_topic_that_was_made_again():
         assert k.produce("t", 0, batch([b"one has it"]), acks=1)[0] == 0
         last.kill()
         begin_last(c, last)
-        eventually(last.is_ready, timeout=15)
-        c.learn()
-        eventually(lambda: values_in_topic(c) == [b"all have it", b"one has it"], timeout=20)
+        topic_comes_to_hold(c, [b"all have it", b"one has it"])
 
 
 def of_two_tails_the_later_leaders_is_taken():
