@@ -3,7 +3,7 @@
  *
  *   amqp_load HOST PORT [size=16] [write=1] [ack=1] [window=5000] [persistent=0] [confirm=0] [prefetch=500]
  * [rate=0] [seconds=5] [queues=1] [clients=1] [spread=1] [backlog=0] [warm=0] [name=PID] [keep=0]
- * [phases=0]
+ * [phases=0] [slide=0]
  *
  * write: messages in one send; ack: deliveries acknowledged by one basic.ack (multiple when above 1), each
  * ack a send of its own; window: most messages published and not yet delivered; confirm: publish so many,
@@ -16,7 +16,7 @@
  * with a consumer. They are dealt out to the clients, and a publisher goes round its own. backlog: so many
  * messages are published before the consumers start, and no others; warm: so many go through each queue
  * before the run; keep: the queues are not deleted; phases: a line after each phase (connect, declare, fill,
- * consume, warm, run), and a pause until one comes on stdin.
+ * consume, warm, run), and a pause until one comes on stdin; slide: each confirm makes room for a publish.
  */
 #include "tests/bench/amqp_wire.h"
 
@@ -26,7 +26,7 @@
 
 static double size_o = 16, write_o = 1, ack_o = 1, window_o = 5000, persistent_o = 0, confirm_o = 0,
               prefetch_o = 500, rate_o = 0, seconds_o = 5, queues_o = 1, clients_o = 1, spread_o = 1,
-              backlog_o = 0, warm_o = 0, name_o = 0, keep_o = 0, phases_o = 0;
+              backlog_o = 0, warm_o = 0, name_o = 0, keep_o = 0, phases_o = 0, slide_o = 0;
 static const struct option_row rows[] = {
     {"size", &size_o},
     {"write", &write_o},
@@ -45,6 +45,7 @@ static const struct option_row rows[] = {
     {"name", &name_o},
     {"keep", &keep_o},
     {"phases", &phases_o},
+    {"slide", &slide_o},
 };
 
 /* A publisher and a consumer. */
@@ -265,7 +266,8 @@ static struct client *next_publisher(uint64_t share)
         struct client *c = &clients[turn++ % n_clients];
         uint64_t open = c->published - c->confirmed;
 
-        if (c->published < share && (batch == 0 || open == 0 || (open < batch && c->published % batch != 0)))
+        if (c->published < share &&
+            (batch == 0 || open == 0 || (open < batch && (slide_o != 0 || c->published % batch != 0))))
             return c;
     }
     return NULL;

@@ -43,7 +43,7 @@ static const struct option_row rows[] = {
 
 #define MAX_PARTITIONS 10000
 #define MAX_BROKERS 16
-#define MAX_DEPTH 64
+#define MAX_DEPTH 1024
 #define MIB (1 << 20)
 #define TRIES 1200 /* of a tenth of a second, while the topic is made */
 

@@ -9,6 +9,7 @@ from when a batch was due until a consumer has it. In other rows it is that of P
 import argparse
 import contextlib
 import json
+import mmap
 import os
 import re
 import signal
@@ -29,7 +30,7 @@ MIB = 1 << 20
 RUN_MIB = 400  # the most that a run writes, all replicas together: more would measure the disk
 COLD_TOPIC, WARM_TOPIC = 1000, 1001
 WARM_COMPILERS_S = 0.2  # Kafka is warm when its compilers take less in a pass of the warm-up
-WARM_UP_S = 30  # the most for each broker of Kafka
+WARM_UP_S = 150  # the most
 # Kafka stands still while GoMsg is measured, which its brokers must not hold against each other.
 KAFKA_PROPERTIES = """
 broker.session.timeout.ms=3600000
@@ -86,6 +87,7 @@ BATCHES, BATCHES_ALL, RECORDS = ONE_NODE[:3]
 ONE_NODE += [
     Row("one record, half load, cold reads", half_of=RECORDS, beside="cold reads"),
     Row("64 KiB, acks=all, half load, busy disk", half_of=BATCHES_ALL, beside="busy disk"),
+    Row("the same with 1,000 requests in flight", "depth=1000", half_of=BATCHES_ALL, beside="busy disk"),
     Row("the same with flush.messages=1", "flush=1", half_of=BATCHES_ALL, beside="busy disk"),
     Row("the same with log.fsync: never", half_of=BATCHES_ALL, beside="busy disk", unsynced=True),
     Row("1,000 consumers of 4 partitions, one record", "batch=1 fetch=1000 window=0.004"),
@@ -235,6 +237,12 @@ def drive(build: str, brokers: Brokers, words: list[str]) -> None:
         Driver(stack, build, brokers.port, words).go().figures()
 
 
+def touch_free_memory() -> None:
+    """A virtual machine may hand free pages to its host within seconds. Getting one back costs more than a
+    broker's work on it, and whether a run meets such pages would be luck."""
+    mmap.mmap(-1, 4 * RUN_MIB * MIB, mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
+
+
 def measure(build: str, brokers: Brokers, row: Row, words: list[str], seconds: str) -> dict[str, float]:
     """One run. Beside cold reads all processor time is laid on a MiB of those; the latency is the tail's."""
     with contextlib.ExitStack() as stack:
@@ -244,6 +252,7 @@ def measure(build: str, brokers: Brokers, row: Row, words: list[str], seconds: s
             cold = Driver(stack, build, brokers.port, [f"topic={COLD_TOPIC}", "produce=0", seconds], nice=10)
         elif row.beside == "busy disk":
             stack.enter_context(busy_disk())
+        touch_free_memory()
         before = brokers.cpu_s()
         driver.go()
         read = cold.go().figures() if cold else None
@@ -260,6 +269,7 @@ def measure(build: str, brokers: Brokers, row: Row, words: list[str], seconds: s
 def floor(build: str, brokers: Brokers) -> dict[str, float]:
     """What the system alone takes for the row BATCHES, on the disk of these brokers."""
     brokers.drop_cache()
+    touch_free_memory()
     argv = ["taskset", "-c", str(SERVER_CPU), os.path.join(build, "bench-kafka-floor")]
     words = [str(brokers.folders[0] / "floor"), f"mb={RUN_MIB}", f"load_cpu={LOAD_CPU}"]
     return dict(json.loads(subprocess.check_output(argv + words, timeout=300)))
@@ -289,7 +299,7 @@ def warm_up(args: argparse.Namespace, brokers: Brokers, rows: list[Row]) -> None
     """Lets Java compile both paths, and writes what the cold reads will read."""
     if brokers.name == "kafka":
         shape = [f"replicas={len(brokers.pids)}", "partitions=6", f"topic={WARM_TOPIC}", "seconds=1.5", "mb=100"]
-        end, compiles = time.monotonic() + WARM_UP_S * len(brokers.pids), True
+        end, compiles = time.monotonic() + WARM_UP_S, True
         while compiles and time.monotonic() < end:
             before = brokers.compilers_s()
             for words in (["acks=-1"], ["acks=-1", "batch=1"], ["batch=1"]):
