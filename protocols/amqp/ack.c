@@ -4,6 +4,12 @@
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/tx.h"
 
+/* Its consumer would run dry during a long nap (P5, coalescing). */
+static bool is_narrow(uint32_t prefetch)
+{
+    return prefetch != 0 && prefetch < 250;
+}
+
 static void settle_one(struct amqp_channel *ch, enum queue_settle how, uint64_t tag,
                        const struct queue_handle *h)
 {
@@ -39,6 +45,8 @@ static int settle(struct amqp_channel *ch, enum queue_settle how, uint64_t tag, 
     if (how == QUEUE_ACK)
         amqp_count_event(ch, AMQP_EVENT_ACK, n);
     worker_note_oneway(s->aw->worker, 1);
+    if (is_narrow(ch->prefetch) || is_narrow(ch->prefetch_global))
+        worker_note_hurry(s->aw->worker);
     return 0;
 }
 

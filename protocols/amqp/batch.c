@@ -681,12 +681,10 @@ int amqp_batch_flush(struct amqp_session *s)
     if (b->transaction != NULL) {
         finish_transaction(s, b);
     } else if (b->confirming && s->conn != NULL) {
-        bool waits = round != NULL && !log_commit_arm(&round->hold.commit);
-
         if (round == NULL)
             round = amqp_round_new(s);
         round_fill(round, b);
-        amqp_round_submit(round, waits);
+        amqp_round_submit(round, !amqp_burst_arm(s, &round->hold.commit, b->publish_count));
     } else if (round != NULL) {
         amqp_round_discard(round); /* the connection is gone, nobody waits */
     }

@@ -154,6 +154,8 @@ struct amqp_round *amqp_round_new(struct amqp_session *s);
 /* The commit is armed, or was not needed (`waits` false): appended to the session's rounds, and those that
  * are done answered. */
 void amqp_round_submit(struct amqp_round *r, bool waits);
+/* log_commit_arm for the confirms of `count` publishes, before their round is submitted. */
+bool amqp_burst_arm(struct amqp_session *s, struct log_commit *commit, uint32_t count);
 void amqp_round_discard(struct amqp_round *r); /* it was not submitted */
 void amqp_round_try(struct amqp_round *r); /* one thing it waited for is there */
 void amqp_round_nack(struct amqp_round *r, uint64_t serial, uint64_t number);

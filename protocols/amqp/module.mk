@@ -14,7 +14,7 @@ libamqp_a_SOURCES = \
 	%D%/limits.c %D%/limits.h %D%/overdue.c %D%/policy.c %D%/policy.h %D%/queue_type.c %D%/queue_type.h \
 	%D%/methods.def %D%/methods.h %D%/name.c %D%/properties.def %D%/publish.c %D%/queue.c \
 	%D%/queue_args.c %D%/queues.c %D%/queues.h %D%/remote.c %D%/remote.h %D%/remote_private.h \
-	%D%/remote_queue.c %D%/replies.def %D%/reply.c %D%/reply.h %D%/round.c %D%/route.c %D%/route.h \
+	%D%/remote_queue.c %D%/replies.def %D%/reply.c %D%/reply.h %D%/round.c %D%/burst.c %D%/route.c %D%/route.h \
 	%D%/serve.c %D%/serve.h %D%/served.c %D%/served.h %D%/session.c %D%/session.h %D%/source.c \
 	%D%/stream.h %D%/stream_call.c %D%/stream_keep.c %D%/stream_lead.c %D%/stream_methods.c \
 	%D%/stream_private.h %D%/stream_read.c %D%/stream_record.c %D%/stream_record.h \

@@ -18,7 +18,7 @@
  *
  *     bytes      table policy codec fit past death plugins spec usage stats forward ids choose route unacked
  *     session    alarm flow enter name fail access limits overdue queue_type channels exclusive content tx hint trace
- *     delivery   reply round consumer source remote_queue attach remote bequest claims aside
+ *     delivery   reply round burst consumer source remote_queue attach remote bequest claims aside
  *     streams    stream_record stream_scan stream_lead outbox_draft stream_call stream_write stream_letters stream_read stream_keep
  *     batches    batch deliver trace_send history event_exchange
  *     methods    ending queues queue_args stream_methods publish ack queue exchange consume get commit channel connection
@@ -209,6 +209,13 @@ enum amqp_secure { /* STARTING: what connection.secure has sent */
     AMQP_SECURE_OUTCOME, /* the server's own proof: the client has logged in, and only has to answer */
 };
 
+/* Publishes that share a sync round: burst.c. */
+struct amqp_burst {
+    struct worker_hook lull;
+    uint64_t round;       /* to be asked for, while `lull` is hooked */
+    uint32_t count, last; /* messages of this burst so far, and of the one before */
+};
+
 struct amqp_session {
     uint32_t magic;
 #define AMQP_SESSION_MAGIC 0x414d5153u
@@ -245,6 +252,7 @@ struct amqp_session {
     uint32_t method;                /* being handled, for close's class-id and method-id */
     struct amqp_batch *batch;       /* gathered, or parked; NULL: nothing */
     struct list rounds;             /* amqp_round: confirms under way, oldest first */
+    struct amqp_burst burst;
     struct partition_park park;
     struct mail rest; /* to its own worker */
     struct amqp_wait *wait;

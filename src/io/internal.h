@@ -138,6 +138,24 @@ struct ahead {
     size_t len;
 };
 
+/* nap.c */
+struct nap {
+    unsigned oneway; /* messages of this turn */
+    bool replied;
+    bool dense;        /* this turn began less than coalesce_us after the last one ended */
+    uint8_t vain_naps; /* in a row */
+    uint16_t naps_to_skip;
+    unsigned napped_us; /* in front of this turn */
+    uint64_t turn_end_ticks;
+    uint64_t reads_before, bytes_before; /* the worker's, when this turn began */
+    uint64_t hurried_us;
+    struct list lull; /* hooks */
+    uint64_t lull_by_us;
+};
+void nap_begin_turn(struct worker *w);
+unsigned nap_plan(struct worker *w); /* once at a turn's end: microseconds, or 0 */
+void nap_take(struct worker *w, unsigned us);
+
 struct worker {
     uint32_t magic;
     unsigned index;
@@ -154,14 +172,7 @@ struct worker {
     uint64_t wall_checked_us;
     int64_t wall_left_ms;
 
-    /* P5 */
-    unsigned oneway;
-    bool replied;
-    bool dense; /* this turn began less than coalesce_us after the last one ended */
-    bool napped; /* in front of this turn */
-    uint8_t vain_naps; /* in a row */
-    uint16_t naps_to_skip;
-    uint64_t turn_end_ticks;
+    struct nap nap;
 
     bool wakes;                      /* a bit of `wake` is set */
     uint64_t wake[WORKERS_ALL / 64]; /* workers to wake at the end of this turn */

@@ -176,64 +176,17 @@ void worker_hook_once(struct worker *w, struct worker_hook *h)
         list_push_back(&w->once, &h->node);
 }
 
-static void run_hooks(struct worker *w)
+static void run_hooks(struct worker *w, struct list *hooks)
 {
     struct list now, *n;
 
     /* A hook that adds itself while it runs has its turn next time. */
     list_init(&now);
-    list_splice(&now, &w->once);
+    list_splice(&now, hooks);
     while ((n = list_pop_front(&now)) != NULL) {
         struct worker_hook *h = LIST_ENTRY(n, struct worker_hook, node);
         h->run(w, h);
     }
-}
-
-/* ---- P5 ---- */
-
-void worker_note_oneway(struct worker *w, unsigned n)
-{
-    w->oneway += n;
-}
-
-void worker_note_reply(struct worker *w)
-{
-    w->replied = true;
-}
-
-enum { NAP_GATHERS_MIN = 3, VAIN_NAPS_MAX = 8 }; /* an ack and a publish may be one client's one step */
-enum { NAP_FEW = 16 };                           /* messages in a turn */
-
-static bool turn_was_short(const struct worker *w)
-{
-    return clock_mono_us() - w->now_us < w->set->coalesce_us;
-}
-
-/* Clients that wait for each other (a remote call, a prefetch of one) send nothing during a nap, and only lose
- * its time. Each nap that gathers nothing doubles the wait for the next. */
-static void judge_nap(struct worker *w)
-{
-    w->napped = false;
-    w->vain_naps = w->oneway >= NAP_GATHERS_MIN ? 0 : (uint8_t)MIN_OF(w->vain_naps + 1, VAIN_NAPS_MAX);
-    w->naps_to_skip = (uint16_t)((1u << w->vain_naps) - 1);
-}
-
-/* One-way traffic that comes a message at a time costs a loop turn each, some twenty times what the message
- * does; a short sleep lets the kernel gather them into one read. A turn that is full and long needs none. */
-static void nap_if_dense(struct worker *w)
-{
-    if (w->oneway == 0)
-        return;
-    if (w->naps_to_skip != 0) {
-        w->naps_to_skip--;
-    } else if (w->dense && !w->replied && (w->oneway < NAP_FEW || turn_was_short(w))) {
-        struct timespec ts = {0, (long)w->set->coalesce_us * 1000};
-
-        nanosleep(&ts, NULL);
-        w->napped = true;
-        stat_add(&w->stats.naps, 1);
-    }
-    w->turn_end_ticks = clock_ticks();
 }
 
 /* ---- the turn ---- */
@@ -246,6 +199,7 @@ static bool work_is_pending(const struct worker *w)
 
 static void before_poll(struct worker *w)
 {
+    unsigned nap_us;
     bool pending;
 
     conn_run_ahead(w);
@@ -253,21 +207,21 @@ static void before_poll(struct worker *w)
     conn_run_resumes(w);
     if (GM_UNLIKELY(!list_empty(&w->unread) || !list_empty(&w->reading)))
         tls_run_unread(w);
-    run_hooks(w);
+    run_hooks(w, &w->once);
     output_write_dirty(w);
     conn_finish_dead(w);
+    nap_us = nap_plan(w);
+    if (GM_UNLIKELY(!list_empty(&w->nap.lull)) && (nap_us == 0 || w->now_us >= w->nap.lull_by_us))
+        run_hooks(w, &w->nap.lull);
     send_wakeups(w);
     pending = w->stopping || work_is_pending(w);
     if (w->stopping)
         ev_break(w->loop, EVBREAK_ALL); /* in the very first turn a poll follows nevertheless: it must not wait */
-    if (pending)
+    if (pending || !list_empty(&w->nap.lull))
         ev_async_send(w->loop, &w->async);
     stat_add(&w->stats.turns, 1);
     atomic_fetch_add_explicit(&w->quiescent, 1, memory_order_release); /* even: asleep */
-    if (GM_UNLIKELY(w->napped))
-        judge_nap(w);
-    if (w->set->coalesce_us != 0 && !pending)
-        nap_if_dense(w);
+    nap_take(w, pending ? 0 : nap_us);
 }
 
 static void after_poll(struct worker *w)
@@ -276,14 +230,7 @@ static void after_poll(struct worker *w)
      */
     atomic_fetch_add_explicit(&w->quiescent, 1, memory_order_seq_cst);
     read_clock(w);
-    if (w->turn_end_ticks != 0) {
-        w->dense = clock_ticks() - w->turn_end_ticks < w->set->coalesce_ticks;
-        w->turn_end_ticks = 0;
-    } else {
-        w->dense = false;
-    }
-    w->oneway = 0;
-    w->replied = false;
+    nap_begin_turn(w);
 }
 
 /* Stands in for ev_invoke_pending: libev calls it when ev_run begins, and behind every poll. */
@@ -369,6 +316,7 @@ static int worker_init(struct worker *w, struct workers *ws, unsigned index, siz
     w->index = index;
     w->set = ws;
     list_init(&w->once);
+    list_init(&w->nap.lull);
     list_init(&w->conns);
     list_init(&w->resumes);
     list_init(&w->resuming);

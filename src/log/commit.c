@@ -351,16 +351,17 @@ static bool settle(struct log_commit *c, uint32_t passed, uint64_t round, int er
     return waits;
 }
 
-bool log_commit_arm(struct log_commit *c)
+bool log_commit_arm_unasked(struct log_commit *c, uint64_t *ret_round)
 {
     struct log_wait *wt = waits_of(c);
     struct log_store *s = c->store;
     uint32_t passed = 0;
-    uint64_t round = 0, wanted = 0;
+    uint64_t round = 0;
     bool post = false;
     int err = 0;
 
     CHECK(!c->armed);
+    *ret_round = 0;
     if (c->round == 0 && c->wait_count == 0)
         return true;
     c->armed = true;
@@ -373,15 +374,23 @@ bool log_commit_arm(struct log_commit *c)
         if (rc < 0)
             err = rc;
     }
-    if (!settle(c, passed, round, err, &post, &wanted)) {
+    if (!settle(c, passed, round, err, &post, ret_round)) {
         disarm(c);
         return true;
     }
     if (post)
         worker_post(c->worker, &s->queues[worker_index(c->worker)].mail);
-    if (wanted != 0)
-        sync_request(s, wanted);
     return false;
+}
+
+bool log_commit_arm(struct log_commit *c)
+{
+    uint64_t round;
+    bool satisfied = log_commit_arm_unasked(c, &round);
+
+    if (round != 0)
+        sync_request(c->store, round);
+    return satisfied;
 }
 
 void log_commit_cancel(struct log_commit *c)

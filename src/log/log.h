@@ -297,6 +297,10 @@ void log_commit_add_synced(struct log_commit *c, struct log *l, int64_t end);
 bool log_committed(const struct log *l, int64_t end);
 /* True: already satisfied, `done` will not be called. False: `done` is called later on the worker. */
 bool log_commit_arm(struct log_commit *c);
+/* The same for a caller that gathers commits itself. Unless *ret_round is 0 it must soon request that sync round, or a later one;
+ * the round then waits for no further company. */
+bool log_commit_arm_unasked(struct log_commit *c, uint64_t *ret_round);
+void log_store_request_gathered(struct log_store *s, uint64_t round);
 /* Forgets a commit, armed or not (its connection is going away); after this `done` does not run. On its worker. */
 void log_commit_cancel(struct log_commit *c);
 

@@ -272,6 +272,7 @@ struct log_store {
     uint64_t round_open; /* atomic */
     uint64_t round_done; /* atomic */
     uint64_t round_wanted; /* under mutex */
+    uint64_t round_gathered; /* atomic: it waits for no company */
     uint64_t round_due_us; /* under mutex: then one is wanted; 0: never */
     uint64_t sync_requests; /* atomic: how often somebody asked for a round */
     uint64_t postponed;    /* rounds that found no space, under mutex */

@@ -391,7 +391,7 @@ void *sync_thread_main(void *arg)
             continue;
         }
         mutex_unlock(&s->mutex);
-        if (gather_us != 0 && now - ended < GATHER_BEHIND_US)
+        if (gather_us != 0 && now - ended < GATHER_BEHIND_US && ALOADX(&s->round_gathered) <= ALOADX(&s->round_done))
             gather(s, gather_us);
         not_before = run_round(s, &gather_us) ? 0 : clock_mono_us() + POSTPONED_US;
         ended = clock_mono_us();
@@ -420,6 +420,12 @@ void sync_request(struct log_store *s, uint64_t round)
         pthread_cond_signal(&s->sync_cond);
     }
     mutex_unlock(&s->mutex);
+}
+
+void log_store_request_gathered(struct log_store *s, uint64_t round)
+{
+    ASTOREX(&s->round_gathered, round);
+    sync_request(s, round);
 }
 
 uint64_t log_store_request_round(struct log_store *s)

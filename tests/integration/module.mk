@@ -10,6 +10,7 @@ integration_tests = \
 	%D%/login_test.py \
 	%D%/redis_stream_test.py \
 	%D%/resp_reports_test.py %D%/kafka_reports_test.py %D%/amqp_reports_test.py \
+	%D%/amqp_burst_test.py \
 	%D%/reload_test.py \
 	%D%/tls_test.py \
 	%D%/cluster_tls_test.py \

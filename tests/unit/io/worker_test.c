@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "harness.h"
+#include "io/internal.h"
 
 static struct workers *start(unsigned count)
 {
@@ -416,4 +417,30 @@ Test(worker, a_client_that_waits_for_what_its_message_causes_is_seldom_kept_wait
     cr_assert_leq(stats.naps, 12);
     close(fd);
     server_stop();
+}
+
+/* Behind a turn with so many reads, messages and bytes; in usual naps. */
+static unsigned nap_behind(unsigned reads, unsigned messages, unsigned bytes, void (*note)(struct worker *w))
+{
+    struct workers set = {.coalesce_us = 100000000}; /* every turn is short */
+    static struct worker w;
+
+    w = (struct worker){.set = &set, .now_us = clock_mono_us(), .stats = {.reads = reads, .bytes_in = bytes}};
+    w.nap = (struct nap){.dense = true, .napped_us = set.coalesce_us};
+    list_init(&w.nap.lull);
+    worker_note_oneway(&w, messages);
+    if (note != NULL)
+        note(&w);
+    return nap_plan(&w) / set.coalesce_us;
+}
+
+Test(worker, naps_are_long_only_in_a_torrent_that_nobody_waits_beside)
+{
+    cr_assert_eq(nap_behind(2, 30, 3000, NULL), 4);
+    cr_assert_eq(nap_behind(1, 10, 1000, NULL), 1, "too slow");
+    cr_assert_eq(nap_behind(30, 30, 3000, NULL), 1, "many clients with a message each");
+    cr_assert_eq(nap_behind(2, 1000, 100000, NULL), 1, "batched by the client");
+    cr_assert_eq(nap_behind(2, 30, 300000, NULL), 1, "long messages");
+    cr_assert_eq(nap_behind(2, 30, 3000, worker_note_hurry), 1);
+    cr_assert_eq(nap_behind(2, 30, 3000, worker_note_reply), 0);
 }

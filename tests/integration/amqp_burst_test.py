@@ -1,0 +1,82 @@
+"""Publishes that come in a burst share a sync round, and no confirm waits for a round that nobody asks for."""
+
+import select
+import time
+
+from node import Node, run_tests
+from reload_test import rounds
+from wire import Amqp
+
+
+def quiet_node(coalesce="10ms"):
+    """It syncs only when it is asked to, and its naps are long enough for this client."""
+    return Node("--node.threads=1", "--log.fsync_interval=1h", f"--amqp.coalesce={coalesce}")
+
+
+class Publisher(Amqp):
+    def __init__(self, node):
+        super().__init__(node.ports["amqp"])
+        self.declare("q")
+        self.confirm_select()
+        self.sent = 0
+
+    def some(self, count):
+        self.send(self.publish_bytes("q", b"x") * count)
+        self.sent += count
+
+    def wait_for_all(self):
+        while int.from_bytes(self.expect(60, 80)[:8], "big") != self.sent:
+            pass
+
+
+def a_burst_takes_one_round():
+    with quiet_node() as node:
+        c, taken = Publisher(node.start()), []
+        while taken[-3:] != [1, 1, 1]:  # a stall of this client ends a burst early
+            assert len(taken) < 100, taken
+            before = rounds(node)
+            for _ in range(20):
+                c.some(5)
+                time.sleep(0.003)
+            c.wait_for_all()
+            taken.append(rounds(node) - before)
+
+
+def bursts_of_any_length_are_confirmed():
+    for coalesce in ("0", "100us", "10ms"):
+        with quiet_node(coalesce) as node:
+            c = Publisher(node.start())
+            for count in (100, 100, 99, 101, 1, 1, 16, 15, 5000, 2):
+                c.some(count)
+                c.wait_for_all()
+
+
+def a_publisher_that_never_rests_is_confirmed_meanwhile():
+    with quiet_node() as node:
+        c = Publisher(node.start())
+        while not select.select([c.sock], [], [], 0.004)[0]:
+            assert c.sent < 50000
+            c.some(17)
+        c.wait_for_all()
+
+
+def a_publisher_that_leaves_amid_its_burst_holds_no_other_up():
+    with quiet_node() as node:
+        stays = Publisher(node.start())
+        for count in range(20, 30):
+            leaves = Publisher(node)
+            leaves.some(count)
+            stays.some(count)
+            leaves.sock.close()
+            stays.wait_for_all()
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            a_burst_takes_one_round,
+            bursts_of_any_length_are_confirmed,
+            a_publisher_that_never_rests_is_confirmed_meanwhile,
+            a_publisher_that_leaves_amid_its_burst_holds_no_other_up,
+        ]
+    )
