@@ -248,6 +248,60 @@ bool pmap_each_prefix(const struct pmap *m, struct slice prefix, bool (*fn)(stru
     return each(m->root, prefix, false, false, fn, arg);
 }
 
+enum { STRETCHES = 64, VALUE_AHEAD = 128 };
+
+struct sweep {
+    struct slice prefix;
+    bool (*fn)(const void *value, void *arg);
+    void *arg;
+};
+
+/* A part of a sweep: all of a subtree, then one value. Either may be NULL. */
+struct stretch {
+    const struct pmap_node *tree;
+    const void *value;
+};
+
+/* Splits each of at most STRETCHES at its root, level by level, until only values are left. */
+static bool sweep_stretches(const struct sweep *s, const struct stretch *stretches, size_t count)
+{
+    struct stretch split[2 * STRETCHES];
+    size_t i = 0, parts = 0;
+
+    for (; i < count && stretches[i].tree == NULL; i++)
+        if (stretches[i].value != NULL && !s->fn(stretches[i].value, s->arg))
+            return false;
+    for (; i < count; i++) {
+        const struct pmap_node *n = stretches[i].tree;
+
+        if (n != NULL) {
+            __builtin_prefetch(n->left != NULL ? n->left : n);
+            __builtin_prefetch(n->right != NULL ? n->right : n);
+            mem_foresee(n->value, VALUE_AHEAD);
+            split[parts++] = (struct stretch){n->left, n->value};
+        }
+        split[parts++] = (struct stretch){n != NULL ? n->right : NULL, stretches[i].value};
+    }
+    if (parts <= STRETCHES)
+        return parts == 0 || sweep_stretches(s, split, parts);
+    return sweep_stretches(s, split, parts / 2) && sweep_stretches(s, split + parts / 2, parts - parts / 2);
+}
+
+/* Goes down both edges of the prefix as each() does; the subtrees between them need no comparing. */
+static bool sweep_edges(const struct sweep *s, const struct pmap_node *n, bool from_first, bool to_last)
+{
+    if (from_first && to_last)
+        return sweep_stretches(s, &(struct stretch){n, NULL}, 1);
+    n = pmap_below(&(struct pmap){.root = (struct pmap_node *)n}, s->prefix).root;
+    return n == NULL || (sweep_edges(s, n->left, from_first, true) && s->fn(n->value, s->arg) &&
+                         sweep_edges(s, n->right, true, to_last));
+}
+
+bool pmap_sweep(const struct pmap *m, struct slice prefix, bool (*fn)(const void *value, void *arg), void *arg)
+{
+    return sweep_edges(&(struct sweep){prefix, fn, arg}, m->root, false, false);
+}
+
 static void free_nodes(struct pmap_node *n)
 {
     if (n == NULL)

@@ -36,6 +36,9 @@ void pmap_get_numbers(const struct pmap *m, const uint64_t *numbers, size_t coun
 bool pmap_seek(const struct pmap *m, struct slice from, struct slice *ret_key, void **ret_value);
 /* Calls fn for each key that begins with prefix, in order, until it returns false. True: went through all. */
 bool pmap_each_prefix(const struct pmap *m, struct slice prefix, bool (*fn)(struct slice key, void *value, void *arg), void *arg);
+/* The same walk for listings of very many: it fetches nodes, and the first bytes of their values, from
+ * memory side by side. That costs a short walk more than it saves. */
+bool pmap_sweep(const struct pmap *m, struct slice prefix, bool (*fn)(const void *value, void *arg), void *arg);
 /* The part of the map in which all keys with this prefix lie, among others; only to read, and without a count. Its root is NULL when there is no such key. */
 struct pmap pmap_below(const struct pmap *m, struct slice prefix);
 /* Frees every node of a map nobody reads any more. */

@@ -220,7 +220,7 @@ static void each_scoped(const struct pmap *m, struct slice vhost, bool (*fn)(con
 
     if (vhost.data != NULL)
         topo_key_scoped(&b, vhost, SLICE_NONE);
-    EACH(m, buf_slice(&b));
+    pmap_sweep(m, buf_slice(&b), fn, arg);
     buf_fini(&b);
 }
 

@@ -115,3 +115,48 @@ Test(pmap, numbers_are_found_side_by_side_as_one_by_one)
     pmap_retired_free(&retired);
     pmap_free(&m);
 }
+
+struct walk {
+    const void *values[10 * KEYS];
+    size_t count, most;
+};
+
+static bool note_value(const void *value, void *arg)
+{
+    struct walk *w = arg;
+
+    w->values[w->count++] = value;
+    return w->count < w->most;
+}
+
+static bool note_pair(struct slice key, void *value, void *arg)
+{
+    (void)key;
+    return note_value(value, arg);
+}
+
+static void compare_walks(const struct pmap *m, const char *prefix, size_t most)
+{
+    struct walk plain = {.most = most}, swept = {.most = most};
+
+    cr_assert_eq(pmap_sweep(m, slice_str(prefix), note_value, &swept),
+                 pmap_each_prefix(m, slice_str(prefix), note_pair, &plain));
+    cr_assert(memcmp(&plain, &swept, sizeof(plain)) == 0, "prefix %s, at most %zu", prefix, most);
+}
+
+Test(pmap, a_sweep_meets_what_a_walk_meets_and_stops_where_it_stops)
+{
+    static const char *const prefixes[] = {"", "a", "k", "k0", "k1", "k27", "k4999", "k49990", "k9", "z"};
+    struct pmap m = {0};
+    struct pmap_retired retired = {0};
+    char text[16];
+
+    compare_walks(&m, "", 1);
+    for (unsigned i = 0; i < 10 * KEYS; i++)
+        pmap_put(&m, key_of(text, i), (void *)(uintptr_t)(i + 1), &retired);
+    for (size_t i = 0; i < sizeof(prefixes) / sizeof(*prefixes); i++)
+        for (size_t most = 1; most < 20 * KEYS; most += most / 2 + 1)
+            compare_walks(&m, prefixes[i], most);
+    pmap_retired_free(&retired);
+    pmap_free(&m);
+}
