@@ -103,27 +103,35 @@ struct queue {
     uint32_t spared_until_s; /* it does not end by itself before, by the steady clock (absent.h); 0: it may */
     struct queue_table *table;
     struct queue *hash_next;
+
+    /* What queue_info reads stands before the id in `spec`: queue_foresee fetches no more. */
+    struct ackmap acks;
+    struct queue_extra *extra;     /* owned; NULL: it needs none (extra.h) */
+    struct queue_heap heap;        /* requeued */
+    struct queue_ring *rings; /* max_priority + 1 of them for a priority queue, whose cursor is always at the
+                                 end; else NULL */
+    uint64_t ready, unacked;
+    uint64_t ready_bytes;
+    uint32_t consumer_count;
+    uint32_t reserve_ahead; /* of the reservations below; here it fills a hole */
+    uint64_t opened; /* which opening of a queue of this process it is */
+    uint64_t published, redelivered, acked, expired, dropped;
+    uint64_t taken[2][2]; /* as in struct queue_info */
+    struct queue_spec spec;
+
     struct list dirty_node, timed_node;
     struct list follow_node; /* in table->followed */
     struct log_watch hw_watch;   /* of its log: the high watermark moved */
     struct list hw_node;         /* in table->hw_news, under its mutex */
-    struct queue_spec spec;
     struct log *log;
-    struct ackmap acks;
     struct queue_pending *pending; /* NULL: nothing gathered */
-    struct queue_extra *extra;     /* owned; NULL: it needs none (extra.h) */
 
     int64_t head;                  /* the cursor: everything below was passed */
     int64_t cursor_batch;          /* base of the batch the cursor is in, -1: none; */
     uint32_t cursor_pos;           /* ... how far into its records, */
     int32_t cursor_left;           /* ... and how many are left there */
     struct log_place cursor_place; /* where the log is read next: that batch, or the one behind it */
-    struct queue_heap heap;        /* requeued */
-    struct queue_ring *rings; /* max_priority + 1 of them for a priority queue, whose cursor is always at the
-                                 end; else NULL */
 
-    uint64_t ready, unacked;
-    uint64_t ready_bytes;
     int64_t recount_at, recount_end; /* ready_bytes lacks the messages in between; an end of 0: none */
     uint32_t average_size; /* of a record, roughly */
     uint32_t ended_s;
@@ -134,8 +142,6 @@ struct queue {
     int64_t redeliver_below; /* may have been delivered before the last start */
 
     struct list consumers, turn;
-    uint32_t consumer_count;
-    uint32_t reserve_ahead; /* of the reservations above; here it fills a hole */
     uint64_t granted;
     struct queue_consumer *active; /* of a single-active queue */
     struct queue_consumer *successor; /* ... who is next as soon as that one holds nothing; NULL: it stays */
@@ -154,15 +160,11 @@ struct queue {
 
     struct buf own_window; /* of one that is `apart`: the table's is not its own */
     struct queue_frozen *frozen; /* owned; of one that is followed: a checkpoint that waits until the log is durable */
-    uint64_t opened; /* which opening of a queue of this process it is */
     struct queue_duplicates *duplicates; /* owned; NULL: it knows no keys */
     struct queue_producer *producers; /* owned; those who forward to it, rule 16 */
     uint32_t producer_count, producer_cap;
     int64_t began_at;   /* in memory, and begun empty: its first offset (open.c) */
     int64_t carry_from; /* in memory: the partition's next leader lacks the log from here on; INT64_MAX: it has all */
-
-    uint64_t published, redelivered, acked, expired, dropped;
-    uint64_t taken[2][2]; /* as in struct queue_info */
 };
 
 /* The ring of a message. */

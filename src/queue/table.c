@@ -8,6 +8,7 @@
 #define OPEN_AT_ONCE_BYTES (64u << 10)
 #define RETRY_MS 1000
 #define TICK_QUEUES 256
+#define FORESEEN_MAX 32
 
 struct queue_table *queue_table_new(const struct queue_table_options *options)
 {
@@ -109,14 +110,30 @@ struct queue *queue_find(const struct queue_table *t, uint64_t id)
     return q;
 }
 
+/* Reads a byte of each cache line up to its id. Of so many prefetches, a processor drops most. */
+static void fetch_counts(const struct queue *q)
+{
+    for (size_t at = 0; q != NULL && at <= offsetof(struct queue, spec.id); at += 64)
+        (void)((const volatile char *)q)[at];
+}
+
+/* The searches go along their chains side by side. */
 void queue_foresee(const struct queue_table *t, const uint64_t *ids, size_t count)
 {
+    const struct queue *at[FORESEEN_MAX];
+
+    count = MIN_OF(count, ARRAY_LEN(at));
     for (size_t i = 0; i < count; i++)
-        __builtin_prefetch(&t->buckets[bucket_of(t, ids[i])]);
-    for (size_t i = 0; i < count; i++)
-        mem_foresee(t->buckets[bucket_of(t, ids[i])], sizeof(struct queue));
-    for (size_t i = 0; i < count; i++)
-        mem_foresee(queue_find(t, ids[i]), sizeof(struct queue));
+        at[i] = t->buckets[bucket_of(t, ids[i])];
+    for (bool more = true; more;) {
+        more = false;
+        for (size_t i = 0; i < count; i++)
+            fetch_counts(at[i]);
+        for (size_t i = 0; i < count; i++) {
+            at[i] = at[i] == NULL || at[i]->spec.id == ids[i] ? NULL : at[i]->hash_next;
+            more |= at[i] != NULL;
+        }
+    }
 }
 
 static void insert(struct queue_table *t, struct queue *q)
