@@ -10,6 +10,7 @@ import re
 import socket
 import struct
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import quote
 
@@ -480,6 +481,49 @@ def each_of_many_queues_is_listed_with_its_own_counts():
         assert [(q["name"], q["messages"]) for q in api.get("/queues")] == sorted(counts.items())
         page = api.get("/queues?page=2&page_size=333")["items"]
         assert [(q["name"], q["messages"]) for q in page] == sorted(counts.items())[333:666]
+        page = api.get("/queues?page=2&page_size=333&sort=messages&sort_reverse=true")["items"]
+        by_count = sorted(((count, name) for name, count in counts.items()), reverse=True)
+        assert [(q["messages"], q["name"]) for q in page] == by_count[333:666]
+
+
+def lists_are_sorted_by_any_kind_of_value_and_have_any_column():
+    with Node().start() as node:
+        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        for name, value, count in zip("abcdefg", ("9", "10", True, False, 10, 9.5, -1), (10, 9, 0, 2, 1, 0, 100)):
+            api("PUT", f"/queues/%2F/{name}", {"durable": name < "c", "arguments": {"k": value}})
+            c.send(c.publish_bytes(name, b"m") * count)
+        api("PUT", "/queues/%2F/h", STREAM)
+        eventually(lambda: api.get("/overview")["queue_totals"].get("messages") == 122)
+        for key, order in {
+            "messages": "cfhedbag",
+            "message_stats.publish": "cfhedbag",
+            "consumers": "habcdefg",
+            "durable": "cdefgabh",
+            "arguments.k": "hgfedcba",
+            "messages.x": "abcdefgh",
+            "messages,x": "abcdefgh",
+        }.items():
+            assert "".join(q["name"] for q in api.get(f"/queues?sort={key}")) == order, key
+        for column in api.get("/queues")[0].keys() - {"idle_since"}:
+            assert api.get(f"/queues?columns=name,{column}")[0].keys() == {"name", column}
+
+
+def queues_may_come_and_go_while_they_are_listed():
+    with Node().start() as node, ThreadPoolExecutor() as pool:
+        api, staying = user(node, "root", "administrator"), {f"q{i}" for i in range(5000)}
+        api("POST", "/definitions", {"queues": [{"name": name, "vhost": "/", "durable": False} for name in staying]})
+
+        def come_and_go(other):
+            """The last of the list leaves its memory to the first."""
+            for name in "az" * 100:
+                other("PUT", f"/queues/%2F/{name}", {})
+                other("DELETE", f"/queues/%2F/{name}")
+
+        changes = pool.submit(come_and_go, Api(node.ports["http"], "root", "s3cret"))
+        while not changes.done():
+            names = [q["name"] for q in api.get("/queues?columns=name,messages_details.rate")]
+            assert names == sorted(set(names)) and set(names) - {"a", "z"} == staying
+        changes.result()
 
 
 def sleeps(node, thread):
@@ -675,6 +719,8 @@ if __name__ == "__main__":
             a_list_says_what_its_queues_say_while_policies_change,
             arguments_are_the_same_in_lists_and_in_definitions,
             each_of_many_queues_is_listed_with_its_own_counts,
+            lists_are_sorted_by_any_kind_of_value_and_have_any_column,
+            queues_may_come_and_go_while_they_are_listed,
             sizes_are_true_or_absent,
             counters_have_rates_that_follow_them,
             the_tls_port_serves_it,

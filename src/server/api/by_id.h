@@ -6,8 +6,9 @@
 #include "base/slice.h"
 
 struct api_by_id {
-    struct api_place *places; /* owned; NULL: it is empty */
-    size_t mask;
+    struct api_place *places; /* owned; from 1 on, in the order in which they were put; NULL: it is empty */
+    uint32_t *chains;         /* owned; the first place of each; 0: none */
+    uint32_t chain_count, count;
 };
 
 void api_by_id_init(struct api_by_id *t, size_t most);

@@ -10,7 +10,7 @@
 #include "cluster/topology/stream_queue.h"
 #include "server/api/reports.h"
 
-enum { OPEN_FOR_US = 100000, AGAIN_US = 2000, AHEAD = 16, IDLE_MS = 1000 };
+enum { OPEN_FOR_US = 100000, AGAIN_US = 2000, AHEAD = 32, IDLE_MS = 1000 };
 enum {
     MEMBERS = sizeof(struct api_count) / sizeof(uint64_t),
     SINGLES = offsetof(struct api_count, now) / sizeof(uint64_t),
@@ -48,6 +48,7 @@ struct counting {
     uint32_t node;
     struct buf *ids; /* a partition: those whose counts are still to come */
     struct buf *out;
+    struct api_past past; /* while a partition is entered */
     int64_t now_ms;
     uint64_t opening_us; /* spent so far */
     bool out_of_time;
@@ -80,6 +81,7 @@ static void put_count(struct counting *c, const struct api_count *count)
         len--;
     buf_put_lslice(c->out, slice_of(record, len));
 }
+
 /* To the engine a delivery without acknowledgement is acknowledged at once; to RabbitMQ it never is. */
 static void put_open_queue(struct counting *c, const struct queue *q)
 {
@@ -102,14 +104,13 @@ static void put_open_queue(struct counting *c, const struct queue *q)
                                     [AMQP_EVENT_ACK] = i.acked - i.taken[0][1] - i.taken[1][1],
                                 }},
                                0};
-    noted.since_ms = api_notes_same_since(api_notes_of(c->server), &noted);
+    count = (struct api_count){i.id, i.failed != 0, i.consumers, i.memory_bytes, .now = noted.levels};
+    count.span_ms = api_past_recall(&c->past, &noted, &count.before);
     if (c->noting) {
         noted.since_ms = noted.since_ms != 0 ? noted.since_ms : c->now_ms;
         buf_put(c->out, &noted, sizeof(noted));
         return;
     }
-    count = (struct api_count){i.id, i.failed != 0, i.consumers, i.memory_bytes, .now = noted.levels};
-    count.span_ms = api_notes_of_queue(api_notes_of(c->server), &noted, &count.before);
     count.ready_bytes = i.ready == 0 ? 0 : (uint64_t)(queue_ready_bytes(q) + 1);
     count.idle_since_ms = noted.since_ms + IDLE_MS <= c->now_ms ? (uint64_t)noted.since_ms : 0;
     put_count(c, &count);
@@ -171,13 +172,6 @@ static bool count_queue(struct counting *c, struct partition *p, uint64_t id)
     return true;
 }
 
-/* With very many queues, most of the time goes into waiting for memory. */
-static void foresee(struct counting *c, struct partition *p, const uint64_t *ids, size_t count)
-{
-    api_notes_foresee(api_notes_of(c->server), ids, count);
-    queue_foresee(partition_queues(p), ids, count);
-}
-
 /* False: some are left in its ids. */
 static bool count_partition(struct counting *c, uint32_t index)
 {
@@ -190,13 +184,15 @@ static bool count_partition(struct counting *c, uint32_t index)
 
         (void)topology_pin(c->server->topology);
         partition_enter_background(p, 0, &g);
+        api_past_init(&c->past, api_notes_of(c->server));
         do {
-            if (i % AHEAD == 0)
-                foresee(c, p, ids + i, MIN_OF(count - i, (size_t)AHEAD));
+            if (i % AHEAD == 0) /* with very many queues, most of the time goes into waiting for memory */
+                queue_foresee(partition_queues(p), ids + i, MIN_OF(count - i, (size_t)AHEAD));
             if (!count_queue(c, p, ids[i]))
                 ids[left++] = ids[i];
         } while (++i < count && !partition_is_wanted(p));
         (void)partition_leave(&g);
+        api_past_fini(&c->past);
         topology_unpin(c->server->topology);
     }
     c->ids[index].len = left * sizeof(*ids);
@@ -263,17 +259,9 @@ static uint64_t id_in(struct slice record)
 static void take_report(struct api_counts *c, struct slice bytes)
 {
     for (struct reader r = reader_of(bytes); reader_left(&r) > 0;) {
-        struct slice records[AHEAD];
-        uint64_t ids[AHEAD];
-        size_t count = 0;
+        struct slice record = reader_lslice(&r);
 
-        for (; count < AHEAD && reader_left(&r) > 0; count++) {
-            records[count] = reader_lslice(&r);
-            ids[count] = id_in(records[count]);
-        }
-        api_counts_foresee(c, ids, count);
-        for (size_t i = 0; i < count; i++)
-            api_by_id_put(&c->records, ids[i], records[i]);
+        api_by_id_put(&c->records, id_in(record), record);
     }
 }
 
@@ -319,7 +307,8 @@ bool api_counts_here(struct server *s, struct api_counts *ret)
     return out_of_time;
 }
 
-bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret)
+/* Flat, so that the reader stays in registers. */
+__attribute__((flatten)) bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret)
 {
     struct reader r = reader_of(api_by_id_find(&c->records, id));
 
@@ -343,13 +332,53 @@ void api_counts_fini(struct api_counts *c)
     api_reports_fini(&c->reports);
 }
 
-struct summing {
-    const struct topology *view;
+struct pairing {
     const struct api_counts *counts;
-    struct api_totals *sum;
-    const struct topo_queue *queues[AHEAD]; /* still to be added */
+    api_count_fn *fn;
+    void *arg;
+    const struct topo_queue *queues[AHEAD]; /* still to be passed on */
     uint64_t ids[AHEAD];
     size_t count;
+};
+
+static void pass_on(struct pairing *p)
+{
+    api_counts_foresee(p->counts, p->ids, p->count);
+    for (size_t i = 0; i < p->count; i++) {
+        struct api_count count;
+
+        (void)api_counts_find(p->counts, p->ids[i], &count);
+        p->fn(p->queues[i], &count, p->arg);
+    }
+    p->count = 0;
+}
+
+static bool take_queue(const struct topo_queue *q, void *arg)
+{
+    struct pairing *p = arg;
+
+    p->queues[p->count] = q;
+    p->ids[p->count] = q->id;
+    if (++p->count == AHEAD)
+        pass_on(p);
+    return true;
+}
+
+void api_counts_each(const struct api_counts *c, const struct topology *v, struct slice vhost,
+                     api_count_fn *fn, void *arg)
+{
+    struct pairing p = {.counts = c, .fn = fn, .arg = arg};
+
+    topo_each_queue(v, vhost, take_queue, &p);
+    pass_on(&p);
+}
+
+/* ---- sums ---- */
+
+struct summing {
+    const struct topology *view;
+    uint64_t next_id;
+    struct api_totals *sum;
 };
 
 /* A Kafka topic of several partitions that is read as a stream may have no node that tells of it. */
@@ -371,39 +400,21 @@ void api_totals_add(struct api_totals *sum, const struct api_count *c)
     api_events_add(&sum->events, c->now.events, c->before.events, c->span_ms);
 }
 
-static void add_queues(struct summing *s)
-{
-    api_counts_foresee(s->counts, s->ids, s->count);
-    for (size_t i = 0; i < s->count; i++) {
-        struct api_count count;
-
-        if (api_counts_find(s->counts, s->ids[i], &count) && !count.failed)
-            api_totals_add(s->sum, &count);
-        else if (s->ids[i] < s->counts->next_id && has_teller(s->view, s->queues[i]))
-            s->sum->unknown++;
-    }
-    s->sum->queues += s->count;
-    s->count = 0;
-}
-
-static bool take_queue(const struct topo_queue *q, void *arg)
+static void add_queue(const struct topo_queue *q, const struct api_count *count, void *arg)
 {
     struct summing *s = arg;
 
-    s->queues[s->count] = q;
-    s->ids[s->count] = q->id;
-    if (++s->count == AHEAD)
-        add_queues(s);
-    return true;
+    s->sum->queues++;
+    if (count->id != 0 && !count->failed)
+        api_totals_add(s->sum, count);
+    else if (q->id < s->next_id && has_teller(s->view, q))
+        s->sum->unknown++;
 }
 
 void api_counts_add(const struct api_counts *c, const struct topology *v, struct slice vhost,
                     struct api_totals *sum)
 {
-    struct summing s = {.view = v, .counts = c, .sum = sum};
-
-    topo_each_queue(v, vhost, take_queue, &s);
-    add_queues(&s);
+    api_counts_each(c, v, vhost, add_queue, &(struct summing){v, c->next_id, sum});
 }
 
 void api_totals_put(const struct api_totals *sum, struct row *row)

@@ -45,6 +45,11 @@ static struct slice columns_of(const struct api_request *r)
     return columns;
 }
 
+static struct row blank_row(struct slice columns)
+{
+    return (struct row){.columns = columns, .ruled_out = row_rule_out(columns)};
+}
+
 /* Takes the object. */
 static json_t *pick(json_t *object, struct slice columns)
 {
@@ -95,6 +100,7 @@ bool listing_begin(struct listing *l, struct api_request *r, listing_fill *fill,
     *l = (struct listing){
         .request = r, .fill = fill, .arg = arg, .sort = http_call_parameter(r->call, "sort")};
     l->sort.len = MIN_OF(l->sort.len, (size_t)255);
+    l->blank = blank_row(l->sort);
     return read_pages(l);
 }
 
@@ -126,52 +132,82 @@ static bool name_fits(struct listing *l, struct slice name)
     return result == PATTERN_MATCHES;
 }
 
+/* Most long lists are sorted by a count, and text is far quicker than an object. False: the row is
+ * neither empty nor {"SORT":123. */
+static bool key_from_text(struct listing *l, struct listing_entry *e)
+{
+    struct row row = l->blank;
+    struct slice rest;
+    int64_t number;
+
+    row.text = &l->scratch_text;
+    buf_clear(row.text);
+    buf_put_u8(row.text, '{');
+    l->fill(&row, e->item, l->arg);
+    if (row.text->len == 1)
+        return true;
+    rest = buf_slice(row.text);
+    if (slice_cut(&rest, ':').len != strlen("{\"\"") + l->sort.len || !slice_to_i64(rest, &number))
+        return false;
+    e->rank = LISTING_NUMBER;
+    e->number = (double)number;
+    return true;
+}
+
+static void key_from_object(struct listing *l, struct listing_entry *e)
+{
+    struct row row = l->blank;
+    json_t *key;
+
+    if (l->scratch == NULL)
+        l->scratch = json_object();
+    row.object = l->scratch;
+    l->fill(&row, e->item, l->arg);
+    key = follow(row.object, l->sort);
+    if (json_is_number(key)) {
+        e->rank = LISTING_NUMBER;
+        e->number = json_number_value(key);
+    } else if (json_is_string(key)) {
+        e->rank = LISTING_TEXT;
+        e->text = json_incref(key);
+    } else if (json_is_boolean(key)) {
+        e->rank = json_is_true(key) ? LISTING_TRUE : LISTING_FALSE;
+    }
+    json_object_clear(row.object);
+}
+
+static void find_key(struct listing *l, struct listing_entry *e)
+{
+    if (l->as_text && !l->keys_need_objects && key_from_text(l, e))
+        return;
+    l->keys_need_objects = true;
+    key_from_object(l, e);
+}
+
 void listing_add(struct listing *l, struct slice name, const void *item)
 {
-    json_t *key = NULL;
-
     l->total++;
     if (!name_fits(l, name))
         return;
-    if (l->sort.len != 0) {
-        if (l->scratch == NULL)
-            l->scratch = json_object();
-        l->fill(&(struct row){.object = l->scratch, .columns = l->sort}, item, l->arg);
-        key = json_incref(follow(l->scratch, l->sort));
-        json_object_clear(l->scratch);
-    }
     if (l->count == l->cap) {
         l->cap = MAX_OF(l->cap * 2, (size_t)64);
         l->entries = mem_realloc(l->entries, l->cap * sizeof(*l->entries));
     }
-    l->entries[l->count] = (struct listing_entry){item, key, l->count};
+    l->entries[l->count] = (struct listing_entry){.item = item, .place = (uint32_t)l->count};
+    if (l->sort.len != 0)
+        find_key(l, &l->entries[l->count]);
     l->count++;
-}
-
-/* What is absent comes first, then numbers, false, true and texts. */
-static int rank_of(const json_t *key)
-{
-    if (key == NULL)
-        return 0;
-    return json_is_number(key)   ? 1
-           : json_is_false(key)  ? 2
-           : json_is_true(key)   ? 3
-           : json_is_string(key) ? 4
-                                 : 0;
 }
 
 static int compare_entries(const void *left, const void *right)
 {
     const struct listing_entry *a = left, *b = right;
-    int rank = rank_of(a->key), order = rank - rank_of(b->key);
+    int order = (int)a->rank - (int)b->rank;
 
-    if (order == 0 && rank == 1) {
-        double x = json_number_value(a->key), y = json_number_value(b->key);
-
-        order = (x > y) - (x < y);
-    } else if (order == 0 && rank == 4) {
-        order = slice_cmp(api_slice(a->key), api_slice(b->key));
-    }
+    if (order == 0 && a->rank == LISTING_NUMBER)
+        order = (a->number > b->number) - (a->number < b->number);
+    else if (order == 0 && a->rank == LISTING_TEXT)
+        order = slice_cmp(api_slice(a->text), api_slice(b->text));
     return order != 0 ? order : (a->place > b->place) - (a->place < b->place);
 }
 
@@ -199,12 +235,13 @@ static void sort_entries(struct listing *l)
 bool listing_open(struct listing *l)
 {
     struct api_request *r = l->request;
+    struct slice columns = columns_of(r);
 
     if (api_has_failed(r))
         return false;
     sort_entries(l);
-    l->columns = columns_of(r);
-    if (l->columns.len != 0 && memchr(l->columns.data, '.', l->columns.len) != NULL)
+    l->blank = blank_row(columns);
+    if (columns.len != 0 && memchr(columns.data, '.', columns.len) != NULL)
         l->as_text = false; /* parts of members are picked from an object */
     l->first = l->page == 0 ? 0 : (size_t)((l->page - 1) * l->page_size);
     l->end = l->page == 0 ? l->count : MIN_OF(l->first + (size_t)l->page_size, l->count);
@@ -218,10 +255,11 @@ bool listing_open(struct listing *l)
 
 void listing_put(struct listing *l, const void *item)
 {
-    struct row row = {.columns = l->columns};
+    struct row row = l->blank;
     struct buf *out = &l->request->call->out;
 
-    buf_put_str(out, l->written++ == 0 ? "" : ",");
+    if (l->written++ != 0)
+        buf_put_u8(out, ',');
     if (l->as_text) {
         row.text = out;
         buf_put_u8(out, '{');
@@ -261,7 +299,9 @@ void listing_write(struct listing *l)
 void listing_fini(struct listing *l)
 {
     for (size_t i = 0; i < l->count; i++)
-        json_decref(l->entries[i].key);
+        if (l->entries[i].rank == LISTING_TEXT)
+            json_decref(l->entries[i].text);
+    buf_fini(&l->scratch_text);
     mem_free(l->entries);
     json_decref(l->scratch);
     pattern_free(l->pattern);

@@ -14,8 +14,13 @@ typedef void listing_fill(struct row *row, const void *item, void *arg);
 
 struct listing_entry {
     const void *item; /* borrowed */
-    json_t *key;      /* owned; by which it is sorted */
-    size_t place;
+    /* It is sorted by its rank, then by number or text, then by its place. */
+    enum listing_rank { LISTING_ABSENT, LISTING_NUMBER, LISTING_FALSE, LISTING_TRUE, LISTING_TEXT } rank;
+    uint32_t place;
+    union {
+        double number;
+        json_t *text; /* owned */
+    };
 };
 
 struct listing {
@@ -23,10 +28,13 @@ struct listing {
     listing_fill *fill;
     void *arg;
     bool as_text; /* `fill` does not look at a row's object, so rows may be written at once */
-    struct slice sort, name, columns;
+    struct slice sort, name;
+    struct row blank;        /* how each row begins: with `sort` for its columns until listing_open */
     struct pattern *pattern; /* owned */
     uint64_t steps;          /* that the pattern took */
     json_t *scratch;         /* owned; the row from which a key is taken */
+    struct buf scratch_text; /* the same */
+    bool keys_need_objects;  /* they are not all whole numbers in members of the row itself */
     int64_t page, page_size; /* 0: all at once */
     struct listing_entry *entries;
     size_t total, count, cap; /* added; of these, those that fit the name */

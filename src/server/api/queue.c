@@ -9,9 +9,11 @@ enum { AHEAD = PMAP_AT_ONCE, ROWS_A_PIN = 32 * AHEAD, NAME_AHEAD = 64, NODES_KEP
 struct queues {
     struct listing listing;
     const struct topology *view;
-    uint64_t total; /* of all vhosts */
+    uint64_t total;        /* of all vhosts */
+    uint64_t listed_index; /* of the view that the items of the listing belong to */
     struct api_counts counts;
-    struct api_matches *matches; /* owned; NULL: of a single queue */
+    const struct api_count *count; /* borrowed; of the queue whose row is filled next */
+    struct api_matches *matches;   /* owned; NULL: of a single queue */
     /* What many rows share is made once. */
     struct buf node_names[NODES_KEPT]; /* as JSON, by the low bits of ids */
     uint32_t nodes[NODES_KEPT];
@@ -154,9 +156,7 @@ static void fill_queue(struct row *row, const void *item, void *arg)
 {
     const struct topo_queue *q = item;
     struct queues *qs = arg;
-    struct api_count count;
 
-    (void)api_counts_find(&qs->counts, q->id, &count);
     ROW_TEXT(row, "name", q->name);
     ROW_TEXT(row, "vhost", q->vhost);
     ROW_TEXT(row, "type", api_queue_type(q));
@@ -164,8 +164,8 @@ static void fill_queue(struct row *row, const void *item, void *arg)
     ROW_FLAG(row, "auto_delete", q->auto_delete);
     ROW_FLAG(row, "exclusive", q->exclusive);
     ROW_TABLE(row, "arguments", q->args);
-    fill_counts(row, qs, &count);
-    fill_place(row, qs, q, count.failed);
+    fill_counts(row, qs, qs->count);
+    fill_place(row, qs, q, qs->count->failed);
     fill_policies(row, qs, q);
 }
 
@@ -175,11 +175,22 @@ static bool add_queue(const struct topo_queue *q, void *arg)
     return true;
 }
 
+static void add_counted_queue(const struct topo_queue *q, const struct api_count *count, void *arg)
+{
+    struct queues *qs = arg;
+
+    qs->count = count;
+    listing_add(&qs->listing, q->name, q);
+}
+
 static void add_vhost(struct slice vhost, void *arg)
 {
     struct queues *qs = arg;
 
-    topo_each_queue(qs->view, vhost, add_queue, &qs->listing);
+    if (qs->listing.sort.len == 0)
+        topo_each_queue(qs->view, vhost, add_queue, &qs->listing);
+    else
+        api_counts_each(&qs->counts, qs->view, vhost, add_counted_queue, qs);
 }
 
 /* Those of the page, which outlive the view; NULL: it was answered. */
@@ -190,6 +201,7 @@ static uint64_t *choose_ids(struct queues *qs, size_t *ret_count)
 
     pin(qs);
     qs->total = qs->view->queues.count;
+    qs->listed_index = qs->view->index;
     api_each_vhost(l->request, qs->view, add_vhost, qs);
     if (listing_open(l)) {
         *ret_count = l->end - l->first;
@@ -202,17 +214,26 @@ static uint64_t *choose_ids(struct queues *qs, size_t *ret_count)
 }
 
 /* With very many queues, most of the time goes into waiting for memory. */
-static void write_some(struct queues *qs, const uint64_t *ids, size_t count)
+static void write_some(struct queues *qs, const struct listing_entry *entries, const uint64_t *ids,
+                       size_t count)
 {
     const void *some[AHEAD];
+    struct api_count found;
 
-    topo_queues_by_ids(qs->view, ids, count, some);
+    for (size_t i = 0; i < count; i++)
+        some[i] = entries[i].item;
+    if (qs->view->index != qs->listed_index) /* those may have been freed */
+        topo_queues_by_ids(qs->view, ids, count, some);
     for (size_t i = 0; i < count; i++)
         mem_foresee(some[i], sizeof(struct topo_queue) + NAME_AHEAD);
     api_counts_foresee(&qs->counts, ids, count);
-    for (size_t i = 0; i < count; i++)
+    qs->count = &found;
+    for (size_t i = 0; i < count; i++) {
+        (void)api_counts_find(&qs->counts, ids[i], &found);
         if (some[i] != NULL)
             listing_put(&qs->listing, some[i]);
+    }
+    qs->count = NULL;
 }
 
 static void write_rows(struct queues *qs, const uint64_t *ids, size_t count)
@@ -220,7 +241,8 @@ static void write_rows(struct queues *qs, const uint64_t *ids, size_t count)
     for (size_t i = 0; i < count;) {
         pin(qs);
         for (size_t end = MIN_OF(count, i + ROWS_A_PIN); i < end; i += AHEAD)
-            write_some(qs, ids + i, MIN_OF(end - i, (size_t)AHEAD));
+            write_some(qs, qs->listing.entries + qs->listing.first + i, ids + i,
+                       MIN_OF(end - i, (size_t)AHEAD));
         api_unpin(qs->listing.request);
     }
     listing_close(&qs->listing);
@@ -266,12 +288,15 @@ uint64_t api_queue_id(struct api_request *r)
 
 void api_queue_get(struct api_request *r)
 {
-    struct queues qs = {.listing.request = r};
+    struct api_count count;
+    struct queues qs = {.listing.request = r, .count = &count};
     struct row row = {.columns = http_call_parameter(r->call, "columns")};
     uint64_t id = api_queue_id(r);
     const struct topo_queue *q;
+    bool known;
 
     api_counts_ask(r->server, &id, id != 0, &qs.counts);
+    known = api_counts_find(&qs.counts, id, &count);
     pin(&qs);
     q = topo_queue_by_id(qs.view, id);
     if (q != NULL) {
@@ -279,13 +304,9 @@ void api_queue_get(struct api_request *r)
         fill_queue(&row, q, &qs);
     }
     api_unpin(r);
-    if (row.object != NULL) {
-        struct api_count count;
-        bool known = api_counts_find(&qs.counts, id, &count);
-
+    if (row.object != NULL)
         ROW(&row, "consumer_details",
             known && !count.stream && count.consumers == 0 ? json_array() : api_consumers_of(r, id));
-    }
     api_answer_row(r, row.object);
     queues_fini(&qs);
 }

@@ -15,7 +15,7 @@ static const char *const details[AMQP_EVENTS] = {
 
 double api_rate(uint64_t now, uint64_t before, uint64_t span_ms)
 {
-    return span_ms == 0 ? 0 : (double)(int64_t)(now - before) * 1000 / (double)span_ms;
+    return span_ms == 0 || now == before ? 0 : (double)(int64_t)(now - before) * 1000 / (double)span_ms;
 }
 
 static void put_rate(struct row *details_of, double rate)

@@ -70,6 +70,10 @@ void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct 
 bool api_counts_here(struct server *s, struct api_counts *ret); /* of this node; as api_counts_report */
 bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret);   /* false: zeros */
 void api_counts_foresee(const struct api_counts *c, const uint64_t *ids, size_t count); /* are found next */
+/* As topo_each_queue, with what api_counts_find says of each; quicker than one by one. */
+typedef void api_count_fn(const struct topo_queue *q, const struct api_count *count, void *arg);
+void api_counts_each(const struct api_counts *c, const struct topology *v, struct slice vhost,
+                     api_count_fn *fn, void *arg);
 void api_counts_fini(struct api_counts *c);
 
 struct api_totals {
@@ -108,10 +112,20 @@ void api_flows_put(const struct api_flows *flows, uint64_t exchange_id, struct r
 struct api_notes *api_notes_new(void);
 void api_notes_free(struct api_notes *n);
 uint64_t api_notes_take(struct api_notes *n, struct server *s); /* returns the us until the next is due */
-/* Returns how many ms ago it was as *ret says; 0: that is not known. */
-uint64_t api_notes_of_queue(struct api_notes *n, const struct api_noted *now, struct api_levels *ret);
-int64_t api_notes_same_since(struct api_notes *n, const struct api_noted *now); /* 0: it has changed */
-void api_notes_foresee(struct api_notes *n, const uint64_t *ids, size_t count); /* these are asked next */
+/* The notes as they are at one moment, to be read without a lock. That is quickest in the order in
+ * which the queues were noted. */
+struct api_past {
+    struct api_bookmark {
+        struct api_note *note; /* counted */
+        size_t next;           /* the place of the queue that is expected */
+        uint64_t age_ms;       /* 0: too young for a rate */
+    } of[2];                   /* the latest first */
+};
+void api_past_init(struct api_past *past, struct api_notes *n);
+void api_past_fini(struct api_past *past);
+/* Sets now->since_ms, to 0 if the queue has changed. Returns how many ms ago it was as *ret says; 0: that
+ * is not known. */
+uint64_t api_past_recall(struct api_past *past, struct api_noted *now, struct api_levels *ret);
 /* Puts these in the place of those that are kept, which are the caller's then. Either may be NULL. */
 struct api_matches *api_notes_swap_matches(struct api_notes *n, struct api_matches *matches);
 json_t *api_notes_of_node(struct api_notes *n, struct server *s);                /* its message_stats */

@@ -1,9 +1,20 @@
 #include "server/api/row.h"
 
-bool row_has_column(const struct row *row, const char *name)
+uint64_t row_rule_out(struct slice columns)
+{
+    uint64_t wanted = 0;
+
+    while (columns.len != 0) {
+        struct slice path = slice_cut(&columns, ','), name = slice_cut(&path, '.');
+
+        wanted |= row_bit_of((const char *)name.data, name.len);
+    }
+    return ~wanted;
+}
+
+bool row_has_column(const struct row *row, const char *name, size_t len)
 {
     const uint8_t *at = row->columns.data, *end = at + row->columns.len;
-    size_t len = strlen(name);
 
     while ((size_t)(end - at) >= len) {
         if (at[0] == (uint8_t)name[0] && memcmp(at, name, len) == 0 &&

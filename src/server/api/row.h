@@ -10,16 +10,26 @@ struct row {
     json_t *object;
     struct slice columns; /* "name,message_stats.ack"; empty: all */
     struct buf *text;     /* borrowed; not NULL: members go there, behind a "{", and there is no object */
+    uint64_t ruled_out;   /* 0, or row_rule_out(columns), which spares most searches among them */
 };
-
-bool row_has_column(const struct row *row, const char *name);
-static inline bool row_wants(const struct row *row, const char *name)
-{
-    return row->columns.len == 0 || row_has_column(row, name);
-}
 
 /* What writes text is inline, so that the length of a name is a constant: a list may have millions. */
 #define ROW_INLINE static inline __attribute__((always_inline))
+
+/* Several names share a bit. */
+ROW_INLINE uint64_t row_bit_of(const char *name, size_t len)
+{
+    return len == 0 ? 0 : (uint64_t)1 << ((size_t)name[0] * 7 + len) % 64;
+}
+
+uint64_t row_rule_out(struct slice columns); /* the bits that none of them has */
+bool row_has_column(const struct row *row, const char *name, size_t len);
+
+ROW_INLINE bool row_wants(const struct row *row, const char *name)
+{
+    return row->columns.len == 0 || ((row->ruled_out & row_bit_of(name, strlen(name))) == 0 &&
+                                     row_has_column(row, name, strlen(name)));
+}
 
 /* Of text: writes what stands before the value, which is `room` bytes at most, and returns its place. */
 ROW_INLINE uint8_t *row_begin_member(const struct row *row, const char *name, size_t room)

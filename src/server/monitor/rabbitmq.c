@@ -189,23 +189,21 @@ static void add_count(struct queues *all, const struct topo_queue *q, const stru
         all->rest[i] += row[i];
 }
 
-static bool add_queue(const struct topo_queue *q, void *arg)
+static void add_queue(const struct topo_queue *q, const struct api_count *count, void *arg)
 {
     struct queues *all = arg;
     struct server *s = all->server;
-    struct api_count count;
-    bool told = api_counts_find(&all->counts, q->id, &count);
+    bool told = count->id != 0;
     bool led = api_node_of_queue(s, all->view, q) == topology_node_id(s->topology);
 
     all->led += led;
-    if (told && !count.failed)
-        add_count(all, q, &count);
+    if (told && !count->failed)
+        add_count(all, q, count);
     else if (told ||
              (led && partition_state(partitions_get(s->partitions, q->partition)) == PARTITION_FAILED))
         all->failed++;
     else if (led && !q->stream && q->id < all->counts.next_id)
         all->opening++;
-    return true;
 }
 
 static void put_queue_counts(const struct queues *all, struct buf *out)
@@ -248,7 +246,7 @@ void monitor_survey_rabbitmq(struct server *s, struct monitor_findings *f)
     f->unfinished = api_counts_here(s, &all.counts);
     all.view = topology_pin(s->topology);
     if (server_has_majority(s))
-        topo_each_queue(all.view, SLICE_NONE, add_queue, &all);
+        api_counts_each(&all.counts, all.view, SLICE_NONE, add_queue, &all);
     topology_unpin(s->topology);
     api_counts_fini(&all.counts);
     put_queue_counts(&all, &f->text);
