@@ -78,6 +78,8 @@ void http_call_spill_rest(struct http_call *call)
     if (call->spill_err == 0 && call->spilled == 0)
         call->spill_err = open_spill(call);
     if (call->spill_err == 0) {
+        /* Quicker than the write's reserving block by block. If it fails, the write decides. */
+        (void)fallocate(call->spill_fd, 0, (off_t)call->spilled, (off_t)call->out.len);
         call->spill_err = file_pwrite_all(call->spill_fd, call->out.data, call->out.len, call->spilled);
         call->spilled += call->out.len;
     }
