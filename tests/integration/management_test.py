@@ -508,6 +508,30 @@ def lists_are_sorted_by_any_kind_of_value_and_have_any_column():
             assert api.get(f"/queues?columns=name,{column}")[0].keys() == {"name", column}
 
 
+def neighbours_in_a_list_share_only_what_they_have_alike():
+    """Whole rows are copied in parts; with `columns` each is written by itself."""
+    with formed() as cluster:
+        node = cluster.living()[0]
+        api, c = Api(node.ports["http"], "rig", "rig", node.host), amqp(node)
+        plain = {"vhost": "/", "durable": True}
+        others = [{"durable": False}, {"auto_delete": True}, {"arguments": {"k": 1}}, {"vhost": "v"}]
+        kinds = [kind for other in others for kind in (plain, plain | other)] * 20 + [plain]
+        queues = [{"name": f"q{i:03}", **kind} for i, kind in enumerate(kinds)]
+        api("PUT", "/vhosts/v", {})
+        api("PUT", "/permissions/v/rig", ALL)
+        api("POST", "/definitions", {"queues": queues})
+        for i in range(1, len(kinds), 8):
+            c.declare(f"q{i:03}x", durable=False, exclusive=True)
+        c.consume("q000")
+        api.publish("%2F", "amq.default", "q004", "m")
+        eventually(lambda: api.get("/overview")["queue_totals"].get("messages") == 1)
+        whole = [
+            {k: v for k, v in q.items() if not k.endswith(("_details", "_stats", "_since")) and k != "memory"}
+            for q in api.get("/queues")
+        ]
+        assert whole == api.get("/queues?columns=" + ",".join(set().union(*whole)))
+
+
 def queues_may_come_and_go_while_they_are_listed():
     with Node().start() as node, ThreadPoolExecutor() as pool:
         api, staying = user(node, "root", "administrator"), {f"q{i}" for i in range(5000)}
@@ -720,6 +744,7 @@ if __name__ == "__main__":
             arguments_are_the_same_in_lists_and_in_definitions,
             each_of_many_queues_is_listed_with_its_own_counts,
             lists_are_sorted_by_any_kind_of_value_and_have_any_column,
+            neighbours_in_a_list_share_only_what_they_have_alike,
             queues_may_come_and_go_while_they_are_listed,
             sizes_are_true_or_absent,
             counters_have_rates_that_follow_them,

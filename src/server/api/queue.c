@@ -4,7 +4,12 @@
 #include "server/api/listing.h"
 #include "server/api/reports.h"
 
-enum { AHEAD = PMAP_AT_ONCE, ROWS_A_PIN = 32 * AHEAD, NAME_AHEAD = 64, NODES_KEPT = 16 };
+enum { AHEAD = PMAP_AT_ONCE, ROWS_A_PIN = 32 * AHEAD, NAME_AHEAD = 64, NODES_KEPT = 16, PLACES_KEPT = 256 };
+
+/* Some members of a row as they were last written, and all that they depend on. */
+struct memo {
+    struct buf key, text;
+};
 
 struct queues {
     struct listing listing;
@@ -15,7 +20,9 @@ struct queues {
     const struct api_count *count; /* borrowed; of the queue whose row is filled next */
     struct api_matches *matches;   /* owned; NULL: of a single queue */
     /* What many rows share is made once. */
-    struct buf node_names[NODES_KEPT]; /* as JSON, by the low bits of ids */
+    struct memo declaration, numbers, places[PLACES_KEPT]; /* the last by the low bits of partitions */
+    struct buf key;                                        /* of a declaration */
+    struct buf node_names[NODES_KEPT];                     /* as JSON, by the low bits of ids */
     uint32_t nodes[NODES_KEPT];
     struct policies defined; /* what `definition` is of */
     struct buf definition;
@@ -31,8 +38,19 @@ static void pin(struct queues *qs)
     buf_clear(&qs->definition);
 }
 
+static void memo_fini(struct memo *memo)
+{
+    buf_fini(&memo->key);
+    buf_fini(&memo->text);
+}
+
 static void queues_fini(struct queues *qs)
 {
+    memo_fini(&qs->declaration);
+    memo_fini(&qs->numbers);
+    for (size_t i = 0; i < PLACES_KEPT; i++)
+        memo_fini(&qs->places[i]);
+    buf_fini(&qs->key);
     api_counts_fini(&qs->counts);
     for (size_t i = 0; i < NODES_KEPT; i++)
         buf_fini(&qs->node_names[i]);
@@ -64,7 +82,7 @@ static void put_nodes(struct row *row, const char *name, struct queues *qs, stru
 }
 
 /* Every durable queue has the replicas of its partition. */
-static void fill_place(struct row *row, struct queues *qs, const struct topo_queue *q, bool failed)
+static void fill_place(struct row *row, struct queues *qs, const struct topo_queue *q)
 {
     const struct server *s = qs->listing.request->server;
     const struct topo_partition *p =
@@ -72,7 +90,10 @@ static void fill_place(struct row *row, struct queues *qs, const struct topo_que
     struct topo_replica_set alone = {1, {api_node_of_queue(s, qs->view, q)}};
 
     ROW_AS(row_put_json, row, "node", node_name(qs, alone.nodes[0]));
-    ROW_TEXT(row, "state", slice_str(alone.nodes[0] == 0 ? "down" : failed ? "crashed" : "running"));
+    ROW_TEXT(row, "state",
+             slice_str(alone.nodes[0] == 0 ? "down"
+                       : qs->count->failed ? "crashed"
+                                           : "running"));
     if (!q->durable)
         return;
     ROW_AS(row_put_json, row, "leader", node_name(qs, alone.nodes[0]));
@@ -130,11 +151,12 @@ static struct slice idle_since(struct queues *qs, uint64_t ms)
     return slice_str(qs->idle_since);
 }
 
-static void fill_counts(struct row *row, struct queues *qs, const struct api_count *c)
+static void fill_counts(struct row *row, struct queues *qs, const struct topo_queue *q)
 {
+    const struct api_count *c = qs->count;
     struct api_totals own = {.events.unrated = c->stream};
 
-    if (c->id == 0 || c->failed)
+    if (c->id != q->id || c->failed)
         return;
     api_totals_add(&own, c);
     api_totals_put(&own, row);
@@ -152,20 +174,68 @@ static void fill_counts(struct row *row, struct queues *qs, const struct api_cou
     api_totals_put_events(&own, row);
 }
 
-static void fill_queue(struct row *row, const void *item, void *arg)
+static void fill_declaration(struct row *row, struct queues *qs, const struct topo_queue *q)
 {
-    const struct topo_queue *q = item;
-    struct queues *qs = arg;
-
-    ROW_TEXT(row, "name", q->name);
+    (void)qs;
     ROW_TEXT(row, "vhost", q->vhost);
     ROW_TEXT(row, "type", api_queue_type(q));
     ROW_FLAG(row, "durable", q->durable);
     ROW_FLAG(row, "auto_delete", q->auto_delete);
     ROW_FLAG(row, "exclusive", q->exclusive);
     ROW_TABLE(row, "arguments", q->args);
-    fill_counts(row, qs, qs->count);
-    fill_place(row, qs, q, qs->count->failed);
+}
+
+typedef void fill_fn(struct row *row, struct queues *qs, const struct topo_queue *q);
+
+static void fill_or_copy(struct row *row, struct queues *qs, const struct topo_queue *q, fill_fn *fill,
+                         struct memo *memo, struct slice key)
+{
+    size_t from = row->text->len;
+
+    if (slice_eq(key, buf_slice(&memo->key))) {
+        buf_put_slice(row->text, buf_slice(&memo->text));
+        return;
+    }
+    fill(row, qs, q);
+    buf_clear(&memo->key);
+    buf_put_slice(&memo->key, key);
+    buf_clear(&memo->text);
+    buf_put(&memo->text, row->text->data + from, row->text->len - from);
+}
+
+/* Of very many queues, most are declared alike and most are idle. */
+static void fill_by_memos(struct row *row, struct queues *qs, const struct topo_queue *q)
+{
+    const uint64_t declaration[] = {q->vhost_id, q->stream, q->durable, q->auto_delete, q->exclusive};
+    const uint64_t place[] = {qs->view->index, q->partition,  q->durable,
+                              q->exclusive,    q->owner_node, qs->count->failed};
+    struct api_count numbers = *qs->count;
+
+    numbers.id = numbers.id != 0;
+    if (memcmp(&numbers.now, &numbers.before, sizeof(numbers.now)) == 0) /* its rates are 0 over any span */
+        numbers.span_ms = numbers.span_ms != 0;
+    buf_clear(&qs->key);
+    buf_put(&qs->key, declaration, sizeof(declaration));
+    buf_put_slice(&qs->key, q->args);
+    fill_or_copy(row, qs, q, fill_declaration, &qs->declaration, buf_slice(&qs->key));
+    fill_or_copy(row, qs, q, fill_counts, &qs->numbers, slice_of(&numbers, sizeof(numbers)));
+    fill_or_copy(row, qs, q, fill_place, &qs->places[q->partition % PLACES_KEPT],
+                 slice_of(place, sizeof(place)));
+}
+
+static void fill_queue(struct row *row, const void *item, void *arg)
+{
+    const struct topo_queue *q = item;
+    struct queues *qs = arg;
+
+    ROW_TEXT(row, "name", q->name);
+    if (row->text != NULL && row->columns.len == 0) {
+        fill_by_memos(row, qs, q);
+    } else {
+        fill_declaration(row, qs, q);
+        fill_counts(row, qs, q);
+        fill_place(row, qs, q);
+    }
     fill_policies(row, qs, q);
 }
 
