@@ -10,7 +10,7 @@ import re
 import socket
 import struct
 import sys
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from urllib.parse import quote
 
@@ -532,22 +532,23 @@ def neighbours_in_a_list_share_only_what_they_have_alike():
         assert whole == api.get("/queues?columns=" + ",".join(set().union(*whole)))
 
 
-def queues_may_come_and_go_while_they_are_listed():
-    with Node().start() as node, ThreadPoolExecutor() as pool:
-        api, staying = user(node, "root", "administrator"), {f"q{i}" for i in range(5000)}
-        api("POST", "/definitions", {"queues": [{"name": name, "vhost": "/", "durable": False} for name in staying]})
+def a_queue_that_is_deleted_while_a_list_waits_is_left_out():
+    """A list chooses its queues, waits a second for the counts of a silent node, and then writes its rows."""
+    with formed() as cluster, ThreadPoolExecutor() as pool:
+        asked, silent, _ = cluster.living()
+        api, lister = (Api(asked.ports["http"], "rig", "rig", asked.host) for _ in range(2))
 
-        def come_and_go(other):
-            """The last of the list leaves its memory to the first."""
-            for name in "az" * 100:
-                other("PUT", f"/queues/%2F/{name}", {})
-                other("DELETE", f"/queues/%2F/{name}")
+        def is_left_out():
+            for name in "abc":
+                api("PUT", f"/queues/%2F/{name}", {"durable": True})
+            with thread_held(silent.process.pid, "reports"):
+                rows = pool.submit(lister.get, "/queues?page=1")
+                wait([rows], 0.3)
+                api("DELETE", "/queues/%2F/b")
+                page = rows.result()
+            return page["total_count"] == 3 and [q["name"] for q in page["items"]] == ["a", "c"]
 
-        changes = pool.submit(come_and_go, Api(node.ports["http"], "root", "s3cret"))
-        while not changes.done():
-            names = [q["name"] for q in api.get("/queues?columns=name,messages_details.rate")]
-            assert names == sorted(set(names)) and set(names) - {"a", "z"} == staying
-        changes.result()
+        eventually(is_left_out, 20)
 
 
 def sleeps(node, thread):
@@ -745,7 +746,7 @@ if __name__ == "__main__":
             each_of_many_queues_is_listed_with_its_own_counts,
             lists_are_sorted_by_any_kind_of_value_and_have_any_column,
             neighbours_in_a_list_share_only_what_they_have_alike,
-            queues_may_come_and_go_while_they_are_listed,
+            a_queue_that_is_deleted_while_a_list_waits_is_left_out,
             sizes_are_true_or_absent,
             counters_have_rates_that_follow_them,
             the_tls_port_serves_it,
