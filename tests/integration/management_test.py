@@ -10,6 +10,7 @@ import re
 import socket
 import struct
 import sys
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from urllib.parse import quote
 
@@ -480,6 +481,74 @@ def each_of_many_queues_is_listed_with_its_own_counts():
         assert [(q["name"], q["messages"]) for q in api.get("/queues")] == sorted(counts.items())
         page = api.get("/queues?page=2&page_size=333")["items"]
         assert [(q["name"], q["messages"]) for q in page] == sorted(counts.items())[333:666]
+        page = api.get("/queues?page=2&page_size=333&sort=messages&sort_reverse=true")["items"]
+        by_count = sorted(((count, name) for name, count in counts.items()), reverse=True)
+        assert [(q["messages"], q["name"]) for q in page] == by_count[333:666]
+
+
+def lists_are_sorted_by_any_kind_of_value_and_have_any_column():
+    with Node().start() as node:
+        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        for name, value, count in zip("abcdefg", ("9", "10", True, False, 10, 9.5, -1), (10, 9, 0, 2, 1, 0, 100)):
+            api("PUT", f"/queues/%2F/{name}", {"durable": name < "c", "arguments": {"k": value}})
+            c.send(c.publish_bytes(name, b"m") * count)
+        api("PUT", "/queues/%2F/h", STREAM)
+        eventually(lambda: api.get("/overview")["queue_totals"].get("messages") == 122)
+        for key, order in {
+            "messages": "cfhedbag",
+            "message_stats.publish": "cfhedbag",
+            "consumers": "habcdefg",
+            "durable": "cdefgabh",
+            "arguments.k": "hgfedcba",
+            "messages.x": "abcdefgh",
+            "messages,x": "abcdefgh",
+        }.items():
+            assert "".join(q["name"] for q in api.get(f"/queues?sort={key}")) == order, key
+        for column in api.get("/queues")[0].keys() - {"idle_since"}:
+            assert api.get(f"/queues?columns=name,{column}")[0].keys() == {"name", column}
+
+
+def neighbours_in_a_list_share_only_what_they_have_alike():
+    """Whole rows are copied in parts; with `columns` each is written by itself."""
+    with formed() as cluster:
+        node = cluster.living()[0]
+        api, c = Api(node.ports["http"], "rig", "rig", node.host), amqp(node)
+        plain = {"vhost": "/", "durable": True}
+        others = [{"durable": False}, {"auto_delete": True}, {"arguments": {"k": 1}}, {"vhost": "v"}]
+        kinds = [kind for other in others for kind in (plain, plain | other)] * 20 + [plain]
+        queues = [{"name": f"q{i:03}", **kind} for i, kind in enumerate(kinds)]
+        api("PUT", "/vhosts/v", {})
+        api("PUT", "/permissions/v/rig", ALL)
+        api("POST", "/definitions", {"queues": queues})
+        for i in range(1, len(kinds), 8):
+            c.declare(f"q{i:03}x", durable=False, exclusive=True)
+        c.consume("q000")
+        api.publish("%2F", "amq.default", "q004", "m")
+        eventually(lambda: api.get("/overview")["queue_totals"].get("messages") == 1)
+        whole = [
+            {k: v for k, v in q.items() if not k.endswith(("_details", "_stats", "_since")) and k != "memory"}
+            for q in api.get("/queues")
+        ]
+        assert whole == api.get("/queues?columns=" + ",".join(set().union(*whole)))
+
+
+def a_queue_that_is_deleted_while_a_list_waits_is_left_out():
+    """A list chooses its queues, waits a second for the counts of a silent node, and then writes its rows."""
+    with formed() as cluster, ThreadPoolExecutor() as pool:
+        asked, silent, _ = cluster.living()
+        api, lister = (Api(asked.ports["http"], "rig", "rig", asked.host) for _ in range(2))
+
+        def is_left_out():
+            for name in "abc":
+                api("PUT", f"/queues/%2F/{name}", {"durable": True})
+            with thread_held(silent.process.pid, "reports"):
+                rows = pool.submit(lister.get, "/queues?page=1")
+                wait([rows], 0.3)
+                api("DELETE", "/queues/%2F/b")
+                page = rows.result()
+            return page["total_count"] == 3 and [q["name"] for q in page["items"]] == ["a", "c"]
+
+        eventually(is_left_out, 20)
 
 
 def sleeps(node, thread):
@@ -675,6 +744,9 @@ if __name__ == "__main__":
             a_list_says_what_its_queues_say_while_policies_change,
             arguments_are_the_same_in_lists_and_in_definitions,
             each_of_many_queues_is_listed_with_its_own_counts,
+            lists_are_sorted_by_any_kind_of_value_and_have_any_column,
+            neighbours_in_a_list_share_only_what_they_have_alike,
+            a_queue_that_is_deleted_while_a_list_waits_is_left_out,
             sizes_are_true_or_absent,
             counters_have_rates_that_follow_them,
             the_tls_port_serves_it,
