@@ -10,8 +10,6 @@
  *     ended     the topology moved the leadership (a step follows, which wakes the parked), or work opens the partition again
  *
  * Nothing is lost either way: what is parked was never executed. But a node that stops does not go on, and its successor might lack what was answered: it tries again. */
-#include <time.h>
-
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -24,8 +22,6 @@
 #define DRAIN_US 200000
 #define DRAIN_SYNCED_US 2000000 /* disks are waited for (synced.c) */
 #define AGAIN_US 100000
-#define LEAVE_US 10000000 /* a node that stops begins handovers anew for so long */
-#define SHIP_US 1000000   /* ... and then waits so long for the followers of what it still leads */
 #define CARRY_LEVEL 3
 #define CARRY_BYTES (1u << 20) /* copied under one hold of the lock */
 #define CARRY_TIMEOUT_MS 5000  /* of one such piece */
@@ -127,24 +123,12 @@ static bool tell_successor(struct rpart *part, enum carry_flag flag)
     return sent;
 }
 
-static bool is_leaving(const struct replication *r)
-{
-    return replication_now_us() < r->leave_until_us;
-}
-
-static bool is_in_sync(const struct rpart *part, uint32_t node)
-{
-    int member = record_member(&part->rec, node);
-
-    return member >= 0 && (part->rec.insync >> member & 1);
-}
-
 /* The partition serves again. Without a lease and without the successor, a node that stops has nobody to wait for. */
 static void end_given_up(struct rpart *part)
 {
     struct replication *r = part->r;
     struct handover *h = part->handover;
-    bool again = h->held_up && is_leaving(r) && (partitions_lease_ok(r->o.partitions) || (h->carries && tell_successor(part, CARRY_FORGET)));
+    bool again = h->held_up && leave_is_under_way(r) && (partitions_lease_ok(r->o.partitions) || (h->carries && tell_successor(part, CARRY_FORGET)));
 
     __atomic_add_fetch(&r->handing_over, 1, __ATOMIC_ACQ_REL); /* replication_leave sees no gap */
     handover_forget(part);
@@ -178,24 +162,9 @@ static void resume(struct rpart *part, const char *why)
     work_kick(part);
 }
 
-static void end_serving(struct replication *r)
-{
-    partitions_end_serving(r->o.partitions);
-    stream_table_admit_none(r->o.streams);
-}
-
-static bool has_follower(const struct rpart *part)
-{
-    for (unsigned i = 0; i < part->follower_count; i++)
-        if (part->followers[i].peer->session != NULL)
-            return true;
-    return false;
-}
-
 static void resume_held_up(struct rpart *part, const char *why)
 {
-    if (is_leaving(part->r) && !has_follower(part)) /* they have stopped first: what it took now would be here alone */
-        end_serving(part->r);
+    leave_note_held_up(part);
     part->handover->held_up = true;
     resume(part, why);
 }
@@ -258,7 +227,7 @@ static void send(struct rpart *part)
     struct handover *h = part->handover;
     const struct topo_partition *tp = topo_partition_at(topology_view(part->r->o.topology), part->index);
 
-    if (tp == NULL || tp->version != part->rec.version || !is_in_sync(part, h->to)) {
+    if (tp == NULL || tp->version != part->rec.version || !rpart_in_sync(part, h->to)) {
         resume_held_up(part, "the partition's record changed");
         return;
     }
@@ -283,11 +252,6 @@ static void wait_for_record(struct rpart *part, uint64_t now)
 
 /* ---- progress -------------------------------------------------------------------------------------------------------------------------- */
 
-static bool lacks(const struct rlog *l, unsigned slot)
-{
-    return (!l->pos[slot].known || l->pos[slot].end < log_end(l->log)) && log_end(l->log) > 0;
-}
-
 static bool drained(struct rpart *part)
 {
     LIST_FOREACH(node, &part->logs)
@@ -300,7 +264,7 @@ static bool drained(struct rpart *part)
             return false;
         /* The successor itself, in case it counts for nothing yet. */
         for (unsigned i = 0; i < part->follower_count; i++)
-            if (part->followers[i].node_id == part->handover->to && lacks(l, i))
+            if (part->followers[i].node_id == part->handover->to && rlog_lacks(l, i))
                 return false;
     }
     return true;
@@ -334,7 +298,7 @@ void handover_progress(struct rpart *part)
     case RESUMING:
         break;
     case DRAINING:
-        if (drained(part) && (is_in_sync(part, h->to) || !is_leaving(part->r)) && successor_has_synced(part, now))
+        if (drained(part) && (rpart_in_sync(part, h->to) || !leave_is_under_way(part->r)) && successor_has_synced(part, now))
             send(part);
         else if (now - h->since_us > (part->r->single_copies || h->sync_asked_us != 0 ? DRAIN_SYNCED_US : DRAIN_US))
             resume_held_up(part, "in-sync members did not reach the ends in time");
@@ -528,7 +492,7 @@ static void begin(struct replication *r, uint32_t partition, uint32_t to)
     uint64_t epoch;
 
     if (part->role != PARTITION_LEADER || part->handover != NULL || part->step_wanted || part->working == WORK_STEP || to == r->node_id || member < 0 ||
-        !(is_in_sync(part, to) || is_leaving(r)) || !record_node_active(r, to, &epoch)) {
+        !(rpart_in_sync(part, to) || leave_is_under_way(r)) || !record_node_active(r, to, &epoch)) {
         diag_info("a handover is refused", "partition=%u to=%u role=%s", partition, to, partition_role_name((enum partition_role)part->role));
         return;
     }
@@ -620,92 +584,8 @@ void handover_to_any(struct rpart *part)
     if (part->role != PARTITION_LEADER)
         return;
     to = any_successor(part);
-    if (to == 0 && is_leaving(part->r))
+    if (to == 0 && leave_is_under_way(part->r))
         to = nearest_follower(part);
     if (to != 0)
         begin(part->r, part->index, to);
-}
-
-static void deliver_leave(struct worker *w, struct mail *m)
-{
-    struct replication *r = CONTAINER_OF(m, struct replication, leave_mail);
-
-    (void)w;
-    r->leave_until_us = replication_now_us() + LEAVE_US;
-    for (uint32_t i = 0; r->started && !r->stopping && i < r->count; i++) {
-        handover_to_any(&r->parts[i]);
-    }
-    ASTORE(&r->left, true);
-}
-
-static bool is_shipped(struct rpart *part, unsigned slot)
-{
-    LIST_FOREACH(node, &part->logs)
-    {
-        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
-
-        if (l->log != NULL && l->pos != NULL && log_failed(l->log) == 0 && lacks(l, slot))
-            return false;
-    }
-    return true;
-}
-
-static void deliver_last_look(struct worker *w, struct mail *m)
-{
-    struct replication *r = CONTAINER_OF(m, struct replication, leave_mail);
-    bool shipped = true;
-
-    (void)w;
-    for (uint32_t i = 0; r->started && !r->stopping && i < r->count && shipped; i++) {
-        struct rpart *part = &r->parts[i];
-
-        if (!rpart_leads(part))
-            continue;
-        shipped = part->working != WORK_STEP;
-        for (unsigned k = 0; k < part->follower_count && shipped; k++) {
-            const struct follower *f = &part->followers[k];
-
-            shipped = !is_in_sync(part, f->node_id) || f->peer->session == NULL || is_shipped(part, k);
-        }
-    }
-    ASTORE(&r->shipped, shipped);
-    ASTORE(&r->left, true);
-}
-
-static void nap(void)
-{
-    nanosleep(&(struct timespec){0, 1000000}, NULL);
-}
-
-/* What is still led here, or again because its leader stops too, will have a failover: the followers get all that was answered. */
-static void ship_the_rest(struct replication *r)
-{
-    uint64_t until = replication_now_us() + SHIP_US;
-
-    for (uint32_t i = 0; i < r->count; i++) {
-        if (!ALOAD(&r->parts[i].replicated))
-            continue;
-        end_serving(r);
-        stream_table_admit(r->o.streams, i, false); /* waits for appends under way */
-    }
-    r->leave_mail.deliver = deliver_last_look;
-    while (!ALOAD(&r->shipped) && replication_now_us() < until) {
-        ASTORE(&r->left, false);
-        worker_post(r->w, &r->leave_mail);
-        do
-            nap();
-        while (!ALOAD(&r->left));
-    }
-}
-
-void replication_leave(struct replication *r, uint32_t timeout_ms)
-{
-    uint64_t timeout_us = (uint64_t)timeout_ms * 1000, until = replication_now_us() + timeout_us;
-
-    r->leave_mail.deliver = deliver_leave;
-    worker_post(r->w, &r->leave_mail);
-    while (!ALOAD(&r->left) || (ALOAD(&r->handing_over) != 0 &&
-                                replication_now_us() < MAX_OF(until, ALOAD(&r->carried_us) + timeout_us))) /* large queues in memory take their time */
-        nap();
-    ship_the_rest(r);
 }

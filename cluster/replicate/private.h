@@ -329,6 +329,19 @@ static inline bool rpart_leads(const struct rpart *part)
     return part->role == PARTITION_LEADER || part->role == PARTITION_PARKED;
 }
 
+static inline bool rpart_in_sync(const struct rpart *part, uint32_t node)
+{
+    int member = record_member(&part->rec, node);
+
+    return member >= 0 && (part->rec.insync >> member & 1);
+}
+
+/* Leading: the follower in that slot is not known to have all of the log. */
+static inline bool rlog_lacks(const struct rlog *l, unsigned slot)
+{
+    return (!l->pos[slot].known || l->pos[slot].end < log_end(l->log)) && log_end(l->log) > 0;
+}
+
 /* The leader has taken the subscription, and so has opened its own copy. */
 static inline bool leader_has_answered(const struct rpart *part)
 {
@@ -485,6 +498,10 @@ void handover_progress(struct rpart *part);
 void handover_forget(struct rpart *part);
 void handovers_free(struct replication *r);
 
+/* leave.c */
+bool leave_is_under_way(const struct replication *r); /* the node stops, and still begins handovers */
+void leave_note_held_up(struct rpart *part);          /* its handover is given up for now */
+
 /* carry.c: the successor's part of queues in memory */
 bool carry_was_given_up(struct rpart *part); /* as work: the leader that carried them here went on itself */
 void carry_handle(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
@@ -495,6 +512,14 @@ void carry_put_head(struct buf *out, const struct rpart *part, uint8_t flags);
 void ends_handle(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
 
 /* pull.c */
+/* A log as another replica has it. */
+struct pull_item {
+    uint32_t node;
+    struct log_key key;
+    int64_t end;
+    int32_t epoch;
+    int64_t gave_up; /* the end of the own log when it was cut whole for this one; 0 */
+};
 bool pull_is_due(const struct rpart *part);
 void pull_begin(struct rpart *part);
 void pull_continue(struct rpart *part); /* work on one of its logs is done */
@@ -502,6 +527,12 @@ void pull_forget(struct rpart *part);
 void pulls_tick(struct replication *r);
 void pulls_free(struct replication *r);
 void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
+
+/* glean.c */
+bool glean_is_due(const struct rpart *part);      /* should it be elected */
+uint32_t glean_sources(const struct rpart *part); /* the members to ask, as bits */
+size_t glean_keep_latest(const struct rpart *part, struct pull_item *items, size_t n); /* they stand node by node; returns how many stay */
+bool glean_takes(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a);
 
 /* repair.c */
 bool repair_is_due(const struct rpart *part, const struct part_record *rec); /* something here is damaged, and there are others to fetch from; any thread that has the partition's work */

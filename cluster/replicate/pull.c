@@ -8,9 +8,7 @@
  * Who does not answer for PATIENCE is left out: what only it had is lost, and that is said. But a compacted log that missed a purge is
  * copied from its beginning (log/clean.h), and what was given up for that is waited for until it is back.
  *
- * Gleaning is the same with less at stake. After all nodes were stopped or killed, the sets elect whoever they name first, who has all that was committed; what the last leader answered at level leader may be with that one alone.
- * So a replica that is elected before it has taken part in this start asks all others, and appends what continues its logs, the main log too, as if it had followed a moment longer. Only those count that have the latest epoch that anybody has. It waits little
- * for the absent, and cuts its own logs only for a replica that the sets vouch for: a later epoch alone does not show that a tail was never committed, since a leader commits it without writing. */
+ * Gleaning goes the same way with less at stake: it waits little for the absent, and glean.c says whom it asks and what it takes. */
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -25,14 +23,6 @@
 #define GLEAN_AGAIN_US 20000
 #define READ_BYTES (1u << 20)
 #define LONG_TRIES 40 /* one a tick */
-
-struct pull_item {
-    uint32_t node;
-    struct log_key key;
-    int64_t end;
-    int32_t epoch;
-    int64_t gave_up; /* the end of the own log when it was cut whole for this one; 0 */
-};
 
 struct pull {
     struct rpart *part; /* NULL: forgotten; it ends with its call */
@@ -74,9 +64,8 @@ static bool is_last_known(const struct rpart *part)
 bool pull_is_due(const struct rpart *part)
 {
     const struct part_record *rec = &part->rec;
-    bool gleans = !part->took_part && rec->count > 1 && rec->epoch > 1;
 
-    return rec->leader == part->r->node_id && part->pulled_epoch != rec->epoch && (gleans || is_last_known(part));
+    return rec->leader == part->r->node_id && part->pulled_epoch != rec->epoch && (glean_is_due(part) || is_last_known(part));
 }
 
 void pull_begin(struct rpart *part)
@@ -91,7 +80,7 @@ void pull_begin(struct rpart *part)
     p->r = r;
     p->gleans = !is_last_known(part);
     for (unsigned i = 0; i < part->rec.count; i++)
-        if (((p->gleans ? ~part->rec.adding : part->rec.last_known) >> i & 1) && part->rec.nodes[i] != r->node_id)
+        if (((p->gleans ? glean_sources(part) : part->rec.last_known) >> i & 1) && part->rec.nodes[i] != r->node_id)
             p->nodes[p->count++] = part->rec.nodes[i];
     p->begun_us = p->since_us = replication_now_us();
     part->pull = p;
@@ -150,33 +139,6 @@ static bool try_later(struct pull *p, uint32_t node, int err)
     return true;
 }
 
-/* Who has missed a leadership in which something was written has nothing that this history could go on with. */
-static void keep_the_latest(struct pull *p)
-{
-    int32_t latest = -1;
-    size_t kept = 0;
-
-    LIST_FOREACH(node, &p->part->logs)
-    {
-        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
-
-        latest = l->log == NULL ? latest : MAX_OF(latest, log_last_epoch(l->log));
-    }
-    for (size_t i = 0; i < p->n; i++)
-        latest = MAX_OF(latest, p->items[i].epoch);
-    for (size_t first = 0, next; first < p->n; first = next) {
-        bool has = false;
-
-        for (next = first; next < p->n && p->items[next].node == p->items[first].node; next++)
-            has |= p->items[next].epoch == latest;
-        if (!has)
-            continue;
-        memmove(p->items + kept, p->items + first, (next - first) * sizeof(p->items[0]));
-        kept += next - first;
-    }
-    p->n = kept;
-}
-
 static void got_ends(struct bus_call *c, int err, struct slice payload)
 {
     struct pull *p = CONTAINER_OF(c, struct pull, call);
@@ -202,7 +164,7 @@ static void got_ends(struct bus_call *c, int err, struct slice payload)
         p->since_us = replication_now_us();
     }
     if (p->gleans && p->asked == p->count)
-        keep_the_latest(p);
+        p->n = glean_keep_latest(p->part, p->items, p->n);
     go_on(p);
 }
 
@@ -218,24 +180,6 @@ static bool missed_purge(struct pull *p, const struct pull_item *it, const struc
     return l->key.kind == LOG_TOPIC && !(p->fresh == it && p->fresh_purges == purges) && batches_were_purged(batches);
 }
 
-/* Batches that follow the log's end without a hole, and from which compaction has taken nothing that matters. */
-static bool continues(const struct rlog *l, const struct fetch_log *a)
-{
-    struct batch_header h;
-
-    return (a->status == FETCH_DATA || a->status == FETCH_LONG) && batch_header_read(a->data.data, a->data.len, &h) == 0 && h.base_offset == log_end(l->log) &&
-           !(l->key.kind == LOG_TOPIC && batches_were_purged(a->data));
-}
-
-/* It has all that was committed (R28), so what it parts from here in a later epoch was not. */
-static bool may_cut_for(const struct pull_item *it, const struct rlog *l)
-{
-    const struct part_record *rec = &l->part->rec;
-    int member = record_member(rec, it->node);
-
-    return member >= 0 && ((rec->insync | rec->eligible) >> member & 1) && it->epoch > log_last_epoch(l->log);
-}
-
 static int append(struct rlog *l, struct slice batches)
 {
     int64_t end_now;
@@ -248,7 +192,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
     struct batch_header h;
     int err;
 
-    if (p->gleans && !(a->status == FETCH_DIVERGED ? may_cut_for(it, l) : continues(l, a))) {
+    if (p->gleans && !glean_takes(it, l, a)) {
         p->at++;
         return;
     }

@@ -1,0 +1,72 @@
+/* Gleaning: which replicas a new leader asks, and what it takes of them. pull.c does the asking.
+ *
+ * After all nodes were stopped or killed, the sets elect the replica that they name first. It has all
+ * that was committed, but what the last leader answered at level leader may be with that one alone.
+ * So a replica that is elected before it has taken part in this start appends what continues its
+ * logs, the main log too, as if it had followed a moment longer.
+ *
+ * Level quorum gains nothing here and must lose nothing: in doubt a tail is left where it is. */
+#include <string.h>
+
+#include "cluster/replicate/private.h"
+#include "log/clean.h"
+
+bool glean_is_due(const struct rpart *part)
+{
+    return !part->took_part && part->rec.count > 1 && part->rec.epoch > 1;
+}
+
+uint32_t glean_sources(const struct rpart *part)
+{
+    return ~part->rec.adding;
+}
+
+/* A replica that missed a leadership in which something was written has nothing that this history could go on with. */
+size_t glean_keep_latest(const struct rpart *part, struct pull_item *items, size_t n)
+{
+    int32_t latest = -1;
+    size_t kept = 0;
+
+    LIST_FOREACH (node, &part->logs) {
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+
+        latest = l->log == NULL ? latest : MAX_OF(latest, log_last_epoch(l->log));
+    }
+    for (size_t i = 0; i < n; i++)
+        latest = MAX_OF(latest, items[i].epoch);
+    for (size_t first = 0, next; first < n; first = next) {
+        bool has = false;
+
+        for (next = first; next < n && items[next].node == items[first].node; next++)
+            has |= items[next].epoch == latest;
+        if (!has)
+            continue;
+        memmove(items + kept, items + first, (next - first) * sizeof(items[0]));
+        kept += next - first;
+    }
+    return kept;
+}
+
+/* Batches that follow the log's end without a hole, and from which compaction has taken nothing that matters. */
+static bool continues(const struct rlog *l, const struct fetch_log *a)
+{
+    struct batch_header h;
+
+    return (a->status == FETCH_DATA || a->status == FETCH_LONG) &&
+           batch_header_read(a->data.data, a->data.len, &h) == 0 && h.base_offset == log_end(l->log) &&
+           !(l->key.kind == LOG_TOPIC && batches_were_purged(a->data));
+}
+
+/* It has all that was committed (R28), so what it parts from here in a later epoch was not. */
+static bool may_cut_for(const struct pull_item *it, const struct rlog *l)
+{
+    const struct part_record *rec = &l->part->rec;
+    int member = record_member(rec, it->node);
+
+    return member >= 0 && ((rec->insync | rec->eligible) >> member & 1) && it->epoch > log_last_epoch(l->log);
+}
+
+bool glean_takes(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a)
+{
+    return a->status == FETCH_DIVERGED ? may_cut_for(it, l) : continues(l, a);
+}
