@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "cluster/replicate/private.h"
+#include "cluster/topology/partition.h"
 #include "log/clean.h"
 
 bool glean_is_due(const struct rpart *part)
@@ -16,9 +17,15 @@ bool glean_is_due(const struct rpart *part)
     return !part->took_part && part->rec.count > 1 && part->rec.epoch > 1;
 }
 
+/* A member that leaves the in-sync set stays in one of the others until a leader has opened and gone on
+ * without it. What a replica in none of them has more, clients may have seen to be lost. */
 uint32_t glean_sources(const struct rpart *part)
 {
-    return ~part->rec.adding;
+    const struct part_record *rec = &part->rec;
+
+    if (topology_view(part->r->o.topology)->level < REMEMBERS_LEAVING_LEVEL)
+        return ~rec->adding;
+    return rec->insync | rec->eligible | rec->last_known;
 }
 
 /* A replica that missed a leadership in which something was written has nothing that this history could go on with. */
@@ -57,16 +64,33 @@ static bool continues(const struct rlog *l, const struct fetch_log *a)
            !(l->key.kind == LOG_TOPIC && batches_were_purged(a->data));
 }
 
-/* It has all that was committed (R28), so what it parts from here in a later epoch was not. */
+/* By the sets' word (R28). */
+static bool has_all_committed(const struct part_record *rec, uint32_t node)
+{
+    int member = record_member(rec, node);
+
+    return member >= 0 && ((rec->insync | rec->eligible) >> member & 1);
+}
+
+/* A later epoch alone does not show that a tail was never committed: a leader commits it without writing. */
 static bool may_cut_for(const struct pull_item *it, const struct rlog *l)
 {
-    const struct part_record *rec = &l->part->rec;
-    int member = record_member(rec, it->node);
+    return has_all_committed(&l->part->rec, it->node) && it->epoch > log_last_epoch(l->log);
+}
 
-    return member >= 0 && ((rec->insync | rec->eligible) >> member & 1) && it->epoch > log_last_epoch(l->log);
+/* A log without batches, as behind an installed snapshot, has no epoch to compare, so any longer one
+ * seems to continue it. All below its end was committed: the other replica must be known to have that. */
+static bool has_same_past(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a)
+{
+    return log_last_epoch(l->log) >= 0 || a->hw >= log_end(l->log) ||
+           has_all_committed(&l->part->rec, it->node);
 }
 
 bool glean_takes(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a)
 {
-    return a->status == FETCH_DIVERGED ? may_cut_for(it, l) : continues(l, a);
+    if (a->epoch > l->part->rec.epoch) /* deposed: its own batches would follow those of a later epoch */
+        return false;
+    if (a->status == FETCH_DIVERGED)
+        return may_cut_for(it, l);
+    return continues(l, a) && has_same_past(it, l, a);
 }

@@ -221,7 +221,6 @@ void topo_partition_table_free(struct topo_partition_table *t)
 /* ---- elections and in-sync sets ---------------------------------------------------------------------------------------------- */
 
 #define FLAGS_OF_LEVEL_3 3
-#define REMEMBERS_LEAVING_LEVEL 3 /* a build of level 2 forgets a member that leaves clean, and all must hold the same state */
 
 bool topo_node_alive(const struct topo_node *n)
 {

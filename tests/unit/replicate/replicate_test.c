@@ -813,19 +813,6 @@ Test(replicate, a_handover_that_cannot_drain_is_given_up)
     sim_end(&s);
 }
 
-static void snapshot_taken(void *arg, int err)
-{
-    __atomic_store_n((int *)arg, err == 0 ? 1 : err, __ATOMIC_RELEASE);
-}
-
-static bool take_snapshot(uint32_t node)
-{
-    int done = 0;
-
-    partitions_snapshot(s.node[node].ps, 0, snapshot_taken, &done);
-    return SIM_WAIT(__atomic_load_n(&done, __ATOMIC_ACQUIRE) != 0) && done == 1;
-}
-
 /* What a former leader wrote alone parts from the others' log before that begins: nothing in it tells where. */
 Test(replicate, who_parted_before_the_leaders_log_begins_keeps_nothing_of_it)
 {
@@ -848,7 +835,7 @@ Test(replicate, who_parted_before_the_leaders_log_begins_keeps_nothing_of_it)
     cr_assert(SIM_WAIT(plays(2, PARTITION_LEADER)));
     fill(50, 1500);
     cr_assert(SIM_WAIT(log_end(main_log(3, 0)) == log_end(main_log(2, 0)) && log_hw(main_log(3, 0)) == log_end(main_log(3, 0))));
-    cr_assert(take_snapshot(3));
+    cr_assert(sim_snapshot(&s, 3));
     cr_assert(SIM_WAIT(log_start(main_log(3, 0)) > parted));
     cr_assert_lt(log_start(main_log(3, 0)), end);
     sim_stop(&s, 3);
@@ -879,7 +866,7 @@ Test(replicate, a_follower_too_far_behind_gets_the_leaders_snapshot)
     sim_stop(&s, away);
     sim_fence(&s, away, false);
     fill(100, 3000);
-    cr_assert(take_snapshot(leader));
+    cr_assert(sim_snapshot(&s, leader));
     cr_assert_gt(log_start(main_log(leader, 0)), 200);
     fill(3000, 3200);
     sim_start(&s, away);
@@ -1013,7 +1000,7 @@ Test(moves, the_throttle_holds_a_snapshot)
     sim_begin(&s, 2);
     fill(0, 3000);
     cr_assert(SIM_WAIT(sim_equal(&s)));
-    cr_assert(take_snapshot(1));
+    cr_assert(sim_snapshot(&s, 1));
     cr_assert_gt(log_start(main_log(1, 0)), 0);
     throttle(1);
     change_members(3, 0);
@@ -1060,9 +1047,9 @@ Test(replicate, a_snapshot_comes_through_a_lossy_network)
     sim_isolate(&s, away, true);
     fill(0, 1000);
     cr_assert(SIM_WAIT(log_hw(main_log(leader, 0)) == log_end(main_log(leader, 0))));
-    cr_assert(take_snapshot(leader));
+    cr_assert(sim_snapshot(&s, leader));
     fill(1000, 2000);
-    cr_assert(take_snapshot(leader));
+    cr_assert(sim_snapshot(&s, leader));
     s.loss = 100; /* a tenth of all messages breaks: the transfer goes on where it was */
     sim_isolate(&s, away, false);
     cr_assert(SIM_WAIT(sim_equal(&s)));

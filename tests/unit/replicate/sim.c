@@ -348,6 +348,19 @@ uint64_t sim_hash(struct sim *s, uint32_t id, uint32_t partition, int64_t *ret_a
     return hash;
 }
 
+static void snapshot_taken(void *arg, int err)
+{
+    __atomic_store_n((int *)arg, err == 0 ? 1 : err, __ATOMIC_RELEASE);
+}
+
+bool sim_snapshot(struct sim *s, uint32_t node)
+{
+    int done = 0;
+
+    partitions_snapshot(s->node[node].ps, 0, snapshot_taken, &done);
+    return SIM_WAIT(__atomic_load_n(&done, __ATOMIC_ACQUIRE) != 0) && done == 1;
+}
+
 bool sim_equal(struct sim *s)
 {
     for (uint32_t p = 0; p < s->partitions; p++) {

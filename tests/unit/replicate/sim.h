@@ -67,6 +67,7 @@ int sim_set(struct sim *s, uint32_t id, const char *key, const char *value, int6
 int sim_get(struct sim *s, uint32_t id, const char *key, char *out, size_t size, bool stale);
 uint64_t sim_hash(struct sim *s, uint32_t id, uint32_t partition, int64_t *ret_applied);
 uint32_t sim_partition_of(struct sim *s, const char *key);
+bool sim_snapshot(struct sim *s, uint32_t node); /* of partition 0; false: none was taken */
 /* False: not within ten seconds. */
 #define SIM_WAIT(cond)                                       \
     ({                                                       \
