@@ -414,6 +414,46 @@ static void note_found(void *arg, const char *dir, uint64_t log_id)
     f->keys[f->n++] = key;
 }
 
+/* The identity that the topology gives the log in this directory; false: it has none there. */
+static bool identity_by_name(struct replication *r, const char *dir, uint64_t *ret)
+{
+    const struct topology *v = topology_view(r->o.topology);
+    const char *name = strrchr(dir, '/') + 1, *dash = strrchr(name, '-');
+    const struct topo_topic *t;
+
+    if (strstr(dir, "/queue/") != NULL) {
+        *ret = strtoull(name, NULL, 16);
+        return topo_queue_by_id(v, *ret) != NULL;
+    }
+    t = dash == NULL ? NULL : topo_topic_find(v, slice_of(name, (size_t)(dash - name)));
+    if (t == NULL)
+        return false;
+    *ret = identity_of(&(struct log_key){.kind = LOG_TOPIC, .id = t->id, .index = (uint32_t)strtoul(dash + 1, NULL, 10)});
+    return true;
+}
+
+/* A log whose identity cannot be read is opened all the same: log_open says what is wrong, and a damaged copy does not lead. */
+static void note_young(void *arg, const char *dir)
+{
+    struct found *f = arg;
+    uint64_t log_id;
+
+    if (log_store_id_on_disk(f->r->o.logs, dir, &log_id) == 0 || identity_by_name(f->r, dir, &log_id))
+        note_found(f, dir, log_id);
+}
+
+/* Logs that no sync round has listed may hold what was committed, too. */
+static void find_young(struct found *f, uint32_t partition, const char *kind)
+{
+    char parent[32];
+    int err;
+
+    snprintf(parent, sizeof(parent), "p-%04u/%s", partition, kind);
+    err = log_store_each_unlisted(f->r->o.logs, parent, note_young, f);
+    if (err != 0)
+        diag_error("a folder of logs cannot be read; its newest logs may be missed", "dir=\"%s/%s\" error=%s", f->r->o.data_dir, parent, err_name(err));
+}
+
 void rlogs_start(struct replication *r)
 {
     struct found f = {.r = r};
@@ -424,11 +464,9 @@ void rlogs_start(struct replication *r)
     for (uint32_t i = 0; i < r->count; i++)
         adopt(&r->parts[i], &(struct log_key){.partition = i, .kind = LOG_MAIN, .id = i});
     log_store_each(r->o.logs, note_found, &f);
-    for (uint32_t i = 0; i < 2 * r->count; i++) { /* they, too, may hold what was committed */
-        char parent[32];
-
-        snprintf(parent, sizeof(parent), "p-%04u/%s", i / 2, i % 2 == 0 ? "queue" : "topic");
-        log_store_each_unlisted(r->o.logs, parent, note_found, &f);
+    for (uint32_t i = 0; i < r->count; i++) {
+        find_young(&f, i, "queue");
+        find_young(&f, i, "topic");
     }
     for (size_t i = 0; i < f.n; i++)
         adopt(&r->parts[f.keys[i].partition], &f.keys[i]);

@@ -107,8 +107,9 @@ void log_store_sweep(struct log_store *s, bool (*keep)(void *arg, const char *di
 void log_store_set_opened(struct log_store *s, void (*fn)(void *arg, struct log *l, uint64_t log_id), void *arg);
 /* All logs on disk the store knows, open or not. `fn` may open none. */
 void log_store_each(struct log_store *s, void (*fn)(void *arg, const char *dir, uint64_t log_id), void *arg);
-/* Those in the directory `parent` that it does not know until they are opened: the process was killed before a sync round told the ledger of them. */
-void log_store_each_unlisted(struct log_store *s, const char *parent, void (*fn)(void *arg, const char *dir, uint64_t log_id), void *arg);
+/* Those in the directory `parent` that it does not know until they are opened: the process was killed before a sync round told the ledger of them.
+ * An error: `parent` is there and cannot be read. */
+int log_store_each_unlisted(struct log_store *s, const char *parent, void (*fn)(void *arg, const char *dir), void *arg);
 /* For the same reason a directory may hold a later log than it knows of. */
 int log_store_id_on_disk(struct log_store *s, const char *dir, uint64_t *ret);
 

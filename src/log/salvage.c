@@ -148,25 +148,26 @@ int log_store_id_on_disk(struct log_store *s, const char *dir, uint64_t *ret)
     return identity_read(s, dir, ret);
 }
 
-void log_store_each_unlisted(struct log_store *s, const char *parent,
-                             void (*fn)(void *arg, const char *dir, uint64_t log_id), void *arg)
+int log_store_each_unlisted(struct log_store *s, const char *parent, void (*fn)(void *arg, const char *dir),
+                            void *arg)
 {
     int fd = openat(s->dirfd, parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     DIR *d = fd < 0 ? NULL : fdopendir(fd);
+    int err;
 
-    for (struct dirent *e; d != NULL && (e = readdir(d)) != NULL;) {
+    for (struct dirent *e; d != NULL && (errno = 0, e = readdir(d)) != NULL;) {
         char *dir = mem_printf("%s/%s", parent, e->d_name);
-        uint64_t id;
 
-        if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 && !is_known(s, dir) &&
-            identity_read(s, dir, &id) == 0)
-            fn(arg, dir, id);
+        if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 && !is_known(s, dir))
+            fn(arg, dir);
         mem_free(dir);
     }
+    err = errno == 0 || errno == ENOENT ? 0 : err_from_errno(errno);
     if (d != NULL)
         closedir(d);
     else if (fd >= 0)
         close(fd);
+    return err;
 }
 
 /* What the ledger does not list, or lists as a log that was there before: it may come back when power fails

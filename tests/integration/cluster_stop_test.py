@@ -8,6 +8,7 @@ import signal
 import sys
 import threading
 import time
+from pathlib import Path
 
 from cluster_kafka_test import KafkaCluster
 from cluster_replicate_test import Client
@@ -241,6 +242,23 @@ def who_stays_away_is_not_waited_for_long_and_brings_nothing_back_later():
         client.close()
 
 
+def young_logs_that_cannot_be_read_are_named():
+    """No other replica has them, and no client asks for them."""
+    with KafkaCluster(3, "--cluster.total_partitions=1", "--log.fsync_interval=1h", *LEASE) as c:
+        last = leader_of_all(c)
+        k = Kafka(last.ports["kafka"])
+        assert k.create_topic("t", 1, 3) == 0
+        kill_all_but(c, last)
+        assert k.produce("t", 0, RECORD, acks=1)[0] == 0
+        last.kill()
+        Path(last.data, "p-0000/topic/t-0/identity").write_bytes(b"damaged")
+        Path(last.data, "p-0000/queue").write_bytes(b"no folder")
+        c.form()
+        for words in ("its identity file is damaged", "a folder of logs cannot be read", "a damaged copy is put aside"):
+            eventually(lambda words=words: words in last.log(), timeout=20)
+        healthy(c)
+
+
 if __name__ == "__main__":
     run_tests(
         [
@@ -252,5 +270,6 @@ if __name__ == "__main__":
             of_two_tails_the_later_leaders_is_taken,
             a_former_leader_gives_its_tail_up_for_the_last_ones,
             who_stays_away_is_not_waited_for_long_and_brings_nothing_back_later,
+            young_logs_that_cannot_be_read_are_named,
         ]
     )
