@@ -19,6 +19,7 @@ integration_tests = \
 	%D%/cluster_resp_test.py \
 	%D%/cluster_replicate_test.py \
 	%D%/cluster_stop_test.py \
+	%D%/cluster_restart_test.py \
 	%D%/cluster_damage_test.py \
 	%D%/raft_repair_test.py \
 	%D%/cluster_disk_test.py \
