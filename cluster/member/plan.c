@@ -450,8 +450,8 @@ static void recover(struct work *w, uint32_t index)
             return;
     }
     /* A live replica that was only killed left the sets in order, before them perhaps; it has what they lost with the power.
-     * Below level 3 last_known does not remember it. */
-    for (unsigned i = 0; i < c.replicas.count; i++) {
+     * Below level 3 last_known does not remember it. From there on a replica outside of it has missed commits, whatever its last epoch. */
+    for (unsigned i = 0; w->in->view->level < REMEMBERS_LEAVING_LEVEL && i < c.replicas.count; i++) {
         const struct seat *s = seat_of(w, c.replicas.nodes[i]);
 
         if (s != NULL && topo_node_alive(s->n))

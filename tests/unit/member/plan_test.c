@@ -565,6 +565,30 @@ Test(power_cut, who_was_only_killed_leads_though_it_left_the_sets_first, .init =
     }
 }
 
+/* Its log may be the greatest by a tail that was never committed. */
+Test(power_cut, a_replica_that_the_others_went_on_without_does_not_lead, .init = three, .fini = world_free)
+{
+    world_state(1, TOPO_NODE_FENCED);
+    for (uint32_t i = 0; i < 32; i++) {
+        struct topo_partition_change c;
+        struct buf b = {0};
+
+        topo_change_of(&c, world_at(i));
+        c.last_known.count = 0; /* its leader has synced */
+        topo_cmd_partition_change(&b, c.leader, &c, 1);
+        cr_assert_eq(world_apply(&b), 0);
+    }
+    world_enter(2, "", true);
+    world_enter(3, "", true);
+    for (uint32_t id = 1; id <= 3; id++) {
+        world_state(id, TOPO_NODE_ACTIVE);
+        world.ends[id] = 400 - 100 * id;
+    }
+    cr_assert(world_step());
+    for (uint32_t i = 0; i < 32; i++)
+        cr_assert_eq(world_at(i)->leader, 2);
+}
+
 /* The others may have lost power, too, and not have said so yet. */
 Test(power_cut, a_replica_too_many_is_not_the_one_that_left_since_its_leader_vouched, .init = three, .fini = world_free)
 {
