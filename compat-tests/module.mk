@@ -64,7 +64,7 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/cross/amqp_failover/pom.xml %D%/cross/amqp_failover/go.mod %D%/cross/amqp_failover/go.sum %D%/cross/amqp_failover/pika_client.py \
 	%D%/cross/amqp_failover/amqplib_client.js %D%/cross/amqp_failover/JavaClient.java %D%/cross/amqp_failover/go_client.go
 
-EXTRA_DIST += %D%/amqp/streams.py %D%/cross/streams.py
+EXTRA_DIST += %D%/amqp/streams.py %D%/amqp/versions.py %D%/cross/streams.py
 
 compat_run = $(srcdir)/%D%/run --build $(abs_builddir) $(COMPAT_FLAGS)
 

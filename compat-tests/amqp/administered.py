@@ -1,21 +1,24 @@
 """What an administrator sets and clients feel: policies, limits, permissions, a vhost's queue type.
 
 GoMsg is told by gomsgctl. RabbitMQ is told by its HTTP API, whose port is $RABBITMQ_HTTP_PORT; it looks
-for overdue deliveries once a minute unless its channel_tick_interval is lower.
+for overdue deliveries once a minute unless its channel_tick_interval is lower. Its alarms need $RABBITMQCTL.
 """
 
 import base64
 import contextlib
 import json
 import os
+import re
 import time
 import urllib.request
 
 import pika
 from compat import Skip, command, contains, main, raises, same, test, unique, until
+from dead_letters import next_of
 from extensions import args
 from pika import exceptions
 from pika_client import Opened, connect, counts, drain, get, queue_of
+from versions import is_before, needs_version
 
 
 class Place:
@@ -70,6 +73,13 @@ class Place:
         verb = ["limit", "set", of, self.name, limit, value]
         self.do(verb, f"{of}-limits/{self.name}/{limit}", {"value": value})
 
+    def memory(self, short):
+        """Of the whole node."""
+        if self.t.real:
+            command([os.environ["RABBITMQCTL"], "set_vm_memory_high_watermark", "0" if short else "0.4"])
+        else:
+            self.do(["config", "set", "node.memory_limit", int(short)], None)
+
     def connect(self):
         return connect(self.t, self.name, self.name, "a-long-password")
 
@@ -80,6 +90,8 @@ class Place:
             yield ch
 
     def refuses(self, code, text, func):
+        if is_before(self.t, 3, 12):
+            text = re.sub(r"\w+ access to", "access to", text)
         with self.channel() as ch:
             exc = raises(exceptions.ChannelClosedByBroker, None, func, ch)
             same((exc.reply_code, exc.reply_text), (code, text))
@@ -116,7 +128,8 @@ def of_numbers_the_lowest_holds_and_of_policies_the_highest_priority(t):
     with Place(t) as p, p.channel() as ch:
         p.policy("all", "", {"max-length": 2})
         p.policy("over", "^[abc]", {"max-length": 6}, priority=1)
-        p.policy("quorum", "", {"max-length": 1}, priority=9, to="quorum_queues")
+        if not is_before(t, 3, 12):
+            p.policy("quorum", "", {"max-length": 1}, priority=9, to="quorum_queues")
         p.policy("unfit", "", {"max-length": 1, "max-age": "1D"}, priority=9)
         p.policy("cap", "^c", {"max-length": 5}, kind="operator-policy")
         for name, declared, kept in (("a", 4, 4), ("b", 8, 6), ("c", 8, 5), ("d", 8, 2)):
@@ -186,6 +199,7 @@ def what_a_new_policy_drops_goes_to_its_dead_letter_exchange(t):
 
 @test
 def a_policy_trims_a_stream(t):
+    needs_version(t, 4, 0)
     with Place(t) as p, p.channel() as ch:
         p.policy("small", "", {"max-length-bytes": 1 << 20, "stream-max-segment-size-bytes": 1 << 20})
         ch.queue_declare("s", durable=True, arguments=args(x_queue_type="stream"))
@@ -204,6 +218,7 @@ def a_policy_trims_a_stream(t):
 
 @test
 def a_consumer_that_keeps_a_delivery_loses_its_channel(t):
+    needs_version(t, 3, 12)
     with Place(t) as p, p.channel() as by_policy, p.channel() as by_argument, p.channel() as patient:
         p.policy("hurry", "^a", {"consumer-timeout": 300})
         by_policy.queue_declare("a", durable=True)
@@ -266,6 +281,7 @@ def a_user_has_so_many_connections_and_channels(t):
 
 @test
 def queues_without_a_type_get_that_of_their_vhost(t):
+    needs_version(t, 3, 11)
     with Place(t) as p, p.channel() as ch:
         p.do(["vhost", "queue-type", p.name, "quorum"], "vhosts/" + p.name, {"default_queue_type": "quorum"})
         ch.queue_declare("durable", durable=True)
@@ -322,6 +338,70 @@ def an_impersonator_may_name_another_user(t):
             q = queue_of(ch)
             ch.basic_publish("", q, b"", pika.BasicProperties(user_id="eve"))
             same(ch.basic_get(q)[1].user_id, "eve")
+
+
+@test
+def the_firehose_copies_what_is_published_and_delivered(t):
+    with Place(t) as p:
+        p.do(["vhost", "trace", "on", p.name], "vhosts/" + p.name, {"tracing": True})
+        with p.channel() as ch:
+            q, published, delivered = (queue_of(ch) for _ in range(3))
+            ch.queue_bind(q, "amq.direct", "k")
+            ch.queue_bind(published, "amq.rabbitmq.trace", "publish.amq.direct")
+            ch.queue_bind(delivered, "amq.rabbitmq.trace", "deliver." + q)
+            ch.basic_publish("amq.direct", "k", b"m", pika.BasicProperties(message_id="id"))
+            next_of(ch, q)
+            both = {"exchange_name": "amq.direct", "routing_keys": ["k"], "vhost": p.name, "user": p.name}
+            for queue, want in ((published, {**both, "routed_queues": [q]}), (delivered, {**both, "redelivered": 0})):
+                _, copy, body = next_of(ch, queue)
+                same((body, copy.headers["properties"]["message_id"]), (b"m", "id"))
+                same({name: copy.headers[name] for name in want}, want)
+
+
+@test
+def a_publisher_is_blocked_while_memory_is_short(t):
+    if t.real and "RABBITMQCTL" not in os.environ:
+        raise Skip("no rabbitmqctl is known")
+    with Place(t) as p, p.connect() as c:
+        ch, told = c.channel(), []
+        q = queue_of(ch)
+        fill(ch, q, 1)
+        holds(ch, q, 1)
+        c.add_on_connection_blocked_callback(lambda _, frame: told.append(frame.method.reason))
+        c.add_on_connection_unblocked_callback(lambda *_: told.append("unblocked"))
+        p.memory(short=True)
+        try:
+            ch.basic_publish("", "nowhere", b"")  # RabbitMQ tells a client at its next publish
+            until("connection.blocked", lambda: c.process_data_events() or told)
+        finally:
+            p.memory(short=False)
+        until("connection.unblocked", lambda: c.process_data_events() or len(told) > 1)
+        same(told, ["low on memory", "unblocked"])
+        fill(ch, q, 1)
+        holds(ch, q, 2)
+
+
+@test
+def the_delay_levels_of_nservicebus_add_up(t):
+    """A routing key spells seconds in 28 bits; each 1 leads through a queue whose time to live is its value."""
+    with Place(t) as p, p.channel() as ch:
+        below, end = "amq.topic", queue_of(ch, True)
+        ch.queue_bind(end, below, "#.endpoint")
+        safe = args(x_queue_type="quorum", x_dead_letter_strategy="at-least-once", x_overflow="reject-publish")
+        for bit in range(28):
+            level, higher = f"level-{bit}", "*." * (27 - bit)
+            waits = args(x_message_ttl=1000 << bit, x_dead_letter_exchange=below)
+            ch.exchange_declare(level, "topic", durable=True)
+            ch.queue_declare(level, durable=True, arguments=safe | waits)
+            ch.queue_bind(level, level, higher + "1.#")
+            ch.exchange_bind(below, level, higher + "0.#")
+            below = level
+        for seconds in (1 << 27, 0, 3):
+            ch.basic_publish(below, ".".join(f"{seconds:028b}") + ".endpoint", b"%d" % seconds)
+        same(next_of(ch, end)[2], b"0")
+        _, properties, body = next_of(ch, end)
+        same((body, [d["queue"] for d in properties.headers["x-death"]]), (b"3", ["level-0", "level-1"]))
+        holds(ch, "level-27", 1)
 
 
 if __name__ == "__main__":

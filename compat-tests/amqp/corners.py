@@ -1,20 +1,14 @@
 """Quorum queues, and what clients seldom do: each with RabbitMQ's answer."""
 
 import pika
-from compat import Skip, main, raises, same, test, unique, until
+from compat import main, raises, same, test, unique, until
 from errors import channel_error
 from extensions import args
 from pika import exceptions
 from pika_client import Opened, connect, drain, get, queue_of
+from versions import needs_version
 
 QUORUM = args(x_queue_type="quorum")
-
-
-def needs_version(t, *wanted):
-    with Opened(t) as ch:
-        version = ch.connection._impl.server_properties["version"]
-    if t.real and tuple(map(int, version.split(".")[:2])) < wanted:
-        raise Skip("RabbitMQ %s is too old" % version)
 
 
 def refused(t, text, **declaration):

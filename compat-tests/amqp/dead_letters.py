@@ -8,6 +8,7 @@ from compat import Skip, contains, main, raises, same, test, unique, until
 from extensions import args, take
 from pika import exceptions
 from pika_client import Opened, counts, drain, queue_of
+from versions import is_before, needs_version
 
 
 def publish(ch, key, body, exchange="", **properties):
@@ -68,7 +69,7 @@ def a_rejected_message_tells_its_death(t):
         assert abs(when.timestamp() - time.time()) < 600, when
         death = {"count": 1, "reason": "rejected", "queue": q, "exchange": x, "routing-keys": ["k"]}
         want = {"mine": 1, "x-death": [{**death, "original-expiration": "600000"}]}
-        for which in ("first", "last"):
+        for which in ("first",) if is_before(t, 3, 13) else ("first", "last"):
             want.update({f"x-{which}-death-{k}": death[k] for k in ("reason", "queue", "exchange")})
         same(p.headers, want)
         same(counts(ch, q)[0], 0)
@@ -99,6 +100,8 @@ def a_retry_loop_counts_its_rounds(t):
             reject(ch, work)
         p = next_of(ch, work)[1]
         same(deaths(p), [(wait, "expired", 3), (work, "rejected", 3)])
+        if is_before(t, 4, 0):
+            return
         same((p.headers["x-first-death-queue"], p.headers["x-last-death-queue"]), (work, wait))
         publish(ch, work, b"again", headers=p.headers)
         reject(ch, work)
@@ -193,6 +196,7 @@ def letters_are_routed_as_publishes(t):
 
 @test
 def a_stream_takes_letters(t):
+    needs_version(t, 4, 0)
     with Opened(t) as ch:
         stream = queue_of(ch, True, arguments=args(x_queue_type="stream"))
         q = into(ch, stream, x_message_ttl=0)
@@ -353,7 +357,7 @@ def returns_are_counted_up_to_the_limit(t):
         q = into(ch, dead, x_queue_type="quorum", x_delivery_limit=2)
         publish(ch, q, b"poison")
         method, p, _ = next_of(ch, q, False)
-        same(p.headers, None)
+        same(p.headers, {"x-delivery-count": 0} if is_before(t, 4, 0) else None)
         ch.basic_nack(method.delivery_tag)
         with Opened(t) as dies:
             method, p, _ = next(dies.consume(q))
@@ -368,6 +372,7 @@ def returns_are_counted_up_to_the_limit(t):
 
 @test
 def a_quorum_queue_gives_up_after_twenty_returns_unless_told(t):
+    needs_version(t, 4, 0)
     with Opened(t) as ch:
         dead = queue_of(ch, True)
         limited = into(ch, dead, x_queue_type="quorum")

@@ -11,6 +11,7 @@ from urllib.parse import quote
 import pika
 from compat import Skip, command, main, raises, same, test, unique, until
 from management import Api
+from versions import needs_version
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 NOT_FOUND = {"error": "Object Not Found", "reason": "Not Found"}
@@ -107,6 +108,7 @@ def logins_and_tags(target):
 
 @test
 def queues_and_exchanges(target):
+    needs_version(target, 4, 0)
     with vhost_of(target) as (api, v):
         name = 'a/b "<c>" ü%'
         path = f"/queues/{v}/{quote(name, safe='')}"
@@ -176,6 +178,7 @@ def bindings(target):
 
 @test
 def publish_and_get(target):
+    needs_version(target, 4, 0)
     with vhost_of(target) as (api, v):
         api("PUT", f"/queues/{v}/q", {"durable": True})
         properties = {"delivery_mode": 2, "timestamp": 5, "headers": {"a": [1, 2.5, "x"], "b": {"c": True}}}
@@ -199,6 +202,7 @@ def publish_and_get(target):
 
 @test
 def connections_channels_and_consumers(target):
+    needs_version(target, 4, 0)
     with vhost_of(target) as (api, v), user_of(target, api, "management", v) as plain:
         connection = connect(target, api.user, api.user, v)
         channel = connection.channel()
@@ -235,6 +239,7 @@ def connections_channels_and_consumers(target):
 
 @test
 def users_and_permissions(target):
+    needs_version(target, 4, 0)
     with vhost_of(target) as (api, v), user_of(target, api, "management") as u:
         path = f"/users/{u.user}"
         api("PUT", path, {"password_hash": api.get("/auth/hash_password/other")["ok"], "tags": "a, management"}, 204)
@@ -280,6 +285,7 @@ def empty_patterns_are_read_back_as_they_were_given(target):
 
 @test
 def policies_limits_and_parameters(target):
+    needs_version(target, 4, 0)
     with vhost_of(target) as (api, v), user_of(target, api, "") as u:
         policy = {"pattern": "^q", "definition": {"max-length": 5}}
         api("PUT", f"/queues/{v}/q", {"durable": True})
@@ -313,6 +319,7 @@ def policies_limits_and_parameters(target):
 
 @test
 def definitions_go_from_vhost_to_vhost(target):
+    needs_version(target, 4, 0)
     def lists(definitions):
         return {
             k: sorted(definitions[k], key=str) for k in ("queues", "exchanges", "bindings", "policies", "parameters")
@@ -363,6 +370,7 @@ def rabbitmqadmin_declares_publishes_gets_exports_and_imports(target):
 
 @test
 def overview_and_health(target):
+    needs_version(target, 4, 0)
     with vhost_of(target) as (api, v):
         overview = api.get("/overview")
         same(overview["node"], api.get("/nodes/" + overview["node"])["name"])

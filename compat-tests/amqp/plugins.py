@@ -13,7 +13,7 @@ def exchange_of(ch, kind, **arguments):
     name = unique("x")
     try:
         ch.exchange_declare(name, kind, auto_delete=True, arguments=args(**arguments))
-    except exceptions.ChannelClosedByBroker as e:
+    except (exceptions.ChannelClosedByBroker, exceptions.ConnectionClosedByBroker) as e:  # the second before 4.0
         if "unknown exchange type" not in e.reply_text or "--real" not in sys.argv:
             raise
         raise Skip("the plugin is not enabled") from e

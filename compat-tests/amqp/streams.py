@@ -4,9 +4,10 @@ import datetime
 import decimal
 
 import pika
-from compat import Skip, contains, main, raises, same, test, unique, until
+from compat import contains, main, raises, same, test, unique, until
 from pika import exceptions
 from pika_client import Opened, counts, drain, queue_of
+from versions import needs_version
 
 STREAM = {"x-queue-type": "stream"}
 FIRST = {"x-stream-offset": "first"}
@@ -45,16 +46,9 @@ def refusal(t, do):
         return e.reply_code, e.reply_text.split(" - ", 1)[1]
 
 
-def needs_version(t, ch, least):
-    version = ch.connection._impl.server_properties["version"]
-    if t.real and tuple(int(n) for n in version.split(".")[:2]) < least:
-        raise Skip(f"RabbitMQ {version} is too old for it")
-
-
 @test
 def declarations_that_are_refused(t):
-    with Opened(t) as ch:
-        needs_version(t, ch, (4, 0))
+    needs_version(t, 4, 0)
     name = unique("s")
     q = f"queue '{name}' in vhost '/'"
     for flags, arguments, text in [
@@ -97,7 +91,7 @@ def what_a_stream_does_not_do(t):
         c.basic_consume(s, print, **kw)
 
     with Opened(t) as ch:
-        needs_version(t, ch, (4, 0))
+        needs_version(t, 4, 0)
         s = stream_of(ch)
         q = f"queue '{s}' in vhost '/'"
         same(refusal(t, lambda c: c.basic_get(s)), (540, f"basic.get not supported by stream queues {q}"))
@@ -152,7 +146,7 @@ def a_message_comes_back_as_it_was(t):
     with Opened(t) as ch:
         if t.real:
             del headers["list"], headers["table"], headers["bytes"]
-            needs_version(t, ch, (3, 13))
+            needs_version(t, 3, 13)
         s = stream_of(ch, b"")
         q = queue_of(ch)
         ch.queue_bind(s, "amq.topic", s + ".#")
@@ -172,6 +166,7 @@ def a_message_comes_back_as_it_was(t):
 
 @test
 def settling_is_credit_and_takes_nothing_away(t):
+    needs_version(t, 4, 0)
     bodies = [b"%d" % i for i in range(8)]
     with Opened(t) as ch:
         s = stream_of(ch, *bodies)
@@ -214,7 +209,7 @@ def transactions(t):
 @test
 def filters(t):
     with Opened(t) as ch:
-        needs_version(t, ch, (3, 13))
+        needs_version(t, 3, 13)
         s = stream_of(ch, b"plain")
         for value in "red", "green", "blue", "end":
             ch.basic_publish("", s, value, pika.BasicProperties(headers={"x-stream-filter-value": value}))
