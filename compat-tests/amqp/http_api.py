@@ -386,5 +386,40 @@ def overview_and_health(target):
         assert any(flag["state"] == "enabled" for flag in api.get("/feature-flags"))
 
 
+@test
+def nservicebus_verifies_the_broker_and_raises_the_delivery_limit(target):
+    needs_version(target, 4, 0)
+    with vhost_of(target) as (api, v):
+        has(api.get("/overview"), disable_stats=False)
+        has({flag["name"]: flag["state"] for flag in api.get("/feature-flags")}, stream_queue="enabled")
+        api("PUT", "/feature-flags/stream_queue/enable", {})
+
+        def limit_is(queue, limit):
+            until(f"the limit {limit}", lambda: api.get(f"/queues/{v}/{queue}").get("delivery_limit") == limit)
+
+        for queue, more, limit in (("q", {}, 20), ("free", {"x-delivery-limit": -1}, "unlimited")):
+            api("PUT", f"/queues/{v}/{queue}", {"durable": True, "arguments": {"x-queue-type": "quorum", **more}})
+            limit_is(queue, limit)
+        policy = {"pattern": "^q$", "apply-to": "quorum_queues", "definition": {"delivery-limit": 100000}}
+        api("PUT", f"/policies/{v}/nsb.q.delivery-limit", policy)
+        limit_is("q", 100000)
+
+
+@test
+def rabbitmqadmin_2_finds_the_members_that_it_insists_on(target):
+    needs_version(target, 4, 0)
+    with vhost_of(target) as (api, v), connect(target, api.user, api.user, v) as connection:
+        assert {"run_queue", "proc_total", "enabled_plugins"} <= set(api.get("/nodes")[0])
+        assert "statistics_db_event_queue" in api.get("/overview")
+        before, ch = api.get("/overview")["churn_rates"]["queue_created"], connection.channel()
+        for queue, arguments in (("usual", {}), ("short", {"x-consumer-timeout": 600000})):
+            ch.queue_declare(queue, durable=True, arguments=arguments)
+            ch.basic_consume(queue, print, consumer_tag=queue)
+        until("two more queues", lambda: api.get("/overview")["churn_rates"]["queue_created"] >= before + 2)
+        until("two consumers", lambda: len(api.get(f"/consumers/{v}")) == 2)
+        timeouts = {c["consumer_tag"]: c["consumer_timeout"] for c in api.get(f"/consumers/{v}")}
+        same(timeouts, {"usual": 1800000, "short": 600000})
+
+
 if __name__ == "__main__":
     main()

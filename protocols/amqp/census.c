@@ -98,7 +98,10 @@ static void put_consumer(struct walk *w, const struct amqp_consumer *c)
                                       .prefetch = c->qc.prefetch,
                                       .priority = c->qc.priority,
                                       .no_ack = c->qc.no_ack,
-                                      .exclusive = c->qc.exclusive};
+                                      .exclusive = c->qc.exclusive,
+                                      .own_timeout_ms = c->channel->sources[c->source].timeout_ms,
+                                      .node_timeout_ms =
+                                          AMQP_LIMIT(c->channel->session, consumer_timeout_ms)};
 
     AMQP_SEEN_CONSUMER(PUT_NUMBER, PUT_SLICE)
     end_record(w, AMQP_CENSUS_CONSUMERS);

@@ -16,7 +16,8 @@
     N(number) N(closing) N(confirming) N(transactional) N(prefetch) N(prefetch_global) N(consumers) \
     N(unacked) N(tx_publishes) N(tx_settles) N(span_ms) S(events) N(unconfirmed_plus_one)
 #define AMQP_SEEN_CONSUMER(N, S) \
-    S(tag) N(queue_id) N(prefetch) N(priority) N(no_ack) N(exclusive)
+    S(tag) N(queue_id) N(prefetch) N(priority) N(no_ack) N(exclusive) N(own_timeout_ms) \
+    N(node_timeout_ms)
 
 #define AMQP_SEEN_NUMBER(name) int64_t name;
 #define AMQP_SEEN_SLICE(name) struct slice name;

@@ -19,18 +19,6 @@ struct amqp_ages {
     int64_t queue_timeout_ms;      /* ... this is the x-consumer-timeout; -1: none */
 };
 
-static int64_t timeout_of_queue(const struct topology *v, uint64_t id)
-{
-    const struct topo_queue *q = topo_queue_by_id(v, id);
-    struct amqp_value value = {0};
-    struct buf space = {0};
-
-    if (q != NULL)
-        (void)amqp_table_find(amqp_queue_effective(v, q, &space).args, "x-consumer-timeout", &value);
-    buf_fini(&space);
-    return amqp_value_is_integer(&value) ? value.i : -1;
-}
-
 /* The consumer's, else the queue's, else the node's. Negative: none. */
 static int64_t timeout_of(struct amqp_channel *ch, const struct queue_handle *h)
 {
@@ -44,7 +32,7 @@ static int64_t timeout_of(struct amqp_channel *ch, const struct queue_handle *h)
     if (src != NULL && (a->queue_id != src->queue_id || a->view_index != v->index)) {
         a->queue_id = src->queue_id;
         a->view_index = v->index;
-        a->queue_timeout_ms = timeout_of_queue(v, src->queue_id);
+        a->queue_timeout_ms = amqp_queue_consumer_timeout_ms(v, src->queue_id);
     }
     if (src != NULL && a->queue_timeout_ms >= 0)
         return a->queue_timeout_ms;

@@ -72,3 +72,15 @@ struct topo_queue amqp_queue_effective(const struct topology *v, const struct to
     effective.args = amqp_effective_arguments(&p, q->args, space);
     return effective;
 }
+
+int64_t amqp_queue_consumer_timeout_ms(const struct topology *v, uint64_t id)
+{
+    const struct topo_queue *q = topo_queue_by_id(v, id);
+    struct amqp_value value = {0};
+    struct buf space = {0};
+
+    if (q != NULL)
+        (void)amqp_table_find(amqp_queue_effective(v, q, &space).args, "x-consumer-timeout", &value);
+    buf_fini(&space);
+    return amqp_value_is_integer(&value) ? value.i : -1;
+}

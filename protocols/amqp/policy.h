@@ -14,5 +14,7 @@ struct slice amqp_effective_arguments(const struct policies *p, struct slice dec
 /* Both for a queue: itself, with the arguments that hold. */
 struct topo_queue amqp_queue_effective(const struct topology *v, const struct topo_queue *q,
                                        struct buf *space);
+/* The x-consumer-timeout that holds for the queue; -1: none, or no such queue. */
+int64_t amqp_queue_consumer_timeout_ms(const struct topology *v, uint64_t id);
 
 #endif

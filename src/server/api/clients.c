@@ -4,6 +4,7 @@
 
 #include "base/address.h"
 #include "protocols/amqp/census.h"
+#include "protocols/amqp/policy.h"
 #include "server/api/listing.h"
 #include "server/api/reports.h"
 
@@ -218,6 +219,14 @@ static void fill_channel(struct row *row, const void *item, void *arg)
     put_events(row, &ch);
 }
 
+static int64_t timeout_ms_of(const struct topology *v, const struct amqp_seen_consumer *s)
+{
+    int64_t ms =
+        s->own_timeout_ms != 0 ? s->own_timeout_ms : amqp_queue_consumer_timeout_ms(v, (uint64_t)s->queue_id);
+
+    return ms >= 0 ? ms : s->node_timeout_ms;
+}
+
 static void fill_consumer(struct row *row, const void *item, void *arg)
 {
     const struct client *client = item;
@@ -242,6 +251,7 @@ static void fill_consumer(struct row *row, const void *item, void *arg)
     ROW(row, "arguments",
         s.priority == 0 ? json_object() : json_pack("{s:I}", "x-priority", (json_int_t)s.priority));
     ROW_NUMBER(row, "prefetch_count", s.prefetch);
+    ROW_NUMBER(row, "consumer_timeout", timeout_ms_of(census->view, &s));
     /* Whose turn it is among single active consumers, only the queue knows. */
     if (q != NULL && !(amqp_table_find(q->args, "x-single-active-consumer", &single) && single.i != 0)) {
         ROW(row, "active", json_true());

@@ -7,8 +7,22 @@
 #include "base/address.h"
 #include "base/budget.h"
 #include "base/clock.h"
+#include "metrics/metrics.h"
 #include "server/api/listing.h"
 #include "server/api/reports.h"
+
+static const struct {
+    const char *name;
+    enum metric id;
+} churn[] = {
+    {"connection_created", METRIC_AMQP_CONNECTIONS_OPENED},
+    {"connection_closed", METRIC_AMQP_CONNECTIONS_CLOSED},
+    {"channel_created", METRIC_AMQP_CHANNELS_OPENED},
+    {"channel_closed", METRIC_AMQP_CHANNELS_CLOSED},
+    {"queue_declared", METRIC_QUEUES_DECLARED},
+    {"queue_created", METRIC_QUEUES_CREATED},
+    {"queue_deleted", METRIC_QUEUES_DELETED},
+};
 
 json_t *api_node_name(const struct topology *v, uint32_t node)
 {
@@ -86,6 +100,8 @@ json_t *api_node_facts(struct server *s)
                   (json_int_t)s->config->log_disk_reserve, "disk_free_alarm", !log_store_may_grow(s->logs),
                   "listeners", listeners_of(s), "message_stats", api_notes_of_node(api_notes_of(s), s));
     add_descriptors(facts);
+    for (size_t i = 0; i < ARRAY_LEN(churn); i++)
+        json_object_set_new(facts, churn[i].name, json_integer((json_int_t)metrics_read(churn[i].id)));
     return facts;
 }
 
@@ -115,18 +131,35 @@ json_t *api_nodes_facts(struct server *s, bool *ret_whole)
     return all;
 }
 
+json_t *api_nodes_churn(const json_t *facts)
+{
+    json_t *sums = json_object();
+
+    for (size_t i = 0; i < ARRAY_LEN(churn); i++) {
+        json_int_t sum = 0;
+
+        for (size_t k = 0; k < json_array_size(facts); k++)
+            sum += json_integer_value(json_object_get(json_array_get(facts, k), churn[i].name));
+        json_object_set_new(sums, churn[i].name, json_integer(sum));
+    }
+    return sums;
+}
+
 struct nodes {
     const struct topology *view;
     json_t *facts, *rows;
 };
 
-/* "partitions" are those of the network, which RabbitMQ's nodes may live on in; these cannot. */
+/* "partitions" are those of the network, which RabbitMQ's nodes may live on in; these cannot.
+ * Older releases of the Rust client refuse a node without enabled_plugins, run_queue and proc_total. */
 static bool add_node(const struct topo_node *n, void *arg)
 {
     struct nodes *ns = arg;
-    json_t *row = json_pack("{s:o, s:s, s:b, s:b, s:[], s:s}", "name", api_node_name(ns->view, n->id), "type",
-                            "disc", "running", n->state != TOPO_NODE_FENCED, "being_drained",
-                            n->drain != TOPO_DRAIN_NONE, "partitions", "rates_mode", "basic");
+    json_t *row =
+        json_pack("{s:o, s:s, s:b, s:b, s:[], s:s, s:[s], s:i, s:i}", "name", api_node_name(ns->view, n->id),
+                  "type", "disc", "running", n->state != TOPO_NODE_FENCED, "being_drained",
+                  n->drain != TOPO_DRAIN_NONE, "partitions", "rates_mode", "basic", "enabled_plugins",
+                  "rabbitmq_management", "run_queue", 0, "proc_total", 0);
 
     for (size_t i = 0; i < json_array_size(ns->facts); i++)
         if (json_integer_value(json_object_get(json_array_get(ns->facts, i), "id")) == n->id)

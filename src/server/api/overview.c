@@ -3,7 +3,12 @@
 #include "server/api/listing.h"
 #include "server/api/reports.h"
 
-#define FLAG_NAME "feature_level_%u"
+/* RabbitMQ's flags for features that clients see: NServiceBus does not start without stream_queue. */
+static const char *const rabbitmq_flags[] = {
+    "implicit_default_bindings", "quorum_queue", "stream_filtering", "stream_queue", "user_limits",
+    "virtual_host_metadata",
+};
+enum { RABBITMQ_FLAGS_LEVEL = 3 };
 
 static json_t *exchange_types(const struct topology *v)
 {
@@ -81,6 +86,8 @@ static void add_of_nodes(struct api_request *r, json_t *overview)
     }
     json_object_set_new(overview, "message_stats",
                         whole ? api_events_json(&events, API_EVENTS_OF_CHANNELS) : json_object());
+    if (whole)
+        json_object_set_new(overview, "churn_rates", api_nodes_churn(nodes));
     if (nodes != NULL)
         json_object_set(overview, "listeners", listeners);
     json_decref(listeners);
@@ -94,15 +101,17 @@ void api_overview(struct api_request *r)
     struct row row = {.columns = http_call_parameter(r->call, "columns")};
 
     row.object = json_pack(
-        "{s:o, s:o, s:s, s:s, s:s, s:s, s:o, s:o, s:o, s:s, s:{}, s:{}, s:b}", "management_version",
-        api_text(version), "rabbitmq_version", api_text(version), "product_name", "GoMsg", "product_version",
-        PACKAGE_VERSION, "erlang_version", "", "erlang_full_version", "", "cluster_name", api_cluster_name(v),
-        "node", api_node_name(v, topology_node_id(r->server->topology)), "exchange_types", exchange_types(v),
-        "rates_mode", "basic", "cluster_tags", "node_tags", "is_op_policy_updating_enabled", 1);
+        "{s:o, s:o, s:s, s:s, s:s, s:s, s:o, s:o, s:o, s:s, s:{}, s:{}, s:b, s:b, s:b, s:i}",
+        "management_version", api_text(version), "rabbitmq_version", api_text(version), "product_name",
+        "GoMsg", "product_version", PACKAGE_VERSION, "erlang_version", "", "erlang_full_version", "",
+        "cluster_name", api_cluster_name(v), "node", api_node_name(v, topology_node_id(r->server->topology)),
+        "exchange_types", exchange_types(v), "rates_mode", "basic", "cluster_tags", "node_tags",
+        "is_op_policy_updating_enabled", 1, "disable_stats", api_flag(r, "disable_stats"),
+        "enable_queue_totals", api_flag(r, "enable_queue_totals"), "statistics_db_event_queue", 0);
     api_unpin(r);
     if (row_wants(&row, "queue_totals") || row_wants(&row, "object_totals"))
         add_totals(r, &row);
-    if (row_wants(&row, "message_stats") || row_wants(&row, "listeners"))
+    if (row_wants(&row, "message_stats") || row_wants(&row, "listeners") || row_wants(&row, "churn_rates"))
         add_of_nodes(r, row.object);
     api_answer_row(r, row.object);
 }
@@ -123,35 +132,50 @@ void api_none(struct api_request *r)
     api_answer(r, 200, json_array());
 }
 
+static json_t *flag_take(json_t *name, const char *description, bool enabled)
+{
+    return json_pack("{s:o, s:s, s:s, s:s, s:s, s:s}", "name", name, "desc", description, "doc_url", "",
+                     "state", enabled ? "enabled" : "disabled", "stability", "stable", "provided_by",
+                     "gomsg");
+}
+
 /* Feature levels are what this server has in their place; they rise by themselves (rule 10, levels). */
-void api_feature_flags(struct api_request *r)
+static json_t *feature_flags(struct api_request *r)
 {
     uint32_t reached = api_pin(r)->level;
     json_t *rows = json_array();
 
     api_unpin(r);
     for (uint32_t level = 1; level <= EFFECT_LEVEL_MAX; level++)
-        json_array_append_new(rows, json_pack("{s:o, s:s, s:s, s:s, s:s, s:s}", "name",
-                                              json_sprintf(FLAG_NAME, level), "desc",
-                                              "Formats that all nodes of the cluster can read", "doc_url", "",
-                                              "state", level <= reached ? "enabled" : "disabled", "stability",
-                                              "stable", "provided_by", "gomsg"));
-    api_answer_rows(r, rows);
+        json_array_append_new(rows,
+                              flag_take(json_sprintf("feature_level_%u", level),
+                                        "Formats that all nodes of the cluster can read", level <= reached));
+    for (size_t i = 0; i < ARRAY_LEN(rabbitmq_flags); i++)
+        json_array_append_new(rows, flag_take(json_string(rabbitmq_flags[i]), "As in RabbitMQ",
+                                              reached >= RABBITMQ_FLAGS_LEVEL));
+    return rows;
+}
+
+void api_feature_flags(struct api_request *r)
+{
+    api_answer_rows(r, feature_flags(r));
 }
 
 /* Tools enable all that they have listed. A level that is not reached cannot be hurried. */
 void api_feature_flag_enable(struct api_request *r)
 {
-    uint32_t reached = api_pin(r)->level;
-    char name[32];
+    json_t *flags = feature_flags(r);
+    bool enabled = false;
 
-    api_unpin(r);
-    for (uint32_t level = 1; level <= reached; level++) {
-        snprintf(name, sizeof(name), FLAG_NAME, level);
-        if (slice_eq(r->path.name, slice_str(name))) {
-            api_answer(r, 204, NULL);
-            return;
-        }
+    for (size_t i = 0; i < json_array_size(flags); i++) {
+        const json_t *flag = json_array_get(flags, i);
+
+        if (slice_eq(r->path.name, api_slice(json_object_get(flag, "name"))))
+            enabled = slice_eq(api_slice(json_object_get(flag, "state")), SLICE_LIT("enabled"));
     }
-    api_bad(r, "unsupported");
+    json_decref(flags);
+    if (enabled)
+        api_answer(r, 204, NULL);
+    else
+        api_bad(r, "unsupported");
 }

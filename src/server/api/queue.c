@@ -1,6 +1,7 @@
 /* /api/queues. */
 #include "base/clock.h"
 #include "protocols/amqp/policy.h"
+#include "queue/queue.h"
 #include "server/api/listing.h"
 #include "server/api/reports.h"
 
@@ -125,6 +126,21 @@ static void fill_policies(struct row *row, struct queues *qs, const struct topo_
     if (p.operator_policy != NULL)
         ROW_TEXT(row, "operator_policy", p.operator_policy->name);
     ROW_AS(row_put_json, row, "effective_policy_definition", definition_of(qs, p));
+}
+
+/* NServiceBus takes a queue without this member for one without a limit, and then does not raise it. */
+static void fill_delivery_limit(struct row *row, const struct topology *v, const struct topo_queue *q)
+{
+    struct buf space = {0};
+    struct topo_queue effective = amqp_queue_effective(v, q, &space);
+    struct queue_spec spec;
+
+    amqp_queue_spec(&effective, &spec);
+    buf_fini(&space);
+    if (spec.delivery_limit >= 0)
+        ROW_NUMBER(row, "delivery_limit", spec.delivery_limit);
+    else if (slice_eq(api_queue_type(q), SLICE_LIT("quorum")))
+        ROW_TEXT(row, "delivery_limit", SLICE_LIT("unlimited"));
 }
 
 /* The sizes of unacknowledged messages are known to their channels alone. */
@@ -371,6 +387,7 @@ void api_queue_get(struct api_request *r)
     q = topo_queue_by_id(qs.view, id);
     if (q != NULL) {
         row.object = json_pack("{s:n, s:n}", "policy", "operator_policy"); /* RabbitMQ's lists have neither */
+        fill_delivery_limit(&row, qs.view, q);
         fill_queue(&row, q, &qs);
     }
     api_unpin(r);

@@ -138,5 +138,7 @@ json_t *api_critical_partitions(struct server *s); /* those that lose their quor
 json_t *api_node_facts(struct server *s);
 /* The facts of all nodes that answered, each with "id". */
 json_t *api_nodes_facts(struct server *s, bool *ret_whole);
+/* Of these, the sums of connections, channels and queues that came and went. */
+json_t *api_nodes_churn(const json_t *facts);
 
 #endif
