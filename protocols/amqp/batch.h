@@ -156,6 +156,9 @@ struct amqp_round *amqp_round_new(struct amqp_session *s);
 void amqp_round_submit(struct amqp_round *r, bool waits);
 /* log_commit_arm for the confirms of `count` publishes, before their round is submitted. */
 bool amqp_burst_arm(struct amqp_session *s, struct log_commit *commit, uint32_t count);
+/* log_commit_arm for a commit that may share the sync round of a burst under way on this worker. */
+bool amqp_burst_arm_along(struct amqp_worker *aw, struct log_commit *commit);
+void amqp_burst_end(struct amqp_session *s); /* if one is under way */
 void amqp_round_discard(struct amqp_round *r); /* it was not submitted */
 void amqp_round_try(struct amqp_round *r); /* one thing it waited for is there */
 void amqp_round_nack(struct amqp_round *r, uint64_t serial, uint64_t number);

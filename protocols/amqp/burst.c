@@ -7,25 +7,37 @@
 
 enum { BURST_MIN = 16, BURST_LONG = 64 }; /* messages; a shorter one is over before a long nap is */
 
-static void burst_end(struct worker *w, struct worker_hook *h)
+void amqp_burst_end(struct amqp_session *s)
 {
-    struct amqp_session *s = CONTAINER_OF(h, struct amqp_session, burst.lull);
+    if (!s->burst.open)
+        return;
+    list_remove(&s->burst.lull.node);
+    s->burst = (struct amqp_burst){.last = s->burst.count};
+    s->aw->bursts--;
+    log_store_request_gathered(s->front->o.store, s->aw->burst_round);
+}
 
+static void end_at_lull(struct worker *w, struct worker_hook *h)
+{
     (void)w;
-    list_remove(&h->node);
-    s->burst.last = s->burst.count;
-    s->burst.count = 0;
-    log_store_request_gathered(s->front->o.store, s->burst.round);
+    amqp_burst_end(CONTAINER_OF(h, struct amqp_session, burst.lull));
+}
+
+static void begin(struct amqp_session *s)
+{
+    s->burst.open = true;
+    s->burst.lull.run = end_at_lull;
+    s->aw->bursts++;
+    worker_hook_lull(s->aw->worker, &s->burst.lull);
 }
 
 bool amqp_burst_arm(struct amqp_session *s, struct log_commit *commit, uint32_t count)
 {
     struct amqp_burst *b = &s->burst;
-    struct worker *w = s->aw->worker;
     uint64_t round = 0;
     bool done;
 
-    if (list_empty(&s->rounds) && !list_linked(&b->lull.node))
+    if (list_empty(&s->rounds) && !b->open)
         b->count = 0;
     b->count += count;
     if (MAX_OF(b->count, b->last) < BURST_MIN)
@@ -33,14 +45,25 @@ bool amqp_burst_arm(struct amqp_session *s, struct log_commit *commit, uint32_t 
     else
         done = log_commit_arm_unasked(commit, &round);
     if (round == 0 || b->last < BURST_LONG)
-        worker_note_hurry(w);
+        worker_note_hurry(s->aw->worker);
     if (round == 0)
         return done;
-    b->round = round;
-    b->lull.run = burst_end;
+    s->aw->burst_round = MAX_OF(s->aw->burst_round, round);
+    if (!b->open)
+        begin(s);
     if (b->count == b->last)
-        burst_end(w, &b->lull);
-    else
-        worker_hook_lull(w, &b->lull);
+        amqp_burst_end(s);
     return false;
+}
+
+bool amqp_burst_arm_along(struct amqp_worker *aw, struct log_commit *commit)
+{
+    uint64_t round;
+    bool done;
+
+    if (aw->bursts == 0)
+        return log_commit_arm(commit);
+    done = log_commit_arm_unasked(commit, &round);
+    aw->burst_round = MAX_OF(aw->burst_round, round);
+    return done;
 }

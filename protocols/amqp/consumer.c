@@ -13,7 +13,10 @@ void amqp_consumer_ready(struct amqp_consumer *c)
 
     if (!list_linked(&c->ready))
         list_push_back(&aw->ready, &c->ready);
-    worker_hook_once(aw->worker, &aw->hook);
+    /* Amid deliveries this makes a further turn, without a nap: the consumer may have used up its prefetch.
+     * A burst that is being gathered needs the nap more. */
+    if (!aw->delivering || aw->bursts == 0)
+        worker_hook_once(aw->worker, &aw->hook);
 }
 
 static void consumer_free(struct amqp_consumer *c)

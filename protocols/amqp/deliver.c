@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
+#include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/death.h"
 #include "protocols/amqp/deliver.h"
@@ -284,7 +285,7 @@ static void serve_partition(struct amqp_worker *aw, struct amqp_consumer *first)
     for (unsigned i = 0; i < n; i++) {
         struct amqp_consumer *c = arm[i];
 
-        if (log_commit_arm(&c->commit))
+        if (amqp_burst_arm_along(aw, &c->commit))
             amqp_consumer_ready(c);
         else
             c->committing = true;
@@ -302,6 +303,7 @@ void amqp_deliver_turn(struct amqp_worker *aw)
     unsigned rounds = 0;
     struct list *n;
 
+    aw->delivering = true;
     while (rounds++ < ROUNDS_MAX && (n = list_pop_front(&aw->ready)) != NULL) {
         struct amqp_consumer *c = LIST_ENTRY(n, struct amqp_consumer, ready);
 
@@ -314,6 +316,7 @@ void amqp_deliver_turn(struct amqp_worker *aw)
         else
             serve_partition(aw, c);
     }
+    aw->delivering = false;
     if (!list_empty(&aw->ready))
         worker_hook_once(aw->worker, &aw->hook);
 }

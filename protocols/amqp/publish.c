@@ -303,6 +303,8 @@ int amqp_content_publish(struct amqp_channel *ch)
     else
         amqp_content_drop(ch);
     worker_note_oneway(s->aw->worker, 1);
+    if (properties.flags & (AMQP_HAS_reply_to | AMQP_HAS_correlation_id)) /* a call, or its answer */
+        worker_note_hurry(s->aw->worker);
     return 0;
 }
 

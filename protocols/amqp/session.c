@@ -110,7 +110,7 @@ static void session_teardown(struct amqp_session *s)
         amqp_channel_free(ch);
     }
     log_holds_drop(&s->rounds);
-    list_remove(&s->burst.lull.node);
+    amqp_burst_end(s);
     if (s->wait != NULL && s->wait->exclusive && s->wait->answered) /* nobody was left to hear it */
         amqp_exclusive_declared(s, s->wait->proposal.err, s->wait->proposal.id);
     (void)amqp_exclusive_delete_all(s, false);

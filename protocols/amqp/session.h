@@ -96,6 +96,9 @@ struct amqp_worker {
     struct worker *worker;
     struct worker_hook hook;  /* deliveries at the turn's end */
     struct list ready;        /* consumers to be served: amqp_consumer.ready */
+    bool delivering;          /* they are being served, and so are those that join them */
+    uint32_t bursts;          /* under way: burst.c */
+    uint64_t burst_round;     /* the sync round that the end of any of them asks for */
     struct amqp_parks parks;  /* of consumers */
     struct list later;        /* consumers whose partition this node may not serve at the moment */
     struct io_timer later_timer;
@@ -212,7 +215,7 @@ enum amqp_secure { /* STARTING: what connection.secure has sent */
 /* Publishes that share a sync round: burst.c. */
 struct amqp_burst {
     struct worker_hook lull;
-    uint64_t round;       /* to be asked for, while `lull` is hooked */
+    bool open;
     uint32_t count, last; /* messages of this burst so far, and of the one before */
 };
 

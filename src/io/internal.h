@@ -154,6 +154,7 @@ struct nap {
 };
 void nap_begin_turn(struct worker *w);
 unsigned nap_plan(struct worker *w); /* once at a turn's end: microseconds, or 0 */
+bool nap_is_lull(const struct worker *w); /* or it has been awaited long enough */
 void nap_take(struct worker *w, unsigned us);
 
 struct worker {

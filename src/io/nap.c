@@ -4,7 +4,7 @@
  * message does; a short sleep before the poll lets the kernel gather them into one read.
  *
  * A *torrent* is such traffic at a client's full speed. Its naps are longer, unless some client of the
- * worker waits for answers. A *lull* is the end of a turn that no nap follows. */
+ * worker waits for answers. A *lull* is a turn without such traffic, or with a reply. */
 #include <time.h>
 
 #include "base/clock.h"
@@ -41,6 +41,11 @@ void worker_hook_lull(struct worker *w, struct worker_hook *h)
         w->nap.lull_by_us = w->now_us + (uint64_t)LULL_AWAITED_NAPS_MAX * w->set->coalesce_us;
     if (!list_linked(&h->node))
         list_push_back(&w->nap.lull, &h->node);
+}
+
+bool nap_is_lull(const struct worker *w)
+{
+    return w->nap.oneway == 0 || w->nap.replied || w->now_us >= w->nap.lull_by_us;
 }
 
 void nap_begin_turn(struct worker *w)

@@ -211,7 +211,7 @@ static void before_poll(struct worker *w)
     output_write_dirty(w);
     conn_finish_dead(w);
     nap_us = nap_plan(w);
-    if (GM_UNLIKELY(!list_empty(&w->nap.lull)) && (nap_us == 0 || w->now_us >= w->nap.lull_by_us))
+    if (GM_UNLIKELY(!list_empty(&w->nap.lull)) && nap_is_lull(w))
         run_hooks(w, &w->nap.lull);
     send_wakeups(w);
     pending = w->stopping || work_is_pending(w);

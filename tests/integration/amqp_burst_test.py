@@ -60,6 +60,17 @@ def a_publisher_that_never_rests_is_confirmed_meanwhile():
         c.wait_for_all()
 
 
+def a_consumer_gets_the_burst_of_a_publisher_that_left():
+    """Its first delivery waits for a reservation, whose sync round is the burst's."""
+    with quiet_node() as node:
+        leaves, consumer = Publisher(node.start()), Amqp(node.ports["amqp"])
+        consumer.consume("q")
+        leaves.some(20)
+        leaves.sock.close()
+        for _ in range(20):
+            consumer.expect(60, 60)
+
+
 def a_publisher_that_leaves_amid_its_burst_holds_no_other_up():
     with quiet_node() as node:
         stays = Publisher(node.start())
@@ -77,6 +88,7 @@ if __name__ == "__main__":
             a_burst_takes_one_round,
             bursts_of_any_length_are_confirmed,
             a_publisher_that_never_rests_is_confirmed_meanwhile,
+            a_consumer_gets_the_burst_of_a_publisher_that_left,
             a_publisher_that_leaves_amid_its_burst_holds_no_other_up,
         ]
     )
