@@ -82,7 +82,7 @@ kafka:
   transaction_max_timeout: 15m
   # A transactional id without a transaction is forgotten after this time. Reloadable, the same on all nodes
   transactional_id_expiration: 168h
-  # Longest record batch of a topic that sets no max.message.bytes. Reloadable, the same on all nodes
+  # Longest record batch of a topic that sets and inherits no max.message.bytes. Reloadable, the same on all nodes
   message_max_bytes: 1048588
   # Partitions of a topic created without a count. Reloadable, the same on all nodes
   num_partitions: 4
@@ -177,9 +177,9 @@ log:
   fsync_interval: 1s
   # Size of a segment file
   segment_bytes: 64MiB
-  # Age at which records of a topic that sets no retention.ms go; -1: never. Reloadable, the same on all nodes
+  # Age at which records of a topic that sets and inherits no retention.ms go; -1: never. Reloadable, the same on all nodes
   retention: 168h
-  # Size of a topic partition that sets no retention.bytes; -1: no limit. Reloadable, the same on all nodes
+  # Size of a topic partition that sets and inherits no retention.bytes; -1: no limit. Reloadable, the same on all nodes
   retention_bytes: -1
   # Free space kept for deletes, acknowledgements and trims: below it what grows data is refused
   disk_reserve: 64MiB

@@ -3,8 +3,6 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/guard.h"
 
-#define SETTING "capture/"
-
 enum { BEFORE = 1, SNAPSHOT = 2 };
 
 void topo_capture_put(struct buf *out, const struct topo_capture *c)
@@ -62,7 +60,7 @@ static bool visit(struct slice name, struct slice value, void *arg)
 void topo_each_capture(const struct topology *v, void (*fn)(const struct topo_capture *c, void *arg),
                        void *arg)
 {
-    topo_each_config(v, SLICE_LIT(SETTING), visit, &(struct walk){fn, arg});
+    topo_each_config(v, SLICE_LIT(TOPO_CAPTURE_SETTING), visit, &(struct walk){fn, arg});
 }
 
 static void note_database(const struct topo_capture *c, void *arg)
@@ -82,14 +80,14 @@ static struct buf setting_of(struct slice name)
 {
     struct buf setting = {0};
 
-    buf_put_slice(&setting, SLICE_LIT(SETTING));
+    buf_put_slice(&setting, SLICE_LIT(TOPO_CAPTURE_SETTING));
     buf_put_slice(&setting, name);
     return setting;
 }
 
 void topo_cmd_guard_captures(struct buf *out, const struct topology *v)
 {
-    topo_cmd_guard(out, v, TOPO_OF_SETTINGS, SLICE_LIT(SETTING));
+    topo_cmd_guard(out, v, TOPO_OF_SETTINGS, SLICE_LIT(TOPO_CAPTURE_SETTING));
 }
 
 void topo_cmd_capture_put(struct buf *out, const struct topo_capture *c)

@@ -9,6 +9,8 @@
 
 #include "cluster/topology/topology.h"
 
+#define TOPO_CAPTURE_SETTING "capture/"
+
 enum { CAPTURE_LEVEL = 6 };
 
 /* Its slices are borrowed. */

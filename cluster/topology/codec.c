@@ -7,8 +7,7 @@
  * 'F' instead of 'V', also from level 3 on: a virtual host whose firehose is on.
  * 'c', from level 3 on: the user in front is confined. 'h', from level 4 on: its foreign hash. */
 #include "base/err.h"
-#include "cluster/topology/object.h"
-#include "cluster/topology/partition.h"
+#include "cluster/topology/state_private.h"
 #include "log/effect.h"
 
 #define EACH(map, type, body)                                                                                \
@@ -543,6 +542,7 @@ int topo_state_read(struct topo_state *s, struct reader *r)
         if (err < 0)
             return err;
     }
+    topo_defaults_refresh(s);
     return r->bad || s->v.total_partitions == 0 || !partitions_whole(&s->v) ? ERR_CORRUPT : 0;
 }
 

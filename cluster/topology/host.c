@@ -179,6 +179,7 @@ static void apply_command(struct topology_store *t, uint64_t index, struct slice
         seq = be64_get(data.data + 9);
         data = slice_of(data.data + ENVELOPE_SIZE, data.len - ENVELOPE_SIZE);
     }
+    t->state.self = t->identity.node_id;
     err = topo_state_apply(&t->state, data, &result);
     t->starts_changed |= data.len != 0 && (data.data[0] == TOPO_CMD_NODE_ENTER || data.data[0] == TOPO_CMD_NODE_REGISTER);
     if (err == ERR_CORRUPT) {
@@ -285,8 +286,10 @@ static bool find_topic(const struct topo_topic *x, void *arg)
 int host_read_snapshot(struct topology_store *t, struct slice payload, struct topo_state *ret, bool *ret_whole)
 {
     struct reader r = reader_of(payload);
-    int err = topo_state_read(ret, &r);
+    int err;
 
+    ret->self = t->identity.node_id;
+    err = topo_state_read(ret, &r);
     return err < 0 ? err : outcomes_decode(t, &r, ret_whole);
 }
 

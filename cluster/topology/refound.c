@@ -23,6 +23,7 @@ static void remove_nodes(struct topo_state *s)
         uint8_t key[4];
 
         topo_each_node(&s->v, first_node, &n);
+        topo_defaults_forget(s, n->id);
         be32_put(key, n->id);
         topo_map_remove(s, &s->v.nodes, slice_of(key, sizeof(key)));
         topo_retire_object(s, (void *)n);
@@ -69,6 +70,7 @@ void topo_refound(struct topo_state *s, struct identity *ret)
     memcpy(s->v.cluster_id, ret->cluster_id, sizeof(ret->cluster_id));
     memcpy(self.uuid, ret->node_uuid, sizeof(self.uuid));
     s->v.next_producer_id += PRODUCER_IDS_SKIPPED;
+    topo_defaults_share(s);
     remove_nodes(s);
     topo_insert_node(s, &self);
     place_all(s, self.id);

@@ -225,9 +225,11 @@ int topo_state_apply(struct topo_state *s, struct slice command, struct topo_res
 {
     struct reader r = reader_of(command);
     const struct pmap_node *users = s->v.users.root, *permissions = s->v.permissions.root, *rules = s->v.rules.root;
+    size_t first_change = s->change_count;
 
     *ret = (struct topo_result){0};
     ret->err = topo_apply_command(s, &r, ret);
+    topo_defaults_follow(s, first_change);
     s->v.index++;
     if (users != s->v.users.root || permissions != s->v.permissions.root || rules != s->v.rules.root)
         s->v.rights_index = s->v.index;

@@ -15,6 +15,7 @@ void topo_retired_free(struct topo_retired *r);
 
 struct topo_state {
     struct topology v;            /* the version being written */
+    uint32_t self;                /* the node whose defaults topics inherit; nothing that is stored depends on it */
     struct topo_retired retired;
     struct topology_change *changes; /* since topo_state_clear_changes; names are owned copies */
     size_t change_count, change_cap;

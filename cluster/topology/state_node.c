@@ -30,6 +30,8 @@ static void remove_transient(struct topo_state *s, uint32_t node, uint64_t below
 
 static void put_node(struct topo_state *s, const struct topo_node *n)
 {
+    if (topo_node_find(&s->v, n->id) == NULL)
+        topo_defaults_share(s);
     topo_insert_node(s, n);
     topo_add_change(s, TOPO_NODE_CHANGED, n->name)->id = n->id;
 }
@@ -274,6 +276,7 @@ int topo_apply_node_remove(struct topo_state *s, struct reader *r, struct topo_r
         return ERR_IN_USE;
     }
     remove_transient(s, id, UINT64_MAX, false);
+    topo_defaults_forget(s, id);
     topo_add_change(s, TOPO_NODE_CHANGED, n->name)->id = id;
     be32_put(key, id);
     pmap_remove(&s->v.nodes, slice_of(key, 4), &s->retired.nodes);

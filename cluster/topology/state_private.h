@@ -29,6 +29,15 @@ void topo_remove_queue(struct topo_state *s, const struct topo_queue *q);
 /* state_topic.c */
 void topo_add_topic(struct topo_state *s, struct topo_topic *o); /* gives it its id */
 void topo_remove_topic(struct topo_state *s, const struct topo_topic *o);
+void topo_pairs_edit(struct buf *out, struct slice pairs, struct slice set, struct slice unset);
+void topo_edit_config(struct topo_state *s, struct slice name, struct slice set, struct slice unset);
+
+/* defaults.c */
+void topo_defaults_refresh(struct topo_state *s);                     /* in all topics */
+void topo_defaults_follow(struct topo_state *s, size_t first_change); /* in those that a command bears on */
+/* Before a new node comes: the values that all nodes have become the cluster's. Else the new one would delete what they keep. */
+void topo_defaults_share(struct topo_state *s);
+void topo_defaults_forget(struct topo_state *s, uint32_t node);
 
 /* terms.c: a binding of a headers exchange comes, or goes. */
 void topo_index_terms(struct topo_state *s, const struct topo_binding *b, bool add);

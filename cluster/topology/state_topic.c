@@ -149,7 +149,7 @@ static void put_before(struct buf *out, struct reader *pairs, struct slice befor
     }
 }
 
-static void put_edited(struct buf *out, struct slice pairs, struct slice set, struct slice unset)
+void topo_pairs_edit(struct buf *out, struct slice pairs, struct slice set, struct slice unset)
 {
     struct reader was = reader_of(pairs), coming = reader_of(set);
 
@@ -175,7 +175,7 @@ int topo_apply_topic_configs_edit(struct topo_state *s, struct reader *r, struct
     (void)ret;
     if (r->bad)
         return ERR_CORRUPT;
-    put_edited(&configs, old == NULL ? SLICE_NONE : old->configs, set, unset);
+    topo_pairs_edit(&configs, old == NULL ? SLICE_NONE : old->configs, set, unset);
     err = set_configs(s, old, buf_slice(&configs));
     buf_fini(&configs);
     return err;
@@ -205,16 +205,12 @@ int topo_apply_config_put(struct topo_state *s, struct reader *r, struct topo_re
     return 0;
 }
 
-int topo_apply_config_edit(struct topo_state *s, struct reader *r, struct topo_result *ret)
+void topo_edit_config(struct topo_state *s, struct slice name, struct slice set, struct slice unset)
 {
-    struct slice name = reader_lslice(r), set = reader_lslice(r), unset = reader_lslice(r);
     struct topo_config_item *old = pmap_get(&s->v.configs, name);
     struct buf pairs = {0};
 
-    (void)ret;
-    if (r->bad)
-        return ERR_CORRUPT;
-    put_edited(&pairs, old == NULL ? SLICE_NONE : old->value, set, unset);
+    topo_pairs_edit(&pairs, old == NULL ? SLICE_NONE : old->value, set, unset);
     if (pairs.len != 0) {
         topo_insert_config(s, &(struct topo_config_item){.name = name, .value = buf_slice(&pairs)});
     } else if (old != NULL) {
@@ -223,6 +219,16 @@ int topo_apply_config_edit(struct topo_state *s, struct reader *r, struct topo_r
     }
     topo_add_change(s, TOPO_CONFIG_CHANGED, name);
     buf_fini(&pairs);
+}
+
+int topo_apply_config_edit(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    struct slice name = reader_lslice(r), set = reader_lslice(r), unset = reader_lslice(r);
+
+    (void)ret;
+    if (r->bad)
+        return ERR_CORRUPT;
+    topo_edit_config(s, name, set, unset);
     return 0;
 }
 

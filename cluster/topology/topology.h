@@ -130,18 +130,25 @@ struct topo_topic {
     uint32_t partitions;
     int16_t replication_factor; /* as asked */
     struct slice configs;       /* pairs: lslice name, lslice value; sorted by name */
+    struct slice inherited;     /* pairs: its defaults on this node (defaults.h); not stored */
+    bool spared;                /* those may keep its records longer than the options do, never less long */
 };
-/* The value of a topic config, SLICE_NONE when not set on the topic. */
+struct slice topo_pairs_get(struct slice pairs, struct slice key); /* SLICE_NONE: not among them */
+static inline bool topo_topic_is_plain(const struct topo_topic *t)
+{
+    return (t->configs.len | t->inherited.len) == 0;
+}
+/* The value of a topic config, SLICE_NONE when the topic neither sets nor inherits it. */
 struct slice topo_topic_config(const struct topo_topic *t, const char *name);
 /* The same for a number; `unset` when the topic has none. */
 int64_t topo_topic_number(const struct topo_topic *t, const char *name, int64_t unset);
 static inline int64_t topo_topic_flush_messages(const struct topo_topic *t)
 {
-    return t->configs.len == 0 ? INT64_MAX : topo_topic_number(t, "flush.messages", INT64_MAX);
+    return topo_topic_is_plain(t) ? INT64_MAX : topo_topic_number(t, "flush.messages", INT64_MAX);
 }
 static inline int64_t topo_topic_flush_ms(const struct topo_topic *t)
 {
-    return t->configs.len == 0 ? INT64_MAX : topo_topic_number(t, "flush.ms", INT64_MAX);
+    return topo_topic_is_plain(t) ? INT64_MAX : topo_topic_number(t, "flush.ms", INT64_MAX);
 }
 bool topo_topic_is_compacted(const struct topo_topic *t);
 

@@ -165,17 +165,27 @@ void topo_each_config(const struct topology *v, struct slice prefix, bool (*fn)(
     pmap_each_prefix(&v->configs, prefix, visit_config, &w);
 }
 
-struct slice topo_topic_config(const struct topo_topic *t, const char *name)
+struct slice topo_pairs_get(struct slice pairs, struct slice key)
 {
-    struct reader r = reader_of(t->configs);
+    struct reader r = reader_of(pairs);
 
     while (reader_left(&r) > 0 && !r.bad) {
         struct slice n = reader_lslice(&r), value = reader_lslice(&r);
 
-        if (!r.bad && slice_eq(n, slice_str(name)))
-            return value;
+        if (!r.bad && slice_eq(n, key))
+            return value.data == NULL ? slice_str("") : value;
     }
     return SLICE_NONE;
+}
+
+struct slice topo_topic_config(const struct topo_topic *t, const char *name)
+{
+    struct slice own;
+
+    if (topo_topic_is_plain(t))
+        return SLICE_NONE;
+    own = topo_pairs_get(t->configs, slice_str(name));
+    return own.data != NULL ? own : topo_pairs_get(t->inherited, slice_str(name));
 }
 
 int64_t topo_topic_number(const struct topo_topic *t, const char *name, int64_t unset)

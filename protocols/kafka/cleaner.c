@@ -129,6 +129,8 @@ static void clean_all(struct kafka_cleaner *c)
     struct kafka_front *f = c->front;
     struct gathering g = {.cleaner = c};
 
+    if (!partitions_lease_ok(f->options.partitions))
+        return; /* the view may lack a change of settings that was answered (rule 17, metadata) */
     topo_each_topic(topology_pin(f->options.topology), gather, &g);
     topology_unpin(f->options.topology);
     for (size_t at = 0; at < g.topics.len; at += sizeof(struct compacted)) {

@@ -181,7 +181,7 @@ bool kafka_enough_in_sync(const struct kafka_session *s, const struct topo_topic
 {
     const struct topology *v = kafka_view(s);
     const struct topo_partition *p = topo_partition_at(v, partition);
-    int64_t wanted = t == NULL || t->configs.len == 0 ? 1 : kafka_topic_number(s->front->options.config, t, "min.insync.replicas");
+    int64_t wanted = t == NULL || topo_topic_is_plain(t) ? 1 : kafka_topic_number(s->front->options.config, t, "min.insync.replicas");
 
     if (!partition_quorum_ok(partition_of(s, partition)))
         return false;

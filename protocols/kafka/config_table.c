@@ -10,12 +10,9 @@
 #include "log/clean.h"
 #include "protocols/kafka/session.h"
 
-/* ConfigType of DescribeConfigs 3. */
-enum { TYPE_BOOL = 1, TYPE_STRING = 2, TYPE_INT = 3, TYPE_LONG = 5, TYPE_DOUBLE = 6, TYPE_LIST = 7 };
-
 static const struct kafka_config_row rows[] = {
-#define X(name, type, def, least, most, words, synonym, help)                                                \
-    {name, TYPE_##type, def, least, most, words, synonym, help},
+#define X(name, type, effect, def, least, most, words, synonym, help)                                        \
+    {name, KAFKA_TYPE_##type, KAFKA_##effect, def, least, most, words, synonym, help},
 #include "protocols/kafka/topic_configs.def"
 #undef X
 };
@@ -40,7 +37,7 @@ const struct kafka_config_row *kafka_topic_config_find(struct slice name)
 
 bool kafka_config_is_list(const struct kafka_config_row *row)
 {
-    return row->type == TYPE_LIST;
+    return row->type == KAFKA_TYPE_LIST;
 }
 
 /* The options of the node that are a topic's defaults, as the configuration names them. */
@@ -119,10 +116,39 @@ static bool list_has(struct slice list, const char *word)
     return false;
 }
 
+void kafka_config_change_list(struct buf *out, struct slice was, struct slice words, bool add)
+{
+    for (unsigned pass = 0; pass < (add ? 2u : 1u); pass++) {
+        struct slice from = pass == 0 ? was : words, other = pass == 0 ? words : was;
+        size_t at = 0;
+
+        while (at < from.len) {
+            const uint8_t *comma = memchr(from.data + at, ',', from.len - at);
+            size_t n = comma == NULL ? from.len - at : (size_t)(comma - (from.data + at));
+            struct slice word = slice_of(from.data + at, n);
+            bool drop = false;
+
+            for (size_t k = 0; k < other.len && (pass == 1 || !add) && !drop;) {
+                const uint8_t *c = memchr(other.data + k, ',', other.len - k);
+                size_t m = c == NULL ? other.len - k : (size_t)(c - (other.data + k));
+
+                drop = slice_eq(slice_of(other.data + k, m), word);
+                k += m + 1;
+            }
+            if (!drop && word.len != 0) {
+                if (out->len != 0)
+                    buf_put_u8(out, ',');
+                buf_put_slice(out, word);
+            }
+            at += n + 1;
+        }
+    }
+}
+
 /* An empty list is fine. */
 static bool has_only_words(const struct kafka_config_row *row, struct slice value)
 {
-    if (row->type != TYPE_LIST)
+    if (row->type != KAFKA_TYPE_LIST)
         return is_word(row->words, value);
     for (struct slice list = value.len == 0 ? SLICE_NONE : value; list.data != NULL;)
         if (!is_word(row->words, next_item(&list)))
@@ -153,9 +179,9 @@ static bool is_replica_list(struct slice value)
 }
 
 /* Java reads a number with a plus in front. It is kept without, as Kafka shows it. */
-static struct slice without_plus(const struct kafka_config_row *row, struct slice value)
+struct slice kafka_config_without_plus(const struct kafka_config_row *row, struct slice value)
 {
-    bool number = row != NULL && (row->type == TYPE_INT || row->type == TYPE_LONG || row->type == TYPE_DOUBLE);
+    bool number = row != NULL && (row->type == KAFKA_TYPE_INT || row->type == KAFKA_TYPE_LONG || row->type == KAFKA_TYPE_DOUBLE);
 
     if (!number || value.len < 2 || value.data[0] != '+' || value.data[1] < '0' || value.data[1] > '9')
         return value;
@@ -167,11 +193,11 @@ static int check_number(const struct kafka_config_row *row, struct slice value, 
     int64_t n = 0;
     double d = 0;
 
-    if (row->type == TYPE_DOUBLE ? !slice_to_double(value, &d) : !slice_to_i64(value, &n))
-        buf_printf(why, "Not a number of type %s", row->type == TYPE_DOUBLE ? "DOUBLE" : row->type == TYPE_INT ? "INT" : "LONG");
-    else if (row->type == TYPE_DOUBLE ? d < (double)row->least : n < row->least)
+    if (row->type == KAFKA_TYPE_DOUBLE ? !slice_to_double(value, &d) : !slice_to_i64(value, &n))
+        buf_printf(why, "Not a number of type %s", row->type == KAFKA_TYPE_DOUBLE ? "DOUBLE" : row->type == KAFKA_TYPE_INT ? "INT" : "LONG");
+    else if (row->type == KAFKA_TYPE_DOUBLE ? d < (double)row->least : n < row->least)
         buf_printf(why, "Value must be at least %" PRId64, row->least);
-    else if (row->type == TYPE_DOUBLE ? d > (double)row->most : n > row->most)
+    else if (row->type == KAFKA_TYPE_DOUBLE ? d > (double)row->most : n > row->most)
         buf_printf(why, "Value must be no more than %" PRId64, row->most);
     else if (is_word(row->words, value))
         buf_printf(why, "Value must not be %s", row->words);
@@ -181,9 +207,9 @@ static int check_number(const struct kafka_config_row *row, struct slice value, 
 /* Phrases as Kafka has them, which tools show. */
 static int check_value(const struct kafka_config_row *row, struct slice value, struct buf *why)
 {
-    if (row->type == TYPE_INT || row->type == TYPE_LONG || row->type == TYPE_DOUBLE)
-        return check_number(row, without_plus(row, value), why);
-    if (row->type == TYPE_BOOL && !slice_ieq(value, "true") && !slice_ieq(value, "false")) {
+    if (row->type == KAFKA_TYPE_INT || row->type == KAFKA_TYPE_LONG || row->type == KAFKA_TYPE_DOUBLE)
+        return check_number(row, kafka_config_without_plus(row, value), why);
+    if (row->type == KAFKA_TYPE_BOOL && !slice_ieq(value, "true") && !slice_ieq(value, "false")) {
         buf_printf(why, "Expected value to be either true or false");
     } else if (strcmp(row->words, "*") == 0) {
         if (!is_replica_list(value))
@@ -199,8 +225,6 @@ static int check_value(const struct kafka_config_row *row, struct slice value, s
 int kafka_topic_config_check(uint32_t level, struct slice name, struct slice value, char *why, size_t size)
 {
     const struct kafka_config_row *row = kafka_topic_config_find(name);
-    struct buf text = {0};
-    int err;
 
     if (row == NULL) {
         snprintf(why, size, "Unknown topic config name: %.*s", (int)MIN_OF(name.len, (size_t)100),
@@ -211,21 +235,51 @@ int kafka_topic_config_check(uint32_t level, struct slice name, struct slice val
         snprintf(why, size, "Null value not supported for topic configs: %s", row->name);
         return ERR_INVALID;
     }
-    err = check_value(row, value, &text);
+    return kafka_config_check(level, row, row->name, value, why, size);
+}
+
+int kafka_config_check(uint32_t level, const struct kafka_config_row *row, const char *name, struct slice value,
+                       char *why, size_t size)
+{
+    struct buf text = {0};
+    int err = check_value(row, value, &text);
+
     if (err == 0 && level < LOG_CLEAN_LEVEL && strcmp(row->name, "cleanup.policy") == 0 && list_has(value, "compact")) {
         buf_printf(&text, "compaction needs feature level %d: upgrade all nodes", LOG_CLEAN_LEVEL);
         err = ERR_INVALID;
     }
     if (err != 0)
-        snprintf(why, size, "Invalid value %.*s for configuration %s: %.*s", (int)MIN_OF(value.len, (size_t)60), (const char *)value.data, row->name, (int)text.len,
+        snprintf(why, size, "Invalid value %.*s for configuration %s: %.*s", (int)MIN_OF(value.len, (size_t)60), (const char *)value.data, name, (int)text.len,
                  (const char *)text.data);
     buf_fini(&text);
     return err;
 }
 
+static int64_t default_number(const struct config *cfg, const struct kafka_config_row *row)
+{
+    int64_t n;
+
+    if (row->def[0] == '=')
+        return node_default(cfg, row->def + 1);
+    CHECK(slice_to_i64(slice_str(row->def), &n));
+    return n;
+}
+
+struct slice kafka_topic_inherited(const struct config *cfg, const struct topo_topic *t,
+                                   const struct kafka_config_row *row)
+{
+    struct slice value = topo_pairs_get(t->inherited, slice_str(row->name));
+    int64_t n, least;
+
+    if (value.data == NULL || !t->spared || row->effect != KAFKA_KEEPS || !slice_to_i64(value, &n) || n < 0)
+        return value;
+    least = default_number(cfg, row);
+    return least < 0 || n < least ? SLICE_NONE : value;
+}
+
 int64_t kafka_topic_number(const struct config *cfg, const struct topo_topic *t, const char *name)
 {
-    struct slice set = t->configs.len == 0 ? SLICE_NONE : topo_topic_config(t, name);
+    struct slice set = t->configs.len == 0 ? SLICE_NONE : topo_pairs_get(t->configs, slice_str(name));
     const struct kafka_config_row *row;
     int64_t n;
 
@@ -233,10 +287,8 @@ int64_t kafka_topic_number(const struct config *cfg, const struct topo_topic *t,
         return n;
     row = kafka_topic_config_find(slice_str(name));
     CHECK(row != NULL);
-    if (row->def[0] == '=')
-        return node_default(cfg, row->def + 1);
-    CHECK(slice_to_i64(slice_str(row->def), &n));
-    return n;
+    set = t->inherited.len == 0 ? SLICE_NONE : kafka_topic_inherited(cfg, t, row);
+    return set.data != NULL && slice_to_i64(set, &n) ? n : default_number(cfg, row);
 }
 
 double kafka_topic_fraction(const struct topo_topic *t, const char *name)
@@ -251,7 +303,7 @@ double kafka_topic_fraction(const struct topo_topic *t, const char *name)
 
 struct kafka_cleanup kafka_topic_cleanup(const struct topo_topic *t)
 {
-    struct slice policy = kafka_config_pairs_get(t->configs, SLICE_LIT("cleanup.policy"));
+    struct slice policy = topo_topic_config(t, "cleanup.policy");
 
     return (struct kafka_cleanup){list_has(policy, "compact"), policy.data == NULL || list_has(policy, "delete")};
 }
@@ -263,26 +315,13 @@ bool kafka_topic_is_log_append_time(const struct topo_topic *t)
 
 /* ---- pairs -------------------------------------------------------------------------------------------- */
 
-struct slice kafka_config_pairs_get(struct slice pairs, struct slice name)
-{
-    struct reader r = reader_of(pairs);
-
-    while (reader_left(&r) != 0 && !r.bad) {
-        struct slice n = reader_lslice(&r), v = reader_lslice(&r);
-
-        if (!r.bad && slice_eq(n, name))
-            return v.data == NULL ? slice_str("") : v;
-    }
-    return SLICE_NONE;
-}
-
 void kafka_config_pairs_put(struct buf *pairs, struct slice name, struct slice value)
 {
     struct buf fresh = {0};
     struct reader r = reader_of(buf_slice(pairs));
     bool placed = value.data == NULL;
 
-    value = without_plus(kafka_topic_config_find(name), value);
+    value = kafka_config_without_plus(kafka_topic_config_find(name), value);
     while (reader_left(&r) != 0 && !r.bad) {
         struct slice n = reader_lslice(&r), v = reader_lslice(&r);
         int c = slice_cmp(n, name);

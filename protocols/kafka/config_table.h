@@ -6,11 +6,15 @@
 #include "config/config.h"
 #include "cluster/topology/topology.h"
 
-enum kafka_config_source { KAFKA_SOURCE_TOPIC = 1, KAFKA_SOURCE_STATIC = 4, KAFKA_SOURCE_DEFAULT = 5 };
+/* ConfigSource, ConfigType and ConfigOperation of the protocol. */
+enum kafka_config_source { KAFKA_SOURCE_TOPIC = 1, KAFKA_SOURCE_BROKER, KAFKA_SOURCE_CLUSTER, KAFKA_SOURCE_STATIC, KAFKA_SOURCE_DEFAULT };
+enum { KAFKA_TYPE_BOOL = 1, KAFKA_TYPE_STRING = 2, KAFKA_TYPE_INT = 3, KAFKA_TYPE_LONG = 5, KAFKA_TYPE_DOUBLE = 6, KAFKA_TYPE_LIST = 7 };
+enum { KAFKA_OP_SET, KAFKA_OP_DELETE, KAFKA_OP_APPEND, KAFKA_OP_SUBTRACT };
 
 struct kafka_config_row {
     const char *name;
     int8_t type;     /* ConfigType of the protocol */
+    enum { KAFKA_LIVE, KAFKA_KEEPS, KAFKA_SHOWN } effect;
     const char *def; /* "=field" or the value */
     int64_t least, most;
     const char *words, *synonym, *help;
@@ -22,13 +26,22 @@ struct kafka_config_row {
 unsigned kafka_topic_config_count(void);
 const struct kafka_config_row *kafka_topic_config_row(unsigned i);
 const struct kafka_config_row *kafka_topic_config_find(struct slice name);
-/* What holds when the topic sets nothing, as text; the source it comes from. */
+/* What holds when the topic sets and inherits nothing, as text; the source it comes from. */
 enum kafka_config_source kafka_topic_config_default(const struct config *cfg,
                                                     const struct kafka_config_row *row,
                                                     char ret[KAFKA_CONFIG_TEXT]);
 /* 0, or ERR_INVALID with a phrase in why[size]. `level`: the cluster's feature level. */
 int kafka_topic_config_check(uint32_t level, struct slice name, struct slice value, char *why, size_t size);
+/* The same for a row under that name, and a value that is not null. */
+int kafka_config_check(uint32_t level, const struct kafka_config_row *row, const char *name, struct slice value,
+                       char *why, size_t size);
+struct slice kafka_config_without_plus(const struct kafka_config_row *row, struct slice value);
 bool kafka_config_is_list(const struct kafka_config_row *row);
+/* Adds or takes words of a list setting. */
+void kafka_config_change_list(struct buf *out, struct slice was, struct slice words, bool add);
+/* The brokers' default; SLICE_NONE: there is none, or the topic is spared it. */
+struct slice kafka_topic_inherited(const struct config *cfg, const struct topo_topic *t,
+                                   const struct kafka_config_row *row);
 
 struct kafka_cleanup {
     bool compact, drop; /* the words of cleanup.policy: compact and delete */
@@ -39,6 +52,5 @@ double kafka_topic_fraction(const struct topo_topic *t, const char *name); /* a 
 /* A topic's set of settings (struct topo_topic's form: pairs, sorted by name): a copy with one set, or with
  * value.data == NULL removed. */
 void kafka_config_pairs_put(struct buf *pairs, struct slice name, struct slice value);
-struct slice kafka_config_pairs_get(struct slice pairs, struct slice name);
 
 #endif

@@ -1,8 +1,8 @@
-/* DescribeConfigs 1-4, AlterConfigs 0-2 and IncrementalAlterConfigs 0-1 (KIP-339). Topics and groups can be changed; a
- * node's settings are in its configuration file and can be read. */
+/* DescribeConfigs 1-4, AlterConfigs 0-2 and IncrementalAlterConfigs 0-1 (KIP-339). Topics are served here,
+ * groups and brokers by group_configs.c and broker_configs.c. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
-#include "protocols/kafka/config_table.h"
+#include "protocols/kafka/broker_configs.h"
 #include "protocols/kafka/group_configs.h"
 #include "protocols/kafka/turns.h"
 
@@ -12,11 +12,11 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/defaults.h"
 #include "cluster/topology/guard.h"
 #include "cluster/topology/redis_stream.h"
 
 enum { RESOURCE_TOPIC = 2, RESOURCE_BROKER = 4, RESOURCE_GROUP = 32 };
-enum { OP_SET, OP_DELETE, OP_APPEND, OP_SUBTRACT };
 
 /* ---- DescribeConfigs ---------------------------------------------------------------------------------- */
 
@@ -48,27 +48,29 @@ static void put_synonym(struct kout *o, const char *name, struct slice value, in
     kout_i8(o, "Source", source);
 }
 
+static void put_synonyms(struct kout *o, const struct kafka_config_values *all)
+{
+    for (unsigned i = 0; i < all->count; i++)
+        if (all->at[i].name[0] != '\0')
+            put_synonym(o, all->at[i].name, all->at[i].value, all->at[i].source);
+}
+
 static void put_topic_setting(struct kafka_session *s, struct describe *d, const struct topo_topic *t,
                               const struct kafka_config_row *row)
 {
-    char text[KAFKA_CONFIG_TEXT];
-    enum kafka_config_source source = kafka_topic_config_default(s->front->options.config, row, text);
-    struct slice set = topo_topic_config(t, row->name);
+    struct kafka_config_values all;
     struct kout *o = d->o;
 
+    kafka_topic_values(s, t, row, &all);
     kout_item(o);
     kout_str(o, "Name", row->name);
-    kout_string(o, "Value", set.data != NULL ? set : slice_str(text));
+    kout_string(o, "Value", all.at[0].value);
     kout_bool(o, "ReadOnly", false);
-    kout_i8(o, "ConfigSource", (int8_t)(set.data != NULL ? KAFKA_SOURCE_TOPIC : source));
+    kout_i8(o, "ConfigSource", all.at[0].source);
     kout_bool(o, "IsSensitive", false);
     kout_array(o, "Synonyms"); /* the most specific first, itself included */
-    if (d->synonyms) {
-        if (set.data != NULL)
-            put_synonym(o, row->name, set, KAFKA_SOURCE_TOPIC);
-        if (row->synonym[0] != '\0')
-            put_synonym(o, row->synonym, slice_str(text), (int8_t)source);
-    }
+    if (d->synonyms)
+        put_synonyms(o, &all);
     kout_array_end(o);
     kout_i8(o, "ConfigType", row->type);
     kout_str(o, "Documentation", d->documentation ? row->help : NULL);
@@ -87,7 +89,9 @@ static void put_node_setting(const struct kafka_node_config *c, void *arg)
     kout_i8(d->o, "ConfigSource", c->source);
     kout_bool(d->o, "IsSensitive", false);
     kout_array(d->o, "Synonyms");
-    if (d->synonyms)
+    if (d->synonyms && c->synonyms != NULL)
+        put_synonyms(d->o, c->synonyms);
+    else if (d->synonyms)
         put_synonym(d->o, c->name, c->value, c->source);
     kout_array_end(d->o);
     kout_i8(d->o, "ConfigType", c->type);
@@ -99,6 +103,11 @@ static bool is_this_node(const struct kafka_session *s, struct slice name)
     int64_t id;
 
     return name.len == 0 || (slice_to_i64(name, &id) && id == kafka_node_id(s));
+}
+
+static uint32_t node_of(const struct kafka_session *s, struct slice name)
+{
+    return name.len == 0 ? TOPO_ALL_NODES : (uint32_t)kafka_node_id(s);
 }
 
 /* The code of a resource, with the topic when it is one. */
@@ -130,7 +139,7 @@ static int16_t check_resource(struct kafka_session *s, uint32_t operation, int8_
     if (type == RESOURCE_BROKER && is_this_node(s, name))
         return 0;
     *ret_why =
-        type == RESOURCE_BROKER ? "there is no node of this id" : "only topics, groups and nodes have settings here";
+        type == RESOURCE_BROKER ? "Unexpected broker id, expected that of this node or empty string" : "only topics, groups and nodes have settings here";
     return KAFKA_ERR_INVALID_REQUEST;
 }
 
@@ -153,8 +162,10 @@ static void put_resource(struct kafka_session *s, struct describe *d)
     for (unsigned i = 0; t != NULL && i < kafka_topic_config_count(); i++)
         if (asked(d, kafka_topic_config_row(i)->name))
             put_topic_setting(s, d, t, kafka_topic_config_row(i));
-    if (code == 0 && type == RESOURCE_BROKER)
+    if (code == 0 && type == RESOURCE_BROKER && name.len != 0)
         kafka_each_node_config(s, put_node_setting, d);
+    if (code == 0 && type == RESOURCE_BROKER)
+        kafka_each_broker_config(s, node_of(s, name), put_node_setting, d);
     if (code == 0 && type == RESOURCE_GROUP)
         kafka_each_group_config(s, name, put_node_setting, d);
     kout_array_end(d->o);
@@ -193,65 +204,37 @@ int kafka_handle_describe_configs(struct kafka_session *s, struct kafka_request 
 
 /* ---- changing ----------------------------------------------------------------------------------------- */
 
-/* Adds or takes words of a list setting. */
-static void change_list(struct buf *out, struct slice was, struct slice words, bool add)
-{
-    for (unsigned pass = 0; pass < (add ? 2u : 1u); pass++) {
-        struct slice from = pass == 0 ? was : words, other = pass == 0 ? words : was;
-        size_t at = 0;
-
-        while (at < from.len) {
-            const uint8_t *comma = memchr(from.data + at, ',', from.len - at);
-            size_t n = comma == NULL ? from.len - at : (size_t)(comma - (from.data + at));
-            struct slice word = slice_of(from.data + at, n);
-            bool drop = false;
-
-            for (size_t k = 0; k < other.len && (pass == 1 || !add) && !drop;) {
-                const uint8_t *c = memchr(other.data + k, ',', other.len - k);
-                size_t m = c == NULL ? other.len - k : (size_t)(c - (other.data + k));
-
-                drop = slice_eq(slice_of(other.data + k, m), word);
-                k += m + 1;
-            }
-            if (!drop && word.len != 0) {
-                if (out->len != 0)
-                    buf_put_u8(out, ',');
-                buf_put_slice(out, word);
-            }
-            at += n + 1;
-        }
-    }
-}
-
-static void apply_one(const struct config *cfg, uint32_t level, struct kafka_admin_item *item, struct buf *pairs,
-                      struct slice name, int8_t op, struct slice value)
+static void apply_one(const struct config *cfg, uint32_t level, const struct topo_topic *t,
+                      struct kafka_admin_item *item, struct buf *pairs, struct slice name, int8_t op, struct slice value)
 {
     const struct kafka_config_row *row = kafka_topic_config_find(name);
     struct buf list = {0};
     char why[KAFKA_ADMIN_WHY], text[KAFKA_CONFIG_TEXT];
 
-    if (op == OP_DELETE && row != NULL) {
+    if (op == KAFKA_OP_DELETE && row != NULL) {
         kafka_config_pairs_put(pairs, name, SLICE_NONE);
         return;
     }
-    if (op == OP_APPEND || op == OP_SUBTRACT) {
+    if (op == KAFKA_OP_APPEND || op == KAFKA_OP_SUBTRACT) {
         struct slice was;
 
         if (row == NULL || !kafka_config_is_list(row) || value.data == NULL) {
             kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG,
                              "Can't %s to key %.*s because its type is not LIST.",
-                             op == OP_APPEND ? "APPEND" : "SUBTRACT", (int)MIN_OF(name.len, (size_t)100),
+                             op == KAFKA_OP_APPEND ? "APPEND" : "SUBTRACT", (int)MIN_OF(name.len, (size_t)100),
                              (const char *)name.data);
             return;
         }
-        was = kafka_config_pairs_get(buf_slice(pairs), name);
+        was = topo_pairs_get(buf_slice(pairs), name);
+        if (was.data == NULL)
+            was = kafka_topic_inherited(cfg, t, row);
         if (was.data == NULL) {
             (void)kafka_topic_config_default(cfg, row, text);
             was = slice_str(text);
         }
-        change_list(&list, was, value, op == OP_APPEND);
+        kafka_config_change_list(&list, was, value, op == KAFKA_OP_APPEND);
         value = list.len == 0 ? slice_str("") : buf_slice(&list);
-    } else if (op != OP_SET && op != OP_DELETE) {
+    } else if (op != KAFKA_OP_SET && op != KAFKA_OP_DELETE) {
         kafka_admin_fail(item, KAFKA_ERR_INVALID_REQUEST, "there is no such operation");
         return;
     }
@@ -282,22 +265,12 @@ static void alter_finish(struct kafka_session *s, const struct kafka_request *rq
     kafka_reply_end(s, &r);
 }
 
-/* A node has no setting that a client made, so these are done already. Tools delete throttles so. */
-static bool only_deletes(struct kin in)
-{
-    (void)kin_array(&in, "Configs");
-    while (kin_item(&in))
-        if (kin_i8(&in, "ConfigOperation", OP_SET) != OP_DELETE)
-            return false;
-    return true;
-}
-
 /* APPEND and SUBTRACT write back what they have read. */
 static bool changes_a_list(struct kin in)
 {
     (void)kin_array(&in, "Configs");
     while (kin_item(&in))
-        if (kin_i8(&in, "ConfigOperation", OP_SET) >= OP_APPEND)
+        if (kin_i8(&in, "ConfigOperation", KAFKA_OP_SET) >= KAFKA_OP_APPEND)
             return true;
     return false;
 }
@@ -315,28 +288,26 @@ static void alter_one(struct kafka_session *s, struct kafka_admin_item *item, st
     struct buf pairs = {0};
 
     item->code = check_resource(s, MAY_ALTER_CONFIGS, type, name, &t, &why);
-    if (item->code == 0 && type == RESOURCE_GROUP) {
-        kafka_group_configs_alter(s, name, &in, incremental, item);
+    if (item->code == 0 && t == NULL) {
+        if (type == RESOURCE_GROUP)
+            kafka_group_configs_alter(s, name, &in, incremental, item);
+        else
+            kafka_broker_configs_alter(s, node_of(s, name), &in, incremental, item);
         if (item->proposal.command.len != 0 && !validate_only)
             kafka_admin_propose(item->all, item);
         return;
     }
-    if (item->code == 0 && t == NULL && incremental && only_deletes(in))
-        return;
     if (item->code != 0)
         kafka_admin_fail(item, item->code, "%s", why);
-    else if (t == NULL)
-        kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG,
-                         "a node's settings are changed in its configuration file");
     else if (incremental) /* AlterConfigs replaces what is set, Incremental starts from it */
         buf_put_slice(&pairs, t->configs);
     (void)kin_array(&in, "Configs");
     while (kin_item(&in)) {
         struct slice key = kin_string(&in, "Name");
-        int8_t op = incremental ? kin_i8(&in, "ConfigOperation", OP_SET) : (int8_t)OP_SET;
+        int8_t op = incremental ? kin_i8(&in, "ConfigOperation", KAFKA_OP_SET) : (int8_t)KAFKA_OP_SET;
 
         if (item->code == 0)
-            apply_one(s->front->options.config, v->level, item, &pairs, key, op, kin_string(&in, "Value"));
+            apply_one(s->front->options.config, v->level, t, item, &pairs, key, op, kin_string(&in, "Value"));
     }
     if (item->code == 0) {
         struct topo_topic next = {.partitions = t->partitions, .configs = buf_slice(&pairs)};

@@ -9,7 +9,7 @@
 #include "cluster/topology/commands.h"
 #include "protocols/kafka/config_table.h"
 
-enum { GROUP_CONFIGS_LEVEL = 3, TYPE_STRING = 2, TYPE_INT = 3, SOURCE_GROUP = 8, OP_SET = 0, OP_DELETE = 1 };
+enum { GROUP_CONFIGS_LEVEL = 3, SOURCE_GROUP = 8 };
 enum { VALUE_MAX = 100 };
 enum { HEARTBEAT, SESSION, SHARE_HEARTBEAT, SHARE_SESSION, RESET, ISOLATION, LOCK, DELIVERIES, LOCKS };
 
@@ -100,7 +100,7 @@ static struct slice pairs_of(const struct kafka_session *s, struct slice group)
 /* Data NULL: it is not set. */
 static struct slice text_of(struct slice pairs, unsigned row)
 {
-    return pairs.len == 0 ? SLICE_NONE : kafka_config_pairs_get(pairs, slice_str(rows[row].name));
+    return pairs.len == 0 ? SLICE_NONE : topo_pairs_get(pairs, slice_str(rows[row].name));
 }
 
 static bool parse(unsigned row, struct slice text, int64_t *ret)
@@ -159,8 +159,9 @@ void kafka_each_group_config(const struct kafka_session *s, struct slice group,
                  i == SESSION || i == SHARE_SESSION ? times.session_ms : times.heartbeat_ms);
         if (!set)
             value = slice_str(rows[i].otherwise != NULL ? rows[i].otherwise : text);
-        fn(&(struct kafka_node_config){rows[i].name, rows[i].parse != NULL ? TYPE_STRING : TYPE_INT,
-                                       set ? SOURCE_GROUP : KAFKA_SOURCE_DEFAULT, value, true},
+        fn(&(struct kafka_node_config){rows[i].name,
+                                       rows[i].parse != NULL ? KAFKA_TYPE_STRING : KAFKA_TYPE_INT,
+                                       set ? SOURCE_GROUP : KAFKA_SOURCE_DEFAULT, value, true, NULL},
            arg);
     }
 }
@@ -176,9 +177,9 @@ static void apply(struct kafka_admin_item *item, struct buf *pairs, struct slice
     if (i == ARRAY_LEN(rows))
         kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "Unknown group config name: %.*s",
                          (int)MIN_OF(name.len, (size_t)100), (const char *)name.data);
-    else if (op == OP_DELETE)
+    else if (op == KAFKA_OP_DELETE)
         kafka_config_pairs_put(pairs, name, SLICE_NONE);
-    else if (op == OP_SET && value.len <= VALUE_MAX && parse(i, value, &n))
+    else if (op == KAFKA_OP_SET && value.len <= VALUE_MAX && parse(i, value, &n))
         kafka_config_pairs_put(pairs, name, value);
     else if (rows[i].parse != NULL)
         kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s is set to %s", rows[i].name, rows[i].words);
@@ -194,7 +195,7 @@ void kafka_put_edit(kafka_edit_fn *encode, struct buf *out, struct slice name, s
 
     (void)kin_array(&named, "Configs");
     while (kin_item(&named)) {
-        struct slice key = kin_string(&named, "Name"), value = kafka_config_pairs_get(pairs, key);
+        struct slice key = kin_string(&named, "Name"), value = topo_pairs_get(pairs, key);
 
         if (value.data != NULL)
             kafka_config_pairs_put(&set, key, value);
@@ -222,7 +223,7 @@ void kafka_group_configs_alter(const struct kafka_session *s, struct slice group
     (void)kin_array(in, "Configs");
     while (kin_item(in)) {
         struct slice key = kin_string(in, "Name");
-        int8_t op = incremental ? kin_i8(in, "ConfigOperation", OP_SET) : (int8_t)OP_SET;
+        int8_t op = incremental ? kin_i8(in, "ConfigOperation", KAFKA_OP_SET) : (int8_t)KAFKA_OP_SET;
 
         if (item->code == 0)
             apply(item, &pairs, key, op, kin_string(in, "Value"));

@@ -9,7 +9,7 @@ libkafka_a_SOURCES = \
 	%D%/messages/describe_topic_partitions.c %D%/messages/elect_leaders.c %D%/messages/list_config_resources.c \
 	%D%/messages/alter_client_quotas.c %D%/messages/list_partition_reassignments.c \
 	%D%/group_configs.c %D%/group_configs.h %D%/group_consumers.c %D%/group_upkeep.c %D%/messages/consumer_group_describe.c %D%/messages/consumer_group_heartbeat.c \
-	%D%/group_census.c %D%/group_census.h %D%/group_tending.c \
+	%D%/broker_configs.c %D%/broker_configs.h %D%/group_census.c %D%/group_census.h %D%/group_tending.c \
 	%D%/share.h %D%/share_errands.c %D%/share_offsets.c %D%/share_requests.c %D%/share_serve.c %D%/share_session.h \
 	%D%/messages/share_group_heartbeat.c %D%/messages/share_group_describe.c %D%/messages/share_fetch.c \
 	%D%/messages/share_acknowledge.c %D%/messages/describe_share_group_offsets.c \

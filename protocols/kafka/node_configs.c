@@ -4,7 +4,7 @@
 #include <inttypes.h>
 
 #include "base/check.h"
-#include "protocols/kafka/config_table.h"
+#include "protocols/kafka/broker_configs.h"
 #include "protocols/kafka/group_configs.h"
 #include "protocols/kafka/listeners.h"
 #include "stream/group_consumer.h"
@@ -20,7 +20,7 @@ struct telling {
 static void tell(struct telling *t, const char *name, int8_t type, enum kafka_config_source source)
 {
     t->fn(&(struct kafka_node_config){name, type, (int8_t)source,
-                                      t->text.len == 0 ? SLICE_LIT("") : buf_slice(&t->text), false},
+                                      t->text.len == 0 ? SLICE_LIT("") : buf_slice(&t->text), false, NULL},
           t->arg);
     buf_clear(&t->text);
 }
@@ -80,16 +80,18 @@ static void tell_listeners(const struct kafka_session *s, struct telling *t)
     }
 }
 
-static int64_t min_insync(const struct kafka_session *s)
+static int64_t retention_hours(const struct kafka_session *s)
 {
-    const struct topo_partition *p = topo_partition_at(kafka_view(s), 0);
+    struct kafka_config_values all;
+    int64_t ms;
 
-    return p == NULL ? 1 : topo_partition_min_insync(kafka_view(s), p);
+    kafka_broker_values(s, (uint32_t)kafka_node_id(s), kafka_topic_config_find(SLICE_LIT("retention.ms")),
+                        &all);
+    return !slice_to_i64(all.at[0].value, &ms) || ms < 0 ? -1 : MIN_OF(ms / 3600000, (int64_t)INT32_MAX);
 }
 
 static void tell_numbers(const struct kafka_session *s, struct telling *t)
 {
-    int64_t retention_ms = KAFKA_CONFIG(s, log_retention_ms);
     int64_t idle_ms = KAFKA_CONFIG(s, kafka_idle_timeout_ms);
     const struct {
         const char *name;
@@ -105,10 +107,8 @@ static void tell_numbers(const struct kafka_session *s, struct telling *t)
         {"group.initial.rebalance.delay.ms", INT, s->front->options.group_initial_rebalance_delay_ms},
         {"group.max.session.timeout.ms", INT, KAFKA_SESSION_TIMEOUT_MAX_MS},
         {"group.min.session.timeout.ms", INT, KAFKA_SESSION_TIMEOUT_MIN_MS},
-        {"log.retention.hours", INT,
-         retention_ms < 0 ? -1 : MIN_OF(retention_ms / 3600000, (int64_t)INT32_MAX)},
+        {"log.retention.hours", INT, retention_hours(s)},
         {"max.connections", INT, KAFKA_CONFIG(s, kafka_max_connections)},
-        {"min.insync.replicas", INT, min_insync(s)},
         {"node.id", INT, kafka_node_id(s)},
         {"num.network.threads", INT, workers_count(s->front->options.workers)},
         {"num.partitions", INT, KAFKA_CONFIG(s, kafka_num_partitions)},
@@ -123,21 +123,6 @@ static void tell_numbers(const struct kafka_session *s, struct telling *t)
     }
 }
 
-/* What holds for a topic that sets nothing. */
-static void tell_topic_defaults(const struct kafka_session *s, struct telling *t)
-{
-    for (unsigned i = 0; i < kafka_topic_config_count(); i++) {
-        const struct kafka_config_row *row = kafka_topic_config_row(i);
-        char text[KAFKA_CONFIG_TEXT];
-        enum kafka_config_source source = kafka_topic_config_default(s->front->options.config, row, text);
-
-        if (row->synonym[0] == '\0' || strcmp(row->synonym, "min.insync.replicas") == 0)
-            continue;
-        buf_put_str(&t->text, text);
-        tell(t, row->synonym, row->type, source);
-    }
-}
-
 void kafka_each_node_config(const struct kafka_session *s,
                             void (*fn)(const struct kafka_node_config *c, void *arg), void *arg)
 {
@@ -145,7 +130,6 @@ void kafka_each_node_config(const struct kafka_session *s,
 
     tell_listeners(s, &t);
     tell_numbers(s, &t);
-    tell_topic_defaults(s, &t);
     tell_text(&t, "auto.create.topics.enable", BOOL,
               KAFKA_CONFIG(s, kafka_auto_create_topics) ? "true" : "false");
     tell_text(&t, "auto.leader.rebalance.enable", BOOL, "true");
@@ -155,5 +139,6 @@ void kafka_each_node_config(const struct kafka_session *s,
     tell_text(&t, "group.coordinator.rebalance.protocols", LIST, "classic,consumer");
     tell_text(&t, "log.dirs", STRING, s->front->options.config->node_data_dir);
     tell_text(&t, "process.roles", LIST, "broker,controller");
+    tell_text(&t, "unclean.leader.election.enable", BOOL, "false");
     buf_fini(&t.text);
 }

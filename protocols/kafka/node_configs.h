@@ -11,8 +11,10 @@ struct kafka_node_config {
     int8_t source; /* enum kafka_config_source */
     struct slice value;
     bool alterable;
+    const struct kafka_config_values *synonyms; /* borrowed; NULL: only itself */
 };
 
+/* Those that no client can change; broker_configs.h has the others. */
 void kafka_each_node_config(const struct kafka_session *s,
                             void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);
 

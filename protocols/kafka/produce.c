@@ -259,9 +259,9 @@ static void look_up_rules(const struct kafka_session *s, const struct produce *p
     const struct config *cfg = s->front->options.config;
 
     part->rules.max_batch_bytes = (uint32_t)kafka_topic_number(cfg, part->t, "max.message.bytes");
-    part->rules.log_append_time = part->t->configs.len != 0 && kafka_topic_is_log_append_time(part->t);
+    part->rules.log_append_time = !topo_topic_is_plain(part->t) && kafka_topic_is_log_append_time(part->t);
     part->rules.timestamp_after_max_ms = kafka_topic_number(cfg, part->t, "message.timestamp.after.max.ms");
-    part->rules.bounds_age = part->t->configs.len != 0 &&
+    part->rules.bounds_age = !topo_topic_is_plain(part->t) &&
                              slice_to_i64(topo_topic_config(part->t, "message.timestamp.before.max.ms"), &part->rules.timestamp_before_max_ms);
     part->flushes = reaches_flush_messages(part);
     part->flush_ms = topo_topic_flush_ms(part->t);

@@ -54,7 +54,7 @@ static const struct {
 
 static void choose_codec(const struct config *cfg, const struct topo_topic *t, struct remade *ret)
 {
-    struct slice type = t->configs.len == 0 ? SLICE_NONE : topo_topic_config(t, "compression.type");
+    struct slice type = topo_topic_is_plain(t) ? SLICE_NONE : topo_topic_config(t, "compression.type");
 
     ret->keep = true;
     for (unsigned i = 0; i < ARRAY_LEN(codecs) && type.data != NULL; i++)
@@ -150,7 +150,7 @@ bool kafka_needs_remake(const struct kafka_session *s, const struct topo_topic *
 
     if (is_message_set(version, slice_of(records, len)))
         return true;
-    if (len < BATCH_HEADER_SIZE || (codec_of(records) == BATCH_NONE && t->configs.len == 0))
+    if (len < BATCH_HEADER_SIZE || (codec_of(records) == BATCH_NONE && topo_topic_is_plain(t)))
         return false;
     if (batch_header_read(records, len, &h) != 0 || h.length != len || codec_of(records) > BATCH_ZSTD ||
         (codec_of(records) == BATCH_ZSTD && version < 7))

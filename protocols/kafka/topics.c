@@ -2,7 +2,7 @@
  * own, never the whole request's. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
-#include "protocols/kafka/config_table.h"
+#include "protocols/kafka/broker_configs.h"
 
 #include <stdlib.h>
 
@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/defaults.h"
 #include "cluster/topology/redis_stream.h"
 
 #define PARTITIONS_MAX 100000
@@ -152,23 +153,27 @@ static void check_new_topic(struct kafka_session *s, bool twice, struct kafka_ad
         kafka_admin_fail(item, KAFKA_ERR_KAFKA_STORAGE_ERROR, "the disk is full");
 }
 
-static void put_topic_configs(struct kafka_session *s, struct kout *o, struct slice pairs)
+static void put_topic_configs(struct kafka_session *s, struct kout *o, struct slice name, struct slice pairs)
 {
+    struct topo_topic t = {.name = name, .configs = pairs}; /* it need not exist: ValidateOnly */
+    struct buf inherited = {0};
+
+    topo_topic_inherit(kafka_view(s), (uint32_t)kafka_node_id(s), &t, &inherited);
     kout_array(o, "Configs");
     for (unsigned i = 0; i < kafka_topic_config_count(); i++) {
         const struct kafka_config_row *row = kafka_topic_config_row(i);
-        char text[KAFKA_CONFIG_TEXT];
-        enum kafka_config_source source = kafka_topic_config_default(s->front->options.config, row, text);
-        struct slice set = kafka_config_pairs_get(pairs, slice_str(row->name));
+        struct kafka_config_values all;
 
+        kafka_topic_values(s, &t, row, &all);
         kout_item(o);
         kout_str(o, "Name", row->name);
-        kout_string(o, "Value", set.data != NULL ? set : slice_str(text));
+        kout_string(o, "Value", all.at[0].value);
         kout_bool(o, "ReadOnly", false);
-        kout_i8(o, "ConfigSource", (int8_t)(set.data != NULL ? KAFKA_SOURCE_TOPIC : source));
+        kout_i8(o, "ConfigSource", all.at[0].source);
         kout_bool(o, "IsSensitive", false);
     }
     kout_array_end(o);
+    buf_fini(&inherited);
 }
 
 static void create_finish(struct kafka_session *s, const struct kafka_request *rq, struct kafka_admin *a)
@@ -198,7 +203,7 @@ static void create_finish(struct kafka_session *s, const struct kafka_request *r
         kout_i16(o, "ReplicationFactor", ok ? real_factor(s, name) : -1);
         if (ok) {
             read_configs(kafka_view(s)->level, &in, &ignored, &pairs);
-            put_topic_configs(s, o, buf_slice(&pairs));
+            put_topic_configs(s, o, name, buf_slice(&pairs));
         } else {
             kout_array_null(o, "Configs");
         }

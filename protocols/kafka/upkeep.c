@@ -18,6 +18,23 @@ static void tend_stream(struct stream *st, void *arg)
     stream_tend_producers(st, *(int64_t *)arg, KAFKA_PRODUCER_IDLE_MS);
 }
 
+/* ---- segments ----------------------------------------------------------------------------------------- */
+
+/* segment.bytes may have changed since the stream was opened. */
+static void size_segments(struct stream *st, void *arg)
+{
+    struct kafka_front *f = arg;
+    struct stream_place place = stream_place(st);
+    const struct topo_topic *t = topo_topic_find(topology_pin(f->options.topology), place.topic);
+    uint64_t bytes = t == NULL || t->id != place.topic_id ? place.segment_bytes : kafka_segment_bytes(f, t);
+
+    topology_unpin(f->options.topology);
+    if (bytes == 0 && place.segment_bytes != 0)
+        bytes = (uint64_t)CONFIG_GET(f->options.config, log_segment_bytes);
+    if (bytes != place.segment_bytes)
+        stream_set_segment_bytes(st, bytes);
+}
+
 /* ---- retention ---------------------------------------------------------------------------------------- */
 
 struct kept_topic {
@@ -83,6 +100,8 @@ static void retain_all(struct kafka_front *f, int64_t now_ms)
 {
     struct kept_topics all = {.front = f};
 
+    if (!partitions_lease_ok(f->options.partitions))
+        return; /* the view may lack a change of settings that was answered (rule 17, metadata) */
     topo_each_topic(topology_pin(f->options.topology), keep_topic, &all);
     topology_unpin(f->options.topology);
     for (size_t i = 0; i < all.count; i++) {
@@ -111,6 +130,7 @@ static void upkeep_run(struct bg_job *job)
     int64_t now_ms = clock_wall_ms();
 
     stream_table_each(f->options.streams, tend_stream, &now_ms);
+    stream_table_each(f->options.streams, size_segments, f);
     f->upkeep_count++;
     if (f->upkeep_count % RETENTION_EVERY == 0)
         retain_all(f, now_ms);

@@ -24,7 +24,7 @@ def sizes(k, topics=None):
 
 
 def settings(k, keys=-1):
-    told = k.ask(32, 1, ["i", ["hsbs", ["ssbbb", ["ssb"]]]], [(i8(4), "", keys)], i8(0))
+    told = k.ask(32, 1, ["i", ["hsbs", ["ssbbb", ["ssb"]]]], [(i8(4), "1", keys)], i8(0))
     return {c[0]: c[1] for c in told[1][0][4]}
 
 
@@ -117,7 +117,7 @@ def a_node_alone_answers_the_tools():
             k.code(44, 0, "ii", [(i8(4), "1", [("leader.replication.throttled.rate", i8(op), "1")])], i8(0))
             for op in (0, 1)
         ]
-        assert codes == [40, 0]
+        assert codes == [42, 0]
 
 
 def set_quota(k, entity, **values):

@@ -60,6 +60,7 @@ integration_tests = \
 	%D%/console_browser_test.py \
 	%D%/policy_test.py \
 	%D%/kafka_admin_test.py \
+	%D%/kafka_configs_test.py \
 	%D%/kafka_group_test.py \
 	%D%/kafka_share_test.py \
 	%D%/kafka_log_test.py \

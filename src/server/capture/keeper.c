@@ -92,7 +92,7 @@ static struct capture_set *set_new(struct listing *l, const struct capture_set *
 /* Each captured write asks, and few topics have settings. */
 bool capture_topic_is_narrow(const struct server *s, const struct topo_topic *t)
 {
-    if (t->configs.len == 0)
+    if (topo_topic_is_plain(t))
         return CONFIG_GET(s->config, kafka_message_max_bytes) < RECORD_MAX;
     return kafka_topic_number(s->config, t, "max.message.bytes") < RECORD_MAX;
 }

@@ -5,18 +5,17 @@
 #include <stdio.h>
 
 #include "cluster/topology/commands.h"
+#include "cluster/topology/defaults.h"
 #include "metrics/metrics.h"
 #include "server/sink/sink_private.h"
 
-#define SETTING "keys.sink."
-
-enum { NAME_BYTES = sizeof(SETTING) + 16, LOOK_MS = 100, SWEEP_PARTITIONS = 4 /* at each look */ };
+enum { NAME_BYTES = sizeof(TOPO_SINK_SETTING) + 16, LOOK_MS = 100, SWEEP_PARTITIONS = 4 /* at each look */ };
 
 /* ---- settings ---- */
 
 static struct slice name_of(uint64_t topic_id, char text[NAME_BYTES])
 {
-    snprintf(text, NAME_BYTES, SETTING "%016" PRIx64, topic_id);
+    snprintf(text, NAME_BYTES, TOPO_SINK_SETTING "%016" PRIx64, topic_id);
     return slice_str(text);
 }
 
@@ -77,7 +76,7 @@ static bool note_setting(struct slice name, struct slice value, void *arg)
 
 void sink_settings(const struct topology *v, struct buf *ret)
 {
-    topo_each_config(v, SLICE_LIT(SETTING), note_setting, ret);
+    topo_each_config(v, SLICE_LIT(TOPO_SINK_SETTING), note_setting, ret);
 }
 
 const struct topo_topic *sink_topic(const struct topology *v, uint64_t topic_id, struct slice name)

@@ -1,0 +1,236 @@
+#!/usr/bin/env python3
+"""Settings of brokers that clients change (KIP-226), and what topics make of them."""
+
+import itertools
+import sys
+import time
+from pathlib import Path
+
+from access_wire import Admin, Client, i8
+from cluster_kafka_test import KafkaCluster, need_kcat
+from compaction_test import INVALID_RECORD, QUICK, create, put, read
+from dead_letter_test import table
+from kafka_flexible import ask
+from kafka_group_test import SMALL
+from kafka_log_test import EARLIEST
+from node import Node, eventually, run_tests
+from wire import Amqp, Resp, RespError, batch
+
+TOPIC, BROKER, ALL = 2, 4, ""
+SET, DELETE, APPEND, SUBTRACT = range(4)
+OF_TOPIC, OF_BROKER, OF_CLUSTER, STATIC, BY_DEFAULT = range(1, 6)
+TOO_LARGE, INVALID_CONFIG, INVALID_REQUEST = 10, 40, 42
+RETENTION, POLICY, RELOGIN = "log.retention.ms", "log.cleanup.policy", "sasl.kerberos.min.time.before.relogin"
+WEEK = "604800000"
+GZIP, ZSTD = 1, 4
+
+
+def alter(k, name, *changes, kind=BROKER, validate_only=False):
+    """(code, message)"""
+    resource = i8(kind), name, [(key, i8(op), value) for key, op, value in changes]
+    return tuple(ask(k, 44, 1, ["i", ["hsbs"]], [resource], i8(validate_only))[1][0][:2])
+
+
+def configure(k, name, settings, kind=BROKER):
+    told = alter(k, name, *((key, DELETE if v is None else SET, v) for key, v in settings.items()), kind=kind)
+    assert told == (0, None), told
+
+
+def describe(k, kind, name):
+    """{key: [(value, source) of each synonym]} of all that can be changed."""
+    form = ["i", ["hsbs", ["ssbbb", ["ssb"], "bs"]]]
+    ((code, *_, rows),) = ask(k, 32, 4, form, [(i8(kind), name, None)], i8(1, 0))[1]
+    assert code == 0 and all(r[5][0][1:] == [r[1], r[3]] for r in rows if r[5])
+    return {r[0]: [tuple(synonym[1:]) for synonym in r[5]] for r in rows if not r[2]}
+
+
+def stored_codec(k, topic):
+    code, offset = k.produce(topic, 0, batch([b"x" * 100]))
+    assert code == 0
+    return k.fetch(topic, 0, offset)[2][22] & 7
+
+
+def the_nearest_value_wins_also_after_a_kill():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        create(k, "t", {"retention.ms": "1000"})
+        assert alter(k, ALL, (RETENTION, SET, "9"), validate_only=True) == (0, None)
+        assert describe(k, BROKER, ALL) == {} and RELOGIN not in describe(k, BROKER, "1")
+        configure(k, ALL, {RETENTION: "3000"})
+        configure(k, "1", {RETENTION: "+2000", RELOGIN: "58000"})
+        node.kill()
+        k = Client(node.start())
+        chain = [("1000", OF_TOPIC), ("2000", OF_BROKER), ("3000", OF_CLUSTER), (WEEK, BY_DEFAULT)]
+        assert describe(k, TOPIC, "t")["retention.ms"] == chain
+        assert describe(k, BROKER, "1")[RETENTION] == chain[1:]
+        assert describe(k, BROKER, "1")[RELOGIN] == [("58000", OF_BROKER), ("60000", BY_DEFAULT)]
+        assert describe(k, BROKER, ALL) == {RETENTION: [chain[2]]}
+        made = ask(k, 19, 5, ["i", ["shsih", ["ssbbb"]]], [("u", 1, b"\0\1", [], [])], 5000, i8(0))
+        assert ["retention.ms", "2000", 0, OF_BROKER, 0] in made[1][0][5]
+        assert k.code(33, 0, "ii", [(i8(BROKER), "1", [("log.roll.ms", "5")])], i8(0)) == 0  # replaces all
+        told = describe(k, TOPIC, "u")
+        assert (told["retention.ms"], told["segment.ms"][0]) == (chain[2:], ("5", OF_BROKER))
+        configure(k, ALL, {RETENTION: None})
+        assert describe(k, TOPIC, "u")["retention.ms"] == chain[3:]
+
+
+def lists_are_changed_from_what_is_in_force():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        create(k, "t", {})
+        for op, word, policy in (APPEND, "compact", "delete,compact"), (SUBTRACT, "delete", "compact"):
+            assert alter(k, ALL, (POLICY, op, word)) == (0, None)
+            assert describe(k, TOPIC, "t")["cleanup.policy"][0] == (policy, OF_CLUSTER)
+        assert alter(k, "t", ("cleanup.policy", APPEND, "compact"), kind=TOPIC) == (0, None)
+        assert describe(k, TOPIC, "t")["cleanup.policy"][0] == ("compact", OF_TOPIC)
+
+
+def a_refusal_says_why_and_changes_nothing():
+    with Node(*SMALL).start() as node:
+        k, good = Client(node), ("log.roll.ms", SET, "5")
+        before = describe(k, BROKER, "1")
+        for name, change, words in [
+            ("1", (RETENTION, SET, "x"), "for configuration log.retention.ms: Not a number of type LONG"),
+            ("1", (RETENTION, SET, "+0"), "must be unlimited"),
+            ("1", (RETENTION, SET, None), "Null value"),
+            ("1", (RETENTION, 7, "1"), "Unknown operations type 7"),
+            ("1", good, "duplicate config keys"),
+            ("1", (POLICY, APPEND, "x"), "must be one of"),
+            ("1", (POLICY, SET, "delete," * 99 + "delete"), "so long"),
+            ("1", ("log.dirs", SET, "x"), "Cannot update these configs dynamically: [log.dirs]"),
+            ("1", ("background.threads", SET, "9"), "no effect"),
+            ("1", ("log.preallocate", SET, "true"), "no effect"),
+            ("1", ("retention.ms", SET, "1"), "use log.retention.ms"),
+            ("1", (RELOGIN, SET, "x"), "Not a number"),
+            (ALL, (RELOGIN, SET, "1"), "broker id must be specified"),
+            ("2", (RETENTION, SET, "1"), "Unexpected broker id"),
+        ]:
+            code, why = alter(k, name, good, change)
+            assert code == INVALID_REQUEST and words in why, (change, code, why)
+        assert alter(k, "1", (RETENTION, APPEND, "1"))[0] == INVALID_CONFIG
+        assert describe(k, BROKER, "1") == before
+
+
+def defaults_hold_at_once_for_every_protocol():
+    def is_refused(*command):
+        try:
+            return isinstance(Resp(node.ports["resp"]).call(*command), RespError)
+        except RespError:
+            return True
+
+    def amqp_refuses(body):
+        c = Amqp(node.ports["amqp"])
+        c.confirm_select()
+        end = k.fetch("t", 0, 0)[1]
+        c.publish("t", body)
+        c.read_frame()
+        return k.fetch("t", 0, 0)[1] == end
+
+    with Node(*SMALL).start() as node:
+        k, long = Client(node), b"x" * 5000
+        create(k, "t", {"redis.stream": "true"})
+        create(k, "plain", {})
+        create(k, "own", {"max.message.bytes": "9000", "compression.type": "gzip"})
+        Amqp(node.ports["amqp"]).declare("t", arguments=table(x_queue_type="stream"))
+        for most, refused in (None, False), ("2000", True), (None, False):
+            configure(k, ALL, {"message.max.bytes": most})
+            assert [k.produce(t, 0, batch([long]))[0] for t in ("plain", "own")] == [TOO_LARGE * refused, 0]
+            assert is_refused("XADD", "t", "*", "a", long) == amqp_refuses(long) == refused
+            assert is_refused("GOMSG", "PRODUCE", "plain", "k", long) == refused
+        configure(k, "1", {"compression.type": "zstd", "log.message.timestamp.type": "LogAppendTime"})
+        assert (stored_codec(k, "plain"), stored_codec(k, "own")) == (ZSTD, GZIP)
+        offset = k.produce("plain", 0, batch([b"x"]))[1]
+        assert k.fetch("plain", 0, offset)[2][22] & 8
+
+
+def make_topics_of_others(node):
+    k = Client(node)
+    create(k, "redis", {"redis.stream": "true"})
+    create(k, "sink", {})
+    Admin(node)("keys sink sink")
+    Admin(node)("cdc enable --match none:* --topic changes")
+    Amqp(node.ports["amqp"]).declare("queue", arguments=table(x_queue_type="stream"))
+    return ["changes", "queue", "redis", "sink"]
+
+
+def compaction_by_default_takes_nothing_from_other_protocols():
+    with Node(*SMALL, QUICK).start() as node:
+        k = Client(node)
+        create(k, "t", {})  # the cleaner comes to it last
+        configure(k, ALL, {POLICY: "compact", "log.roll.ms": "1", "log.cleaner.min.cleanable.ratio": "0"})
+        others = make_topics_of_others(node)
+        for topic, value in itertools.product([*others, "t"], [b"1", b"2"]):
+            put(k, topic, (b"k", value))
+        eventually(lambda: read(k, "t") == [(1, b"k", b"2")])
+        assert [len(read(k, topic)) for topic in others] == [2] * 4
+        assert k.produce("t", 0, batch([b"no key"]))[0] == INVALID_RECORD
+        assert [describe(k, TOPIC, t)["cleanup.policy"][0][0] for t in others] == ["", "delete", "delete", ""]
+        for default, kept in ("1000", WEEK), ("-1", "-1"), (WEEK + "0", WEEK + "0"):
+            configure(k, ALL, {RETENTION: default})
+            assert [describe(k, TOPIC, t)["retention.ms"][0][0] for t in others] == [kept, "-1", kept, kept]
+        Admin(node)("keys unsink sink")
+        eventually(lambda: len(read(k, "sink")) == 1)
+
+
+def an_open_log_follows_the_size_of_segments():
+    def is_rolled():
+        assert k.produce("t", 0, data)[0] == 0
+        return len(list(Path(node.data).glob("p-*/topic/t-0/*.log"))) > 1
+
+    with Node(*SMALL).start() as node:
+        k, data = Client(node), batch([b"x" * 100_000])
+        create(k, "t", {})
+        assert not is_rolled()
+        configure(k, ALL, {"log.segment.bytes": "1048576"})
+        eventually(is_rolled, 20, 0.3)
+
+
+def the_leader_decides_and_replicas_compact_alike():
+    if not need_kcat():
+        return
+    with KafkaCluster() as c:
+        c.create("t", 1)
+        leader = c.leaders("t")[0]
+        k = Client(c.member(leader))
+        configure(k, ALL, {"compression.type": "gzip"})
+        configure(k, str(leader), {"compression.type": "zstd"})
+        assert "--entity-default" in alter(k, str(leader), (POLICY, SET, "compact"))[1]
+        assert "cluster.min_insync" in alter(k, ALL, ("min.insync.replicas", SET, "1"))[1]
+        eventually(lambda: stored_codec(k, "t") == ZSTD)
+        c.member(leader).kill()
+        eventually(lambda: c.leaders("t")[0] not in (leader, -1), 30)
+        k = Client(c.member(c.leaders("t")[0]))
+        eventually(lambda: stored_codec(k, "t") == GZIP)
+        configure(k, ALL, {"min.insync.replicas": "3"})
+        assert k.produce("t", 0, batch([b"x"]))[0] == 19  # NOT_ENOUGH_REPLICAS
+
+
+def retention_follows_the_latest_default_after_a_start():
+    def start_of(topic):
+        return k.ask(2, 1, [["s", ["ihqq"]]], -1, [(topic, [(0, -1, EARLIEST)])])[0][0][1][0][3]
+
+    with Node(*SMALL).start() as node:
+        k, others, now = Client(node), make_topics_of_others(node), int(time.time() * 1000)
+        configure(k, ALL, {RETENTION: "1"})
+        configure(k, ALL, {RETENTION: "3600000"})
+        create(k, "fresh", {})
+        create(k, "t", {})  # retention comes to it last
+        for topic in *others, "fresh", "t":
+            assert k.produce(topic, 0, batch([b"x"], timestamp=now - 7200000 * (topic != "fresh")))[0] == 0
+        node.kill()
+        k = Client(node.start())
+        eventually(lambda: start_of("t") == 1, 90, 1)
+        assert {start_of(topic) for topic in [*others, "fresh"]} == {0}
+
+
+if __name__ == "__main__":
+    run_tests([
+        the_nearest_value_wins_also_after_a_kill,
+        lists_are_changed_from_what_is_in_force,
+        a_refusal_says_why_and_changes_nothing,
+        defaults_hold_at_once_for_every_protocol,
+        compaction_by_default_takes_nothing_from_other_protocols,
+        an_open_log_follows_the_size_of_segments,
+        the_leader_decides_and_replicas_compact_alike,
+        *([retention_follows_the_latest_default_after_a_start] if "--long" in sys.argv else []),  # a minute
+    ])  # fmt: skip
