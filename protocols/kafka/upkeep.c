@@ -26,13 +26,10 @@ static void size_segments(struct stream *st, void *arg)
     struct kafka_front *f = arg;
     struct stream_place place = stream_place(st);
     const struct topo_topic *t = topo_topic_find(topology_pin(f->options.topology), place.topic);
-    uint64_t bytes = t == NULL || t->id != place.topic_id ? place.segment_bytes : kafka_segment_bytes(f, t);
 
+    if (t != NULL && t->id == place.topic_id)
+        stream_set_segment_bytes(st, kafka_segment_bytes(f, t));
     topology_unpin(f->options.topology);
-    if (bytes == 0 && place.segment_bytes != 0)
-        bytes = (uint64_t)CONFIG_GET(f->options.config, log_segment_bytes);
-    if (bytes != place.segment_bytes)
-        stream_set_segment_bytes(st, bytes);
 }
 
 /* ---- retention ---------------------------------------------------------------------------------------- */

@@ -152,6 +152,8 @@ bool log_is_ready(const struct log *l);
 bool log_was_cut(const struct log *l);
 /* Opening and closing are counted; the last close lets go of the files. */
 void log_close(struct log *l);
+/* From the next append on; 0: the store's. Any thread. */
+void log_set_segment_bytes(struct log *l, uint64_t bytes);
 /* Closes too. Who else holds the log finds it failed with ERR_NOT_FOUND and closes it when convenient; what waits for its high watermark is told that it is done. */
 void log_delete(struct log *l);
 

@@ -842,7 +842,7 @@ int log_open(struct log_store *s, const struct log_options *o, struct log **ret)
     }
     log_ref(l);
     if (o->segment_bytes != 0)
-        ASTOREX(&l->segment_bytes, MIN_OF(o->segment_bytes, (uint64_t)SEGMENT_BYTES_MAX)); /* others may append to it */
+        log_set_segment_bytes(l, o->segment_bytes);
     mutex_unlock(&s->table_mutex);
     if (opened != NULL)
         opened(opened_arg, l, l->log_id);
@@ -1073,4 +1073,9 @@ int log_failed(const struct log *l)
 const char *log_dir(const struct log *l)
 {
     return l->dir;
+}
+
+void log_set_segment_bytes(struct log *l, uint64_t bytes)
+{
+    ASTOREX(&l->segment_bytes, bytes == 0 ? l->store->opt.segment_bytes : MIN_OF(bytes, (uint64_t)SEGMENT_BYTES_MAX));
 }

@@ -71,9 +71,9 @@ void stream_table_close_partition(struct stream_table *t, uint32_t partition);
 int stream_table_forget(struct stream_table *t, uint32_t partition, const struct log *l);
 /* Only the log of a stream, on any replica; to be closed by the caller. Errors as stream_open. Background threads. */
 int stream_open_log(struct stream_table *t, const struct stream_place *place, struct log **ret);
-/* Without an epoch; the name is borrowed from the stream. */
+/* Without epoch and size of segments; the name is borrowed from the stream. */
 struct stream_place stream_place(const struct stream *s);
-/* From the next append on; not 0. Background threads. */
+/* From the next append on; 0: the store's. */
 void stream_set_segment_bytes(struct stream *s, uint64_t bytes);
 /* Calls fn for every open stream, holding a reference meanwhile. */
 void stream_table_each(struct stream_table *t, void (*fn)(struct stream *s, void *arg), void *arg);

@@ -20,7 +20,6 @@ struct stream {
     uint32_t index, partition;
     char *topic;
     struct log *log; /* owned */
-    _Atomic uint64_t segment_bytes; /* as the log was last told; 0: it was not */
     bool has_ids;    /* it is a Redis stream too: entries.h */
     _Atomic bool deleted, closed;
     struct log_watch hw_watch;

@@ -243,7 +243,6 @@ static int make_stream(struct stream_table *t, const struct stream_place *place,
     s->topic_id = place->topic_id;
     s->index = place->index;
     s->partition = place->partition;
-    s->segment_bytes = place->segment_bytes;
     s->topic = mem_strdup_slice(place->topic);
     list_init(&s->waiters);
     err = t->judge == NULL ? 0 : t->judge(t->judge_arg, place);
@@ -362,21 +361,12 @@ struct stream_place stream_place(const struct stream *s)
     return (struct stream_place){.topic_id = s->topic_id,
                                  .topic = slice_str(s->topic),
                                  .index = s->index,
-                                 .partition = s->partition,
-                                 .segment_bytes = s->segment_bytes};
+                                 .partition = s->partition};
 }
 
-/* A log takes the size from whoever opens it last. */
 void stream_set_segment_bytes(struct stream *s, uint64_t bytes)
 {
-    struct stream_place place = stream_place(s);
-    struct log *l;
-
-    place.segment_bytes = bytes;
-    if (s->closed || s->deleted || stream_open_log(s->table, &place, &l) != 0)
-        return;
-    log_close(l);
-    s->segment_bytes = bytes;
+    log_set_segment_bytes(s->log, bytes);
 }
 
 void stream_ref(struct stream *s)
