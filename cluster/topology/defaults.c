@@ -24,6 +24,8 @@ struct slice topo_defaults(const struct topology *v, uint32_t node)
 {
     char name[TOPO_DEFAULTS_NAME];
 
+    if (v->level < TOPO_DEFAULTS_LEVEL)
+        return SLICE_NONE;
     (void)topo_defaults_name(node, name);
     return topo_config(v, name);
 }
@@ -60,14 +62,19 @@ static void note_target(const struct topo_capture *c, void *arg)
     search->found |= slice_eq(c->topic, search->topic);
 }
 
+static const char *sink_setting(const struct topo_topic *t, char text[TOPO_DEFAULTS_NAME])
+{
+    snprintf(text, TOPO_DEFAULTS_NAME, TOPO_SINK_SETTING "%016" PRIx64, t->id);
+    return text;
+}
+
 static bool is_spared(const struct topology *v, const struct topo_topic *t)
 {
     struct target_search search = {t->name, false};
-    char sink[sizeof(TOPO_SINK_SETTING) + 16];
+    char sink[TOPO_DEFAULTS_NAME];
 
-    snprintf(sink, sizeof(sink), TOPO_SINK_SETTING "%016" PRIx64, t->id);
     topo_each_capture(v, note_target, &search);
-    return search.found || topo_config(v, sink).data != NULL || topo_is_redis_stream(t);
+    return search.found || topo_config(v, sink_setting(t, sink)).data != NULL || topo_is_redis_stream(t);
 }
 
 static bool inherits(const struct topology *v, const struct topo_topic *t)
@@ -130,12 +137,51 @@ void topo_defaults_refresh(struct topo_state *s)
         refresh(s, t);
 }
 
-static bool bears_on_topics(const struct topo_state *s, struct slice setting)
+void topo_defaults_set_self(struct topo_state *s, uint32_t node)
 {
-    if (slice_begins_with(setting, SLICE_LIT(TOPO_SINK_SETTING)) ||
-        slice_begins_with(setting, SLICE_LIT(TOPO_CAPTURE_SETTING)))
-        return topo_defaults(&s->v, TOPO_ALL_NODES).len + topo_defaults(&s->v, s->self).len != 0;
-    return slice_begins_with(setting, SLICE_LIT(SETTING));
+    if (s->self == node)
+        return;
+    s->self = node;
+    topo_defaults_refresh(s);
+}
+
+static void refresh_named(struct topo_state *s, struct slice name)
+{
+    const struct topo_topic *t = topo_topic_find(&s->v, name);
+
+    if (t != NULL)
+        refresh(s, t);
+}
+
+static void refresh_target(const struct topo_capture *c, void *arg)
+{
+    refresh_named(arg, c->topic);
+}
+
+/* A setting that is gone no longer names its topic, so the next two look for it. */
+static void follow_captures(struct topo_state *s)
+{
+    for (const struct topo_topic *t = topo_topic_after(&s->v, SLICE_NONE); t != NULL;
+         t = topo_topic_after(&s->v, t->name))
+        if (t->spared && !topo_is_redis_stream(t))
+            refresh(s, t);
+    topo_each_capture(&s->v, refresh_target, s);
+}
+
+static void follow_sink(struct topo_state *s, struct slice setting)
+{
+    const struct topo_topic *t = topo_topic_after(&s->v, SLICE_NONE);
+    char text[TOPO_DEFAULTS_NAME];
+
+    while (t != NULL && !slice_eq(setting, slice_str(sink_setting(t, text))))
+        t = topo_topic_after(&s->v, t->name);
+    if (t != NULL)
+        refresh(s, t);
+}
+
+static bool has_defaults(const struct topo_state *s)
+{
+    return topo_defaults(&s->v, TOPO_ALL_NODES).len + topo_defaults(&s->v, s->self).len != 0;
 }
 
 void topo_defaults_follow(struct topo_state *s, size_t first_change)
@@ -143,12 +189,18 @@ void topo_defaults_follow(struct topo_state *s, size_t first_change)
     for (size_t i = first_change; i < s->change_count; i++) {
         const struct topology_change *c = &s->changes[i];
 
-        if (c->kind == TOPO_TOPIC_CREATED) {
-            refresh(s, topo_topic_find(&s->v, c->name));
-        } else if (c->kind == TOPO_CONFIG_CHANGED && bears_on_topics(s, c->name)) {
+        if (c->kind == TOPO_TOPIC_CREATED)
+            refresh_named(s, c->name);
+        if (c->kind != TOPO_CONFIG_CHANGED)
+            continue;
+        if (slice_begins_with(c->name, SLICE_LIT(SETTING))) {
             topo_defaults_refresh(s);
             return;
         }
+        if (slice_begins_with(c->name, SLICE_LIT(TOPO_SINK_SETTING)) && has_defaults(s))
+            follow_sink(s, c->name);
+        else if (slice_begins_with(c->name, SLICE_LIT(TOPO_CAPTURE_SETTING)) && has_defaults(s))
+            follow_captures(s);
     }
 }
 
@@ -160,6 +212,18 @@ struct agreement {
     bool begun;
 };
 
+/* SLICE_NONE: no value stands for both. Of two retentions the longer does; a negative one has no end. */
+static struct slice value_for_both(struct slice key, struct slice a, struct slice b)
+{
+    int64_t m, n;
+
+    if (a.data == NULL || slice_eq(a, b))
+        return a;
+    if (!slice_begins_with(key, SLICE_LIT("retention.")) || !slice_to_i64(a, &m) || !slice_to_i64(b, &n))
+        return SLICE_NONE;
+    return (uint64_t)m > (uint64_t)n ? a : b;
+}
+
 static bool keep_agreed(const struct topo_node *n, void *arg)
 {
     struct agreement *a = arg;
@@ -167,9 +231,10 @@ static bool keep_agreed(const struct topo_node *n, void *arg)
 
     for (struct reader r = reader_of(topo_defaults(&a->state->v, n->id)); reader_left(&r) > 0 && !r.bad;) {
         struct slice key = reader_lslice(&r), value = reader_lslice(&r);
-        struct slice agreed = a->begun ? topo_pairs_get(buf_slice(&a->pairs), key) : value;
 
-        if (is_for_topics(key) && agreed.data != NULL && slice_eq(agreed, value)) {
+        if (a->begun)
+            value = value_for_both(key, topo_pairs_get(buf_slice(&a->pairs), key), value);
+        if (is_for_topics(key) && value.data != NULL) {
             buf_put_lslice(&kept, key);
             buf_put_lslice(&kept, value);
         }
@@ -184,8 +249,19 @@ static bool unset_agreed(const struct topo_node *n, void *arg)
 {
     struct agreement *a = arg;
     char name[TOPO_DEFAULTS_NAME];
+    struct slice own = topo_defaults(&a->state->v, n->id);
+    struct buf same = {0};
 
-    topo_edit_config(a->state, topo_defaults_name(n->id, name), SLICE_NONE, buf_slice(&a->pairs));
+    for (struct reader r = reader_of(buf_slice(&a->pairs)); reader_left(&r) > 0;) {
+        struct slice key = reader_lslice(&r), value = reader_lslice(&r);
+
+        if (slice_eq(value, topo_pairs_get(own, key))) {
+            buf_put_lslice(&same, key);
+            buf_put_lslice(&same, value);
+        }
+    }
+    topo_edit_config(a->state, topo_defaults_name(n->id, name), SLICE_NONE, buf_slice(&same));
+    buf_fini(&same);
     return true;
 }
 

@@ -1,4 +1,4 @@
-/* Defaults of topics that are set while the cluster runs (KIP-226), from level 6 on.
+/* Defaults of topics that are set while the cluster runs (KIP-226), from level 7 on.
  *
  *   kafka_broker.0    the cluster's, as pairs under the names that a topic has for them
  *   kafka_broker.ID   one node's, which win on that node
@@ -18,7 +18,7 @@
 
 #define TOPO_SINK_SETTING "keys.sink." /* and the topic's id in 16 hex digits */
 
-enum { TOPO_DEFAULTS_LEVEL = 6, TOPO_ALL_NODES = 0, TOPO_DEFAULTS_NAME = 32 };
+enum { TOPO_DEFAULTS_LEVEL = 7, TOPO_ALL_NODES = 0, TOPO_DEFAULTS_NAME = 32 };
 
 struct slice topo_defaults_name(uint32_t node, char text[TOPO_DEFAULTS_NAME]);
 struct slice topo_defaults(const struct topology *v, uint32_t node);
@@ -26,5 +26,9 @@ struct slice topo_defaults(const struct topology *v, uint32_t node);
 bool topo_default_is_common(struct slice key);
 /* Fills in t->inherited, which then lies in `space`, and t->spared, as they are on that node. */
 void topo_topic_inherit(const struct topology *v, uint32_t node, struct topo_topic *t, struct buf *space);
+
+struct topo_state;
+/* The state's topics inherit as on that node from now on. 0: it has no id yet. On the state's thread. */
+void topo_defaults_set_self(struct topo_state *s, uint32_t node);
 
 #endif

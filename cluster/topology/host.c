@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "cluster/topology/defaults.h"
 #include "cluster/topology/events.h"
 #include "cluster/topology/private.h"
 #include "cluster/topology/redis_stream.h"
@@ -179,7 +180,7 @@ static void apply_command(struct topology_store *t, uint64_t index, struct slice
         seq = be64_get(data.data + 9);
         data = slice_of(data.data + ENVELOPE_SIZE, data.len - ENVELOPE_SIZE);
     }
-    t->state.self = t->identity.node_id;
+    topo_defaults_set_self(&t->state, t->identity.node_id);
     err = topo_state_apply(&t->state, data, &result);
     t->starts_changed |= data.len != 0 && (data.data[0] == TOPO_CMD_NODE_ENTER || data.data[0] == TOPO_CMD_NODE_REGISTER);
     if (err == ERR_CORRUPT) {

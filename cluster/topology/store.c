@@ -22,6 +22,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/raft/raft_log.h"
+#include "cluster/topology/defaults.h"
 #include "cluster/topology/private.h"
 #include "log/effect.h"
 
@@ -435,6 +436,7 @@ static int open_without_identity(struct topology_store *t, char *why, size_t why
     }
     memcpy(t->identity.node_uuid, sole.uuid, 16);
     t->identity.node_id = sole.id;
+    topo_defaults_set_self(&t->state, sole.id); /* the snapshot was read without it */
     t->identity.level = 1;
     t->identity.formed = true;
     diag_warn("node.id is missing, and is made again from raft/", "dir=%s", t->o.data_dir);

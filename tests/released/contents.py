@@ -123,7 +123,7 @@ def fill(nodes: list[Any]) -> None:
         == 0
     )
 
-    admin = Resp(nodes[0].ports["resp"])
+    admin = Resp(nodes[0].control)
     admin.call("GOMSG", "vhost", "add", "shop")
     admin.call("GOMSG", "user", "add", "ada", "her secret", "administrator")
     a = Amqp(nodes[0].ports["amqp"])

@@ -7,10 +7,12 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "integration")]
+from access_wire import Client
 from cluster_form_test import Cluster
 from cluster_member_test import healthy
 from contents import check
-from node import Node, run_tests
+from kafka_configs_test import ALL, RETENTION, SET, alter
+from node import Node, eventually, run_tests
 
 RELEASES = sorted(d for d in HERE.iterdir() if d.is_dir() and any(d.glob("*.tar.xz")))
 
@@ -40,6 +42,19 @@ def opens_in_three(release, name):
         check(c.members)
 
 
+def defaults_of_topics_wait_for_the_last_node_of_level_6():
+    def keep_for_ever():
+        return alter(Client(c.members[0]), ALL, (RETENTION, SET, "-1"))[0]
+
+    with Cluster(3, "--kv.ack=quorum", start=False) as c:
+        unpack(HERE / "level-6", "three-stopped", c.members)
+        for member in c.members[:2]:
+            member.begin()
+        assert eventually(lambda: [keep_for_ever()], 30) == [35]  # UNSUPPORTED_VERSION
+        c.members[2].begin()
+        eventually(lambda: keep_for_ever() == 0, 30)
+
+
 def test_of(opens, release, name):
     def test():
         opens(release, name)
@@ -55,4 +70,5 @@ run_tests(
         for release in RELEASES
         for name in ("one-stopped", "one-killed", "three-stopped", "three-killed")
     ]
+    + [defaults_of_topics_wait_for_the_last_node_of_level_6]
 )

@@ -97,3 +97,36 @@ Test(defaults, a_new_or_restored_node_keeps_what_all_others_kept)
     cr_assert_eq(number_on(&s, restored.node_id, "retention.bytes"), 7);
     topo_state_free(&s);
 }
+
+Test(defaults, of_retentions_that_differ_a_new_or_restored_node_gets_the_longest)
+{
+    struct topo_state s = {.self = 1};
+    struct identity restored;
+
+    form(&s);
+    enter(&s, 2);
+    set(&s, 1, "retention.ms", "-1");
+    set(&s, 2, "retention.ms", "90");
+    enter(&s, 3);
+    cr_assert_eq(number_on(&s, 2, "retention.ms"), 90);
+    cr_assert_eq(number_on(&s, 3, "retention.ms"), -1);
+    set(&s, 1, "retention.ms", "70");
+    set(&s, 3, "retention.ms", "80");
+    topo_refound(&s, &restored);
+    cr_assert_eq(number_on(&s, restored.node_id, "retention.ms"), 90);
+    topo_state_free(&s);
+}
+
+Test(defaults, below_their_level_none_is_inherited_or_shared)
+{
+    struct topo_state s = {.self = 1};
+    struct identity restored;
+
+    form(&s);
+    s.v.level = 6;
+    set(&s, 1, "retention.ms", "1");
+    cr_assert_eq(number_on(&s, 1, "retention.ms"), 0);
+    topo_refound(&s, &restored);
+    cr_assert_null(topo_config(&s.v, "kafka_broker.0").data);
+    topo_state_free(&s);
+}
