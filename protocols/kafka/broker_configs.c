@@ -143,10 +143,10 @@ void kafka_each_broker_config(const struct kafka_session *s, uint32_t node,
         struct kafka_config_values all;
 
         kafka_broker_values(s, node, row, &all);
-        if (all.count == 1 && (node == TOPO_ALL_NODES || !is_live_default(row)))
+        if (all.count == 1 && !is_live_default(row))
             continue;
         fn(&(struct kafka_node_config){row->synonym, row->type, all.at[0].source, all.at[0].value, true,
-                                       node == TOPO_ALL_NODES ? NULL : &all},
+                                       &all},
            arg);
     }
 }

@@ -23,7 +23,7 @@ void kafka_topic_values(const struct kafka_session *s, const struct topo_topic *
 /* `node` is this one or TOPO_ALL_NODES, here and below. */
 void kafka_broker_values(const struct kafka_session *s, uint32_t node, const struct kafka_config_row *row,
                          struct kafka_config_values *ret);
-/* Of the cluster only those that are set, as in Kafka. */
+/* All that can be changed; of Kerberos only those that are set. */
 void kafka_each_broker_config(const struct kafka_session *s, uint32_t node,
                               void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);
 /* Reads the "Configs" that `in` stands before. Fails the item, or writes its command if it needs

@@ -162,10 +162,10 @@ static void put_resource(struct kafka_session *s, struct describe *d)
     for (unsigned i = 0; t != NULL && i < kafka_topic_config_count(); i++)
         if (asked(d, kafka_topic_config_row(i)->name))
             put_topic_setting(s, d, t, kafka_topic_config_row(i));
-    if (code == 0 && type == RESOURCE_BROKER && name.len != 0)
+    if (code == 0 && type == RESOURCE_BROKER) {
         kafka_each_node_config(s, put_node_setting, d);
-    if (code == 0 && type == RESOURCE_BROKER)
         kafka_each_broker_config(s, node_of(s, name), put_node_setting, d);
+    }
     if (code == 0 && type == RESOURCE_GROUP)
         kafka_each_group_config(s, name, put_node_setting, d);
     kout_array_end(d->o);

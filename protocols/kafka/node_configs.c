@@ -123,6 +123,19 @@ static void tell_numbers(const struct kafka_session *s, struct telling *t)
     }
 }
 
+/* Defaults of topics that have no effect; broker_configs.c tells the others. */
+static void tell_fixed_defaults(struct telling *t)
+{
+    for (unsigned i = 0; i < kafka_topic_config_count(); i++) {
+        const struct kafka_config_row *row = kafka_topic_config_row(i);
+
+        if (row->effect != KAFKA_SHOWN || row->synonym[0] == '\0')
+            continue;
+        buf_put_str(&t->text, row->def);
+        tell(t, row->synonym, row->type, KAFKA_SOURCE_DEFAULT);
+    }
+}
+
 void kafka_each_node_config(const struct kafka_session *s,
                             void (*fn)(const struct kafka_node_config *c, void *arg), void *arg)
 {
@@ -130,6 +143,7 @@ void kafka_each_node_config(const struct kafka_session *s,
 
     tell_listeners(s, &t);
     tell_numbers(s, &t);
+    tell_fixed_defaults(&t);
     tell_text(&t, "auto.create.topics.enable", BOOL,
               KAFKA_CONFIG(s, kafka_auto_create_topics) ? "true" : "false");
     tell_text(&t, "auto.leader.rebalance.enable", BOOL, "true");
@@ -139,6 +153,5 @@ void kafka_each_node_config(const struct kafka_session *s,
     tell_text(&t, "group.coordinator.rebalance.protocols", LIST, "classic,consumer");
     tell_text(&t, "log.dirs", STRING, s->front->options.config->node_data_dir);
     tell_text(&t, "process.roles", LIST, "broker,controller");
-    tell_text(&t, "unclean.leader.election.enable", BOOL, "false");
     buf_fini(&t.text);
 }

@@ -24,7 +24,7 @@ def sizes(k, topics=None):
 
 
 def settings(k, keys=-1):
-    told = k.ask(32, 1, ["i", ["hsbs", ["ssbbb", ["ssb"]]]], [(i8(4), "1", keys)], i8(0))
+    told = k.ask(32, 1, ["i", ["hsbs", ["ssbbb", ["ssb"]]]], [(i8(4), "", keys)], i8(0))
     return {c[0]: c[1] for c in told[1][0][4]}
 
 

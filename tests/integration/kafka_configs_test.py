@@ -2,14 +2,16 @@
 """Settings of brokers that clients change (KIP-226), and what topics make of them."""
 
 import itertools
+import os
 import sys
 import time
 from pathlib import Path
 
 from access_wire import Admin, Client, i8
 from cluster_kafka_test import KafkaCluster, need_kcat
-from compaction_test import INVALID_RECORD, QUICK, create, put, read
+from compaction_test import EAGER, IDLE, INVALID_RECORD, QUICK, create, on_disk, put, read
 from dead_letter_test import table
+from kafka_admin_test import settings as all_settings
 from kafka_flexible import ask
 from kafka_group_test import SMALL
 from kafka_log_test import EARLIEST
@@ -55,7 +57,8 @@ def the_nearest_value_wins_also_after_a_kill():
         k = Client(node)
         create(k, "t", {"retention.ms": "1000"})
         assert alter(k, ALL, (RETENTION, SET, "9"), validate_only=True) == (0, None)
-        assert describe(k, BROKER, ALL) == {} and RELOGIN not in describe(k, BROKER, "1")
+        assert describe(k, BROKER, ALL)[RETENTION] == [(WEEK, BY_DEFAULT)]
+        assert RELOGIN not in describe(k, BROKER, "1")
         configure(k, ALL, {RETENTION: "3000"})
         configure(k, "1", {RETENTION: "+2000", RELOGIN: "58000"})
         node.kill()
@@ -64,7 +67,8 @@ def the_nearest_value_wins_also_after_a_kill():
         assert describe(k, TOPIC, "t")["retention.ms"] == chain
         assert describe(k, BROKER, "1")[RETENTION] == chain[1:]
         assert describe(k, BROKER, "1")[RELOGIN] == [("58000", OF_BROKER), ("60000", BY_DEFAULT)]
-        assert describe(k, BROKER, ALL) == {RETENTION: [chain[2]]}
+        assert describe(k, BROKER, ALL)[RETENTION] == chain[2:]
+        assert {"node.id", "log.preallocate"} <= all_settings(k).keys()
         made = ask(k, 19, 5, ["i", ["shsih", ["ssbbb"]]], [("u", 1, b"\0\1", [], [])], 5000, i8(0))
         assert ["retention.ms", "2000", 0, OF_BROKER, 0] in made[1][0][5]
         assert k.code(33, 0, "ii", [(i8(BROKER), "1", [("log.roll.ms", "5")])], i8(0)) == 0  # replaces all
@@ -170,6 +174,8 @@ def compaction_by_default_takes_nothing_from_other_protocols():
             assert [describe(k, TOPIC, t)["retention.ms"][0][0] for t in others] == [kept, "-1", kept, kept]
         Admin(node)("keys unsink sink")
         eventually(lambda: len(read(k, "sink")) == 1)
+        Admin(node)("cdc disable changes")
+        eventually(lambda: len(read(k, "changes")) == 1)
 
 
 def an_open_log_follows_the_size_of_segments():
@@ -205,6 +211,41 @@ def the_leader_decides_and_replicas_compact_alike():
         assert k.produce("t", 0, batch([b"x"]))[0] == 19  # NOT_ENOUGH_REPLICAS
 
 
+def a_node_without_a_lease_compacts_nothing():
+    if not need_kcat():
+        return
+    with KafkaCluster(3, IDLE) as c:
+        c.create("t", 1)
+        configure(Client(c.members[0]), "t", EAGER, TOPIC)
+        c.kcat("-P", "-t", "t", "-K:", "-X", "enable.idempotence=true", data=b"k:1\nk:2\n")
+        node, *others = c.members
+        eventually(lambda: len(on_disk(node, "t")) == 2, 30)
+        time.sleep(1)  # a follower hears of the high watermark later
+        for m in others:
+            m.kill()
+        eventually(lambda: not node.gomsg("cluster", "status")["lease"], 30)
+        Admin(node)("config set log.cleaner_interval 20ms")
+        time.sleep(2.5)  # the cleaner looks at its interval once a second
+        assert (b"k", b"1") in on_disk(node, "t")
+        for m in others:
+            m.begin()
+        eventually(lambda: on_disk(node, "t") == [(b"k", b"2")], 60)
+
+
+def a_node_that_lost_its_id_keeps_its_defaults():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        create(k, "t", {})
+        configure(k, "1", {RETENTION: "-1"})
+        r, library = Resp(node.ports["resp"]), "#!lua name=l\nredis.register_function('f', function() end) --"
+        for _ in range(25):  # functions fill the Raft log
+            r.call("FUNCTION", "LOAD", "REPLACE", library + os.urandom(100_000).hex())
+        eventually(lambda: any(Path(node.data).glob("raft/snapshot-*[0-9]")), 30)
+        node.stop()
+        Path(node.data, "node.id").unlink()
+        assert describe(Client(node.start()), TOPIC, "t")["retention.ms"][0] == ("-1", OF_BROKER)
+
+
 def retention_follows_the_latest_default_after_a_start():
     def start_of(topic):
         return k.ask(2, 1, [["s", ["ihqq"]]], -1, [(topic, [(0, -1, EARLIEST)])])[0][0][1][0][3]
@@ -232,5 +273,7 @@ if __name__ == "__main__":
         compaction_by_default_takes_nothing_from_other_protocols,
         an_open_log_follows_the_size_of_segments,
         the_leader_decides_and_replicas_compact_alike,
+        a_node_without_a_lease_compacts_nothing,
+        a_node_that_lost_its_id_keeps_its_defaults,
         *([retention_follows_the_latest_default_after_a_start] if "--long" in sys.argv else []),  # a minute
     ])  # fmt: skip

@@ -148,7 +148,7 @@ def topics_have(node, setting, value):
 
 def broker_has(node, setting, value):
     k = Kafka(node.ports["kafka"])
-    k.request(32, 1, struct.pack(">ib", 1, 4) + k.string("1") + struct.pack(">ib", -1, 0))
+    k.request(32, 1, struct.pack(">ib", 1, 4) + k.string("") + struct.pack(">ib", -1, 0))
     return k.string(setting) + k.string(value) in k.response()
 
 
