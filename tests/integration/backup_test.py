@@ -18,7 +18,6 @@ import tarfile
 import tempfile
 import time
 from pathlib import Path
-from types import SimpleNamespace
 
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parent / "fault"), str(HERE.parent / "released")]
@@ -145,7 +144,7 @@ def publish_delayed(c, body, delay_ms):
 
 def all_of_a_node_comes_back():
     with alone() as (node, folder):
-        contents.fill([SimpleNamespace(data=node.data, ports=node.ports | {"resp": node.control})])
+        contents.fill([node])
         producer = fill_more(node)
         node.stop()
         node.start()  # no queue or topic is open
