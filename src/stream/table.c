@@ -356,6 +356,19 @@ int stream_open_log(struct stream_table *t, const struct stream_place *place, st
     return err;
 }
 
+struct stream_place stream_place(const struct stream *s)
+{
+    return (struct stream_place){.topic_id = s->topic_id,
+                                 .topic = slice_str(s->topic),
+                                 .index = s->index,
+                                 .partition = s->partition};
+}
+
+void stream_set_segment_bytes(struct stream *s, uint64_t bytes)
+{
+    log_set_segment_bytes(s->log, bytes);
+}
+
 void stream_ref(struct stream *s)
 {
     MAGIC_CHECK(s, STREAM_MAGIC);

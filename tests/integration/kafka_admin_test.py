@@ -117,7 +117,7 @@ def a_node_alone_answers_the_tools():
             k.code(44, 0, "ii", [(i8(4), "1", [("leader.replication.throttled.rate", i8(op), "1")])], i8(0))
             for op in (0, 1)
         ]
-        assert codes == [40, 0]
+        assert codes == [42, 0]
 
 
 def set_quota(k, entity, **values):
