@@ -400,12 +400,13 @@ static void want_ends(struct work *w, uint32_t partition)
     o->ends[o->end_count++] = partition;
 }
 
-/* The member with the greatest main log, by (epoch, end), the first of equals in order of preference. 0: somebody's is not known. */
+/* The member with the greatest main log, by (epoch, end), the first of equals in order of preference. 0: somebody's is not known.
+ * A snapshot without a batch behind it has no epoch. All of it was committed, so it comes before a log that ends below it. */
 static uint32_t greatest(const struct plan_input *in, const struct topo_partition_change *c, const struct topo_replica_set *of)
 {
-    uint32_t best = 0;
+    uint32_t best = 0, snapshot = 0;
     int32_t best_epoch = 0;
-    int64_t best_end = 0;
+    int64_t best_end = 0, snapshot_end = 0;
 
     for (unsigned i = 0; i < c->replicas.count; i++) {
         uint32_t id = c->replicas.nodes[i];
@@ -421,8 +422,12 @@ static uint32_t greatest(const struct plan_input *in, const struct topo_partitio
             best_epoch = epoch;
             best_end = end;
         }
+        if (epoch < 0 && end > snapshot_end && topo_set_has(&c->last_known, id)) {
+            snapshot = id;
+            snapshot_end = end;
+        }
     }
-    return best;
+    return snapshot_end > best_end ? snapshot : best;
 }
 
 static void elect_by_word(struct topo_partition_change *c, uint32_t leader)

@@ -104,11 +104,12 @@ void pull_forget(struct rpart *part)
 
 /* ---- ends ---------------------------------------------------------------------------------------------------------------------- */
 
+/* A log that was trimmed empty has no epoch, but its offsets are used up. */
 static bool is_ahead(struct log *log, int32_t epoch, int64_t end_there)
 {
     int32_t mine = log_last_epoch(log);
 
-    return epoch > mine || (epoch == mine && end_there > log_end(log));
+    return epoch > mine || ((epoch == mine || epoch < 0) && end_there > log_end(log));
 }
 
 static void add_item(struct pull *p, uint32_t node, const struct log_end_entry *e)

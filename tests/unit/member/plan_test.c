@@ -565,6 +565,34 @@ Test(power_cut, who_was_only_killed_leads_though_it_left_the_sets_first, .init =
     }
 }
 
+/* Node 2 has a snapshot up to `*arg` and no batch behind it. */
+static bool ends_with_a_snapshot(void *arg, uint32_t partition, uint32_t node, int32_t *ret_epoch, int64_t *ret_end)
+{
+    (void)partition;
+    *ret_epoch = node == 2 ? -1 : 1;
+    *ret_end = node == 2 ? *(int64_t *)arg : 100 * node;
+    return true;
+}
+
+Test(power_cut, a_snapshot_comes_before_a_log_that_ends_below_it, .init = three, .fini = world_free)
+{
+    power_cut();
+    for (uint32_t id = 1; id <= 3; id++)
+        world_state(id, TOPO_NODE_ACTIVE);
+    for (int64_t end = 299; end <= 301; end++) {
+        struct plan_input in = world_input();
+        struct plan plan;
+
+        in.ends.get = ends_with_a_snapshot;
+        in.ends.arg = &end;
+        plan_partitions(&in, &plan);
+        cr_assert_eq(plan.change_count, 32);
+        for (unsigned i = 0; i < plan.change_count; i++)
+            cr_assert_eq(plan.changes[i].leader, end > 300 ? 2 : 3);
+        plan_free(&plan);
+    }
+}
+
 /* Its log may be the greatest by a tail that was never committed. */
 Test(power_cut, a_replica_that_the_others_went_on_without_does_not_lead, .init = three, .fini = world_free)
 {

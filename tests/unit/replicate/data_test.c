@@ -743,6 +743,41 @@ Test(data, who_is_elected_after_a_power_cut_pulls_what_others_have_more_of)
     sim_end(&s);
 }
 
+/* Or deleted records would be back, and answered offsets be given again. */
+Test(data, the_end_of_a_topic_that_was_trimmed_empty_is_pulled)
+{
+    struct log *l;
+
+    sim_init(&s, 3, 1);
+    s.lag_max_ms = 60000;
+    sim_begin(&s, 3);
+    create_topic("t", 1, NULL);
+    l = open_topic(1, "t", 0);
+    append(l, 2, 10);
+    cr_assert(SIM_WAIT(log_hw(l) == 2));
+    sim_stop(&s, 2);
+    sim_fence(&s, 2, false);
+    append(l, 5, 10);
+    cr_assert(SIM_WAIT(log_hw(l) == 7));
+    log_close(l);
+    for (uint32_t node = 1; node <= 3; node += 2) {
+        l = open_topic(node, "t", 0);
+        cr_assert_eq(log_advance_start(l, 7), 0);
+        log_close(l);
+        sim_stop(&s, node);
+    }
+    sim_isolate(&s, 2, true);
+    for (uint32_t node = 1; node <= 3; node++)
+        sim_start(&s, node);
+    elect_uncleanly(2, 1, 3);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, 2, 0)) == PARTITION_LEADER));
+    l = open_topic(2, "t", 0);
+    cr_assert_eq(log_start(l), 7);
+    cr_assert_eq(log_end(l), 7);
+    log_close(l);
+    sim_end(&s);
+}
+
 static void append_keyed(struct log *l, const char *key, struct slice value)
 {
     struct batch_builder b = {0};
