@@ -221,7 +221,9 @@ static void before_poll(struct worker *w)
         ev_async_send(w->loop, &w->async);
     stat_add(&w->stats.turns, 1);
     atomic_fetch_add_explicit(&w->quiescent, 1, memory_order_release); /* even: asleep */
-    nap_take(w, pending ? 0 : nap_us);
+    w->nap.napped_us = 0;
+    if (!pending)
+        nap_take(w, nap_us);
 }
 
 static void after_poll(struct worker *w)
