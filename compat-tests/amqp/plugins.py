@@ -1,5 +1,6 @@
 """The exchanges of RabbitMQ's plugins, and deduplication, through pika. RabbitMQ needs the plugins enabled."""
 
+import re
 import sys
 
 import pika
@@ -265,6 +266,83 @@ def a_refused_message_is_no_duplicate(t):
         ch.basic_publish(*again)
         ch.basic_publish(*again)
         same([drain(ch, roomy), drain(ch, narrow)], [[b"m"], [b"m"]])
+
+
+def selector(term):
+    """$name stands for a header."""
+    return {"rjms_erlang_selector": re.sub(r"\$(\w+)", r"""{'ident',<<"\1">>}""", term) + "."}
+
+
+@test
+def jms_selectors_choose_by_headers(t):
+    messages = {b"a": {"n": 1, "s": "red", "b": True}, b"b": {"n": 7, "s": 'r_"d', "b": False}, b"c": None}
+    cases = {
+        "'true'": b"abc",
+        "$b": b"a",
+        "{'not',$b}": b"b",
+        "{'or',$b,{'is_null',$n}}": b"ac",
+        "{'not',{'and',$b,$none}}": b"b",
+        "{'not_null',$s}": b"ab",
+        "{'<>',$n,1.0}": b"b",
+        "{'=',{'/',$n,2},3.5}": b"b",
+        "{'<=',{'+',{'*',{'-',$n},2},1},-13}": b"b",
+        "{'>',{'/',$n,0},1.0E9}": b"ab",
+        "{'>',$s,$n}": b"ab",
+        "{'=',$s,$n}": b"",
+        "{'between',$n,1,6}": b"a",
+        "{'not_between',$n,1,6}": b"b",
+        "{'not_between',$n,5,$none}": b"",
+        r'{in,$s,[<<"">>,<<"r_\"d">>]}': b"b",
+        '{not_in,$s,[<<"red">>]}': b"b",
+        '{like,$s,<<"r_%d">>,no_escape}': b"ab",
+        '{like,$s,<<"r.d">>,no_escape}': b"",
+        '{not_like,$s,<<"r!_%">>,<<"!">>}': b"a",
+    }
+    with Opened(t) as ch:
+        front, x = exchange_of(ch, "topic"), exchange_of(ch, "x-jms-topic")
+        ch.exchange_bind(x, front, "#")
+        queues = {term: queue_of(ch) for term in cases}
+        for term, q in queues.items():
+            ch.queue_bind(q, x, "ignored", selector(term))
+        ch.confirm_delivery()
+        for exchange in (x, front):
+            for body in (b"c", b"a", b"b"):  # one key: no route may be used again
+                ch.basic_publish(exchange, "k", body, pika.BasicProperties(headers=messages[body]))
+            same({term: b"".join(sorted(drain(ch, q))) for term, q in queues.items()}, cases)
+        ch.queue_unbind(queues["$b"], x, "ignored", selector("$b"))
+        ch.basic_publish(x, "k", b"a", with_headers(b=True))
+        same(drain(ch, queues["$b"]), [])
+
+
+@test
+def jms_selectors_lead_dead_letters_to_an_exchange(t):
+    with Opened(t) as ch:
+        x, behind = exchange_of(ch, "x-jms-topic"), exchange_of(ch, "fanout")
+        term = """{'and',$b,{'=',{ident,<<"x-first-death-reason">>},<<"expired">>}}"""
+        ch.exchange_bind(behind, x, "", selector(term))
+        q = bound(ch, behind)
+        source = queue_of(ch, arguments=args(x_message_ttl=1, x_dead_letter_exchange=x))
+        for i in range(4):
+            ch.basic_publish("", source, b"%d" % i, with_headers(b=i % 2 == 1))
+        same(set(places(ch, [q], 2)), {b"1", b"3"})
+
+
+@test
+def jms_selectors_that_are_malformed_are_refused(t):
+    def bind(arguments, kind="x-jms-topic", **more):
+        def step(ch):
+            x, q = exchange_of(ch, kind, **more), queue_of(ch)
+            ch.queue_bind(q, x, "", selector("true"))
+            ch.queue_bind(q, x, "", arguments)
+
+        return step
+
+    if t.real:
+        raise Skip("RabbitMQ takes them, or closes the connection")
+    refused(t, "'rjms_erlang_selector' must be a string", bind({}))
+    refused(t, "must be a string", bind({}, "x-delayed-message", x_delayed_type="x-jms-topic"))
+    refused(t, "cannot parse selector: expected ',' at byte 6", bind(selector("{'=',1}")))
+    refused(t, "unknown operator", bind(selector("{'xor',true,true}")))
 
 
 @test

@@ -2,7 +2,7 @@ noinst_LIBRARIES += libamqp.a
 libamqp_a_CFLAGS = $(AM_CFLAGS) $(CRYPTO_CFLAGS)
 libamqp_a_SOURCES = \
 	%D%/choose.c %D%/history.c %D%/history.h %D%/plugins.c %D%/plugins.h %D%/trace.c %D%/trace.h \
-	%D%/trace_send.c %D%/event_exchange.c %D%/event_exchange.h \
+	%D%/trace_send.c %D%/event_exchange.c %D%/event_exchange.h %D%/selector.c %D%/selector.h \
 	%D%/access.c %D%/ack.c %D%/amqp.h %D%/aside.c %D%/attach.c %D%/batch.c %D%/batch.h %D%/channel.c \
 	%D%/bequest.c %D%/bequest.h \
 	%D%/channels.c %D%/claims.c %D%/claims.h %D%/codec.c %D%/codec.h %D%/commit.c %D%/connection.c \

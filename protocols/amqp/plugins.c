@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "protocols/amqp/selector.h"
 
 #define CACHE_SIZE_MAX 10000000       /* the keys have to fit into a checkpoint */
 #define CACHE_TTL_MAX_MS 315360000000 /* ten years */
@@ -126,6 +127,23 @@ bool amqp_exchange_args_check(enum topo_exchange_type type, struct slice args, s
     return why->len == before;
 }
 
+static bool has_selectors(const struct topo_exchange *x)
+{
+    enum topo_exchange_type type = x->type;
+
+    return (type != TOPO_DELAYED || amqp_delayed_type(x->args, &type)) && type == TOPO_JMS_TOPIC;
+}
+
+static void check_selector(struct slice args, struct buf *why)
+{
+    struct amqp_value v;
+
+    if (amqp_table_find(args, AMQP_SELECTOR_ARG, &v) && v.type == 'S')
+        (void)amqp_selector_check(v.bytes, why);
+    else
+        buf_put_str(why, "Missing or invalid argument, '" AMQP_SELECTOR_ARG "' must be a string");
+}
+
 bool amqp_binding_check(const struct topo_exchange *x, const struct topo_binding *b, struct buf *why)
 {
     size_t before = why->len;
@@ -141,6 +159,8 @@ bool amqp_binding_check(const struct topo_exchange *x, const struct topo_binding
                    (const char *)b->routing_key.data);
     } else if (x->type == TOPO_LOCAL_RANDOM && b->kind != TOPO_TO_QUEUE) {
         buf_put_str(why, "Destination not found");
+    } else if (has_selectors(x)) {
+        check_selector(b->args, why);
     }
     return why->len == before;
 }

@@ -3,6 +3,7 @@
  *   x-consistent-hash, x-modulus-hash, x-random, x-local-random   one binding takes it (choose.c)
  *   x-message-deduplication   as fanout; each queue behind it drops what it had (queue/duplicates.c)
  *   x-recent-history          as fanout, and into a hidden queue that new bindings read (history.c)
+ *   x-jms-topic               to the bindings whose selectors are true of its headers (selector.h)
  *   x-delayed-message         into a hidden queue (letters.h); without a delay, as its x-delayed-type */
 #ifndef GM_AMQP_PLUGINS_H
 #define GM_AMQP_PLUGINS_H

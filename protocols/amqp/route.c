@@ -8,6 +8,7 @@
 #include "protocols/amqp/death.h"
 #include "protocols/amqp/event_exchange.h"
 #include "protocols/amqp/plugins.h"
+#include "protocols/amqp/selector.h"
 
 #define VISITS_ON_STACK 8
 
@@ -127,6 +128,17 @@ static bool on_binding(const struct topo_binding *b, void *arg)
     return true;
 }
 
+static bool on_selector(const struct topo_binding *b, void *arg)
+{
+    struct routing *r = arg;
+    struct amqp_value selector;
+
+    if (amqp_table_find(b->args, AMQP_SELECTOR_ARG, &selector) &&
+        amqp_selector_matches(selector.bytes, r->headers))
+        on_binding(b, r);
+    return true;
+}
+
 /* The alternate exchange takes what its exchange routes nowhere. */
 static void alternate(struct routing *r, const struct topo_exchange *x)
 {
@@ -230,6 +242,10 @@ static void walk(struct routing *r, const struct topo_exchange *x)
     case TOPO_HEADERS:
         r->by_headers = r->match_headers = true;
         topo_match_headers(r->view, declared, r->headers, on_binding, r);
+        break;
+    case TOPO_JMS_TOPIC:
+        r->by_headers = true;
+        topo_match_all(r->view, x->id, on_selector, r);
         break;
     case TOPO_CONSISTENT_HASH:
     case TOPO_MODULUS_HASH:

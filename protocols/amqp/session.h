@@ -16,7 +16,7 @@
  * This header has the data and what every file may call. The files form layers; each calls only those that
  * stand before it here (tests/docs/layers_test.py):
  *
- *     bytes      table policy codec fit past death plugins spec usage stats forward ids choose route unacked
+ *     bytes      table policy codec fit past death selector plugins spec usage stats forward ids choose route unacked
  *     session    alarm flow enter name fail access limits overdue queue_type channels exclusive content tx hint trace
  *     delivery   reply round burst consumer source remote_queue attach remote bequest claims aside
  *     streams    stream_record stream_scan stream_lead outbox_draft stream_call stream_write stream_letters stream_read stream_keep
