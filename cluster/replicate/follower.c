@@ -328,6 +328,13 @@ static int64_t last_hole(struct rlog *l, struct slice data)
     return hole;
 }
 
+bool follower_lacks_checkpoint(struct rlog *l, struct slice batches)
+{
+    int64_t hole = l->key.kind == LOG_QUEUE ? last_hole(l, batches) : -1;
+
+    return hole >= 0 && !covers(l, hole);
+}
+
 /* No CRC covers it, so any of the batches may have it. */
 static int32_t latest_epoch(struct slice data)
 {
@@ -376,7 +383,7 @@ static bool continues(struct rlog *l, struct slice data)
         fetcher_report(l, true); /* R12: a late answer of a later epoch */
         return false;
     }
-    if (l->key.kind == LOG_QUEUE && last_hole(l, data) >= 0 && !covers(l, last_hole(l, data))) {
+    if (follower_lacks_checkpoint(l, data)) {
         install_want(l, false);
         return false;
     }

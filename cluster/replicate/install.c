@@ -6,7 +6,10 @@
  * here, too.
  *
  * The log is busy meanwhile: what the leader sends for it is dropped, and its position is told when it is done. A broken transfer goes on where it was if the leader still has the same snapshot, and begins anew otherwise. At most
- * two at a time. Whoever follows another leader meanwhile gives up. */
+ * two at a time. Whoever follows another leader meanwhile gives up.
+ *
+ * An elected replica gets checkpoints from the others in the same way (pull.c). Its partition is
+ * closed meanwhile, so it waits for no other transfer, and the pull decides about another try. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -37,6 +40,7 @@ struct install {
     bool active, under_way, installing;
     bool seeds;   /* this node was being added when it began: the leader may throttle it, so it takes no place of the others */
     bool restart; /* the log begins anew at S; else a queue's checkpoint only explains what its leader has dropped */
+    bool pulled;  /* for pull.c */
     struct bus_call call;
     struct bg_job job;
     uint64_t handle, size, pos;
@@ -82,6 +86,9 @@ static void close_there(struct install *i)
 
 static void fail(struct install *i, int err)
 {
+    i->err = err;
+    if (i->pulled)
+        return;
     DIAG_EVERY(DIAG_WARN, "a snapshot of the leader could not be fetched; it is tried again", "partition=%u kind=%u bytes=%llu of=%llu error=%s",
                i->key.partition, i->key.kind, (unsigned long long)i->pos, (unsigned long long)i->size, err_name(err));
     i->handle = 0;
@@ -203,7 +210,7 @@ static void ask_open(struct install *i)
     log_key_put(&b, &i->key);
     i->call = (struct bus_call){.worker = i->r->w, .done = got_open};
     i->under_way = true;
-    bus_call(i->r->o.bus, i->from, BUS_SNAPSHOT_OPEN, buf_slice(&b), OPEN_TIMEOUT_MS, &i->call);
+    bus_call(i->r->o.bus, i->from, BUS_SNAPSHOT_OPEN, buf_slice(&b), i->pulled ? CALL_TIMEOUT_MS : OPEN_TIMEOUT_MS, &i->call);
     buf_fini(&b);
 }
 
@@ -244,6 +251,21 @@ int install_run(struct rlog *l)
     return i->key.kind == LOG_MAIN ? partition_snapshot_install(l->part->p, i->start, i->fd) : install_checkpoint(i);
 }
 
+static void finish(struct install *i, int err)
+{
+    struct rlog *l = i->l;
+    bool pulled = i->pulled;
+
+    if (err == 0)
+        l->needs_checkpoint = false;
+    close_there(i);
+    end(i);
+    if (pulled)
+        pull_installed(l, err);
+    else
+        follower_work_done(l);
+}
+
 void install_done(struct rlog *l, int err)
 {
     struct install *i = l->install;
@@ -253,8 +275,7 @@ void install_done(struct rlog *l, int err)
                    err_name(err));
     else
         metrics_add(METRIC_REPLICA_SNAPSHOTS, 1);
-    end(i);
-    follower_work_done(l);
+    finish(i, err);
 }
 
 /* ---- steps ------------------------------------------------------------------------------------------------------------------------------ */
@@ -266,6 +287,10 @@ static void go_on(struct install *i)
     if (i->l == NULL) {
         close_there(i);
         end(i);
+        return;
+    }
+    if (i->pulled && i->err != 0) {
+        finish(i, i->err);
         return;
     }
     if (replication_now_us() < i->not_before_us)
@@ -281,27 +306,41 @@ static void go_on(struct install *i)
     }
 }
 
-void install_want(struct rlog *l, bool restart)
+static struct install *add(struct rlog *l, uint32_t from, bool restart)
 {
     struct replication *r = l->part->r;
-    struct install *i;
+    struct install *i = mem_zalloc(sizeof(*i));
 
-    if (l->install != NULL) {
-        l->install->restart |= restart;
-        return;
-    }
-    i = mem_zalloc(sizeof(*i));
     i->r = r;
     i->l = l;
     i->restart = restart;
     i->key = l->key;
-    i->from = l->part->leader;
+    i->from = from;
     i->fd = -1;
     i->start = -1;
     l->install = i;
     l->busy = true;
     list_push_back(&r->installs, &i->node);
-    installs_tick(r);
+    return i;
+}
+
+void install_want(struct rlog *l, bool restart)
+{
+    if (l->install != NULL) {
+        l->install->restart |= restart;
+        return;
+    }
+    add(l, l->part->leader, restart);
+    installs_tick(l->part->r);
+}
+
+void install_pull(struct rlog *l, uint32_t from, bool restart)
+{
+    struct install *i = add(l, from, restart);
+
+    i->pulled = i->active = true;
+    i->r->installs_running[i->seeds]++;
+    go_on(i);
 }
 
 /* Its partition follows somebody else, or nobody. */

@@ -394,6 +394,7 @@ void fetcher_report(struct rlog *l, bool urgent);
 void follower_cut(struct rlog *l, int32_t epoch, int64_t end);
 /* DeleteRecords may leave a topic's start within a batch, and a checkpoint a queue's. A replica that begins there is sent that batch whole. */
 bool follower_begins_within(const struct rlog *l, const struct batch_header *h);
+bool follower_lacks_checkpoint(struct rlog *l, struct slice batches); /* for a hole up to them */
 void follower_take_senders(struct rlog *l, const struct fetch_log *a); /* before its start */
 void follower_follow_start(struct rlog *l);
 void follower_work_done(struct rlog *l); /* a log that was cut or installed is fetched on */
@@ -450,6 +451,7 @@ void pieces_free(struct replication *r);
 
 /* install.c */
 void install_want(struct rlog *l, bool restart); /* it needs the leader's snapshot or checkpoint (rule 3); not `restart`: beside its log */
+void install_pull(struct rlog *l, uint32_t from, bool restart); /* one try, then pull_installed */
 void install_cancel(struct rlog *l); /* its leader is another now */
 void install_drop(struct rlog *l);
 int install_run(struct rlog *l);     /* as work */
@@ -512,6 +514,8 @@ void carry_put_head(struct buf *out, const struct rpart *part, uint8_t flags);
 void ends_handle(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
 
 /* pull.c */
+/* A queue's checkpoint is taken beside its log, or the log begins again with it. */
+enum pull_checkpoint { PULL_NO_CHECKPOINT, PULL_BESIDE, PULL_RESTART };
 /* A log as another replica has it. */
 struct pull_item {
     uint32_t node;
@@ -519,10 +523,12 @@ struct pull_item {
     int64_t end;
     int32_t epoch;
     int64_t gave_up; /* the end of the own log when it was cut whole for this one; 0 */
+    enum pull_checkpoint wanted, tried;
 };
 bool pull_is_due(const struct rpart *part);
 void pull_begin(struct rpart *part);
 void pull_continue(struct rpart *part); /* work on one of its logs is done */
+void pull_installed(struct rlog *l, int err);
 void pull_forget(struct rpart *part);
 void pulls_tick(struct replication *r);
 void pulls_free(struct replication *r);

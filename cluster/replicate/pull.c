@@ -3,6 +3,7 @@
  *
  *     asking    LOG_ENDS at each of them
  *     pulling   LOG_READ of one log after the other, until the ends are equal; a log that parts is cut first, as work
+ *               a queue gets that replica's checkpoint where a follower would get its leader's
  *     done      the step that opens the partition runs
  *
  * Who does not answer for PATIENCE is left out: what only it had is lost, and that is said. But a compacted log that missed a purge is
@@ -33,6 +34,7 @@ struct pull {
     struct pull_item *items; /* owned */
     size_t n, cap, at;
     bool gleans, took;
+    uint32_t refuses;   /* a node of an older build, which gives checkpoints only as a leader; 0 */
     uint64_t begun_us;
     bool busy;          /* a call is under way */
     struct bus_call call;
@@ -118,7 +120,7 @@ static void add_item(struct pull *p, uint32_t node, const struct log_end_entry *
         p->cap = p->cap == 0 ? 16 : p->cap * 2;
         p->items = mem_realloc(p->items, p->cap * sizeof(p->items[0]));
     }
-    p->items[p->n++] = (struct pull_item){node, e->key, e->end, e->epoch, 0};
+    p->items[p->n++] = (struct pull_item){.node = node, .key = e->key, .end = e->end, .epoch = e->epoch};
 }
 
 /* True: failed for good, the node is left out. */
@@ -169,6 +171,45 @@ static void got_ends(struct bus_call *c, int err, struct slice payload)
     go_on(p);
 }
 
+/* ---- checkpoints --------------------------------------------------------------------------- */
+
+/* Only its checkpoint has the acknowledgements, letters and numbers of forwarded batches that a
+ * replica has dropped (rule 7, checkpoints). Logs that part at its start may differ below it. */
+static enum pull_checkpoint checkpoint_for(struct rlog *l, const struct fetch_log *a)
+{
+    if (a->status == FETCH_RANGE && a->start > log_end(l->log))
+        return PULL_RESTART;
+    if (a->status == FETCH_DIVERGED && a->start > 0 && a->end <= a->start)
+        return PULL_RESTART;
+    if (a->status != FETCH_DATA && a->status != FETCH_LONG)
+        return PULL_NO_CHECKPOINT;
+    return l->needs_checkpoint || follower_lacks_checkpoint(l, a->data) ? PULL_BESIDE : PULL_NO_CHECKPOINT;
+}
+
+/* Nothing is written there meanwhile, so the same checkpoint would not help a second time. */
+static bool awaits_checkpoint(const struct pull *p, const struct pull_item *it)
+{
+    return it->wanted > it->tried && it->node != p->refuses;
+}
+
+void pull_installed(struct rlog *l, int err)
+{
+    struct pull *p = l->part->pull;
+    struct pull_item *it;
+
+    if (p == NULL || p->at >= p->n || rlog_find(p->r, &p->items[p->at].key) != l)
+        return;
+    it = &p->items[p->at];
+    if (err == 0 || err == ERR_BUSY)
+        p->since_us = replication_now_us();
+    if (err == 0 || try_later(p, it->node, err)) {
+        it->tried = it->wanted;
+        if (err == ERR_NOT_LEADER)
+            p->refuses = it->node;
+    }
+    go_on(p);
+}
+
 /* ---- reading ---------------------------------------------------------------------------------------------------------------------- */
 
 /* Where tombstones or markers were purged from these batches, the own log may hold what they deleted, and would hold it for ever. */
@@ -198,6 +239,10 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
         return;
     }
     p->took = true;
+    if (l->key.kind == LOG_QUEUE && !p->gleans)
+        it->wanted = checkpoint_for(l, a);
+    if (awaits_checkpoint(p, it))
+        return;
     follower_take_senders(l, a);
     if ((a->status == FETCH_DATA || a->status == FETCH_LONG) && missed_purge(p, it, l, a->data, purges)) {
         diag_info("missed tombstones that are gone by now; it copies the log again", "log=\"%s\" node=%u end=%lld", log_dir(l->log), it->node,
@@ -347,7 +392,12 @@ static void go_on(struct pull *p)
             return; /* work comes back */
         if (rlog_open(l) != 0 || !is_ahead(l->log, it->epoch, it->end))
             continue;
-        ask_read(p, it, l);
+        if (awaits_checkpoint(p, it)) {
+            pieces_cancel(l);
+            install_pull(l, it->node, it->wanted == PULL_RESTART);
+        } else {
+            ask_read(p, it, l);
+        }
         return;
     }
     if (must_go_round_again(p))

@@ -175,6 +175,12 @@ static void opened(struct bg_job *job)
     end_open(o);
 }
 
+/* A follower gives a queue's checkpoint to its elected leader, which pulls before it opens. */
+static bool serves(const struct rlog *l, uint32_t node)
+{
+    return rpart_leads(l->part) || (l->key.kind == LOG_QUEUE && l->part->rec.leader == node && !l->busy);
+}
+
 static void handle_open(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload)
 {
     struct replication *r = arg;
@@ -185,7 +191,7 @@ static void handle_open(void *arg, const struct bus_peer *from, struct bus_reque
     int err = log_key_get(&rd, &key);
 
     l = err == 0 && key.partition < r->count ? rlog_find(r, &key) : NULL;
-    if (err == 0 && (l == NULL || l->log == NULL || !rpart_leads(l->part) || record_member(&l->part->rec, from->node_id) < 0))
+    if (err == 0 && (l == NULL || l->log == NULL || !serves(l, from->node_id) || record_member(&l->part->rec, from->node_id) < 0))
         err = ERR_NOT_LEADER;
     if (err == 0 && key.kind == LOG_TOPIC)
         err = ERR_INVALID; /* R13 serves those */

@@ -122,7 +122,7 @@ static void cut_done(struct rlog *l, int err)
     if (l->needs_checkpoint) {
         l->covers = -1;
         l->covers_read = true;
-        if (l->part->role == PARTITION_FOLLOWER && l->part->leader != 0)
+        if (l->part->role == PARTITION_FOLLOWER && l->part->leader != 0 && l->part->pull == NULL)
             install_want(l, false);
     }
     pull_continue(l->part);

@@ -1,11 +1,13 @@
 """A queue with a backlog changes its leader: the next one serves it with what it kept while it followed, holds exactly what the former one held, and reads nothing back under its partition's lock."""
 import os
 import re
+import signal
 import sys
 import urllib.request
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "fault"))
+from cluster_damage_test import cut_power  # noqa: E402
 from node import PATIENCE, SHORT, eventually, run_tests  # noqa: E402
 from rig import Cluster  # noqa: E402
 from wire import Amqp, AmqpClosed  # noqa: E402
@@ -56,8 +58,8 @@ def take(node, queue, n, settle):
     return got
 
 
-def formed():
-    cluster = Cluster(3, loopback=True)
+def formed(**config):
+    cluster = Cluster(3, loopback=True, config=config)
     cluster.start()
     eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60)
     cluster.add_user()
@@ -170,5 +172,33 @@ def a_node_alone_opens_a_backlog_beside_its_lock():
         assert replayed(node, "opening_locked") == 0
 
 
+def a_trimmed_queue_outlives_a_power_cut_of_all_nodes_that_sync_always():
+    queue, count, settled = "trimmed", 6000, 5900
+    with formed(**{"log.fsync": "always", "log.fsync_interval": "1h", "cluster.total_partitions": 1}) as cluster:
+        nodes = list(cluster.nodes.values())
+        amqp(nodes[0]).declare(queue)
+        first = cluster.leader_of_slot(0)  # of equal main logs, its own is elected
+        first.stop()
+        first.start()
+        first.wait_ready()
+        whole(cluster)
+        leader = cluster.leader_of_slot(0)
+        publish(leader, queue, 0, count)
+        take(leader, queue, count, lambda i: i < settled)
+        publish(leader, queue, count, count)  # enough for another checkpoint
+        for n in nodes:
+            n.process.send_signal(signal.SIGSTOP)
+        for n in nodes:
+            n.kill()
+            cut_power(n)
+        for n in nodes:
+            n.start()
+        whole(cluster)
+        expected = list(range(settled, 2 * count))
+        assert amqp(first).declare(queue, passive=True)[1] == len(expected)
+        assert [i for i, _ in take(first, queue, len(expected), lambda i: True)] == expected
+
+
 run_tests([killed_leaders_of_a_backlog_are_followed_by_exact_copies, a_stopped_leader_hands_over_and_only_what_was_delivered_says_so,
-           a_queue_is_deleted_and_declared_anew_around_a_failover, a_node_alone_opens_a_backlog_beside_its_lock])
+           a_queue_is_deleted_and_declared_anew_around_a_failover, a_node_alone_opens_a_backlog_beside_its_lock,
+           a_trimmed_queue_outlives_a_power_cut_of_all_nodes_that_sync_always])

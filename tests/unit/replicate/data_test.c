@@ -680,13 +680,11 @@ Test(data, a_follower_begins_within_a_batch_when_the_queue_starts_there)
     queue_begins_within(60000);
 }
 
-static void elect_uncleanly(uint32_t chosen, uint32_t leader, uint32_t third)
+static void elect_last_known(uint32_t chosen)
 {
     struct topo_partition_change c;
     struct buf b = {0};
 
-    sim_fence(&s, leader, false);
-    sim_fence(&s, third, false);
     cr_assert_eq(sim_leader(&s, 0), 0);
     sim_isolate(&s, chosen, false);
     pthread_mutex_lock(&s.mutex);
@@ -699,6 +697,13 @@ static void elect_uncleanly(uint32_t chosen, uint32_t leader, uint32_t third)
     c.last_known = c.replicas;
     topo_cmd_partition_change(&b, 0, &c, 1);
     cr_assert_eq(sim_apply(&s, &b), 0);
+}
+
+static void elect_uncleanly(uint32_t chosen, uint32_t leader, uint32_t third)
+{
+    sim_fence(&s, leader, false);
+    sim_fence(&s, third, false);
+    elect_last_known(chosen);
 }
 
 /* Rule 19: nobody may lead by what the sets say, and a word of the controller makes it one that lacks records of a data log. */
@@ -776,6 +781,103 @@ Test(data, the_end_of_a_topic_that_was_trimmed_empty_is_pulled)
     cr_assert_eq(log_end(l), 7);
     log_close(l);
     sim_end(&s);
+}
+
+/* Node 2 has 2 records of a queue and a tail of its own. Node 1 has 300, and a checkpoint. */
+static struct log *outrun_queue(int tail, uint64_t *ret_id)
+{
+    struct log *l;
+
+    sim_init(&s, 2, 1);
+    s.lag_max_ms = 60000;
+    s.segment_bytes = 64 << 10;
+    sim_begin(&s, 2);
+    *ret_id = declare_queue("q");
+    sim_fence(&s, 1, false);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, 2, 0)) == PARTITION_LEADER));
+    sim_activate(&s, 1);
+    l = open_queue(2, *ret_id);
+    append(l, 2, 10);
+    cr_assert(SIM_WAIT(queue_is(1, *ret_id, 0, 2, -1) && sim_insync(&s, 0) == 2));
+    sim_isolate(&s, 2, true);
+    append(l, tail, 10);
+    log_close(l);
+    sim_fence(&s, 2, false);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, 1, 0)) == PARTITION_LEADER));
+    l = open_queue(1, *ret_id);
+    append(l, 298, 1000);
+    cr_assert(SIM_WAIT(log_hw(l) == 300));
+    write_checkpoint(1, *ret_id, 300);
+    return l;
+}
+
+static void pulls_queue(struct log *there, uint64_t id, int64_t end, int64_t covered)
+{
+    struct log *l;
+
+    log_close(there);
+    sim_fence(&s, 1, false);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, 1, 0)) == PARTITION_FOLLOWER));
+    sim_stop(&s, 2);
+    sim_start(&s, 2);
+    sim_activate(&s, 2);
+    elect_last_known(2);
+    for (int i = 0; i < 3; i++) /* a refusal takes the pull's patience */
+        (void)SIM_WAIT(partition_role(sim_partition(&s, 2, 0)) == PARTITION_LEADER);
+    cr_assert_eq(partition_role(sim_partition(&s, 2, 0)), PARTITION_LEADER);
+    l = open_queue(2, id);
+    cr_assert_eq(log_end(l), end);
+    cr_assert_eq(queue_checkpoint_covers(s.node[2].dir, 0, id), covered);
+    log_close(l);
+    sim_end(&s);
+}
+
+static void pulls_trimmed_queue(int tail, int64_t start)
+{
+    uint64_t id;
+    struct log *l = outrun_queue(tail, &id);
+
+    cr_assert_eq(log_advance_start(l, start), 0);
+    pulls_queue(l, id, 300, 300);
+}
+
+Test(data, a_pulled_queue_may_start_beyond_the_own_end)
+{
+    pulls_trimmed_queue(0, 5);
+    pulls_trimmed_queue(0, 300);
+}
+
+Test(data, a_pulled_queue_may_part_at_its_start)
+{
+    pulls_trimmed_queue(9, 2);
+}
+
+Test(data, a_pulled_queue_brings_the_checkpoint_for_its_holes)
+{
+    struct log_segment_info segs[3];
+    uint64_t id;
+    struct log *l = outrun_queue(0, &id);
+
+    cr_assert_geq(log_segments(l, segs, 3), 3);
+    cr_assert_eq(log_drop_segment(l, segs[1].base), 0);
+    pulls_queue(l, id, 300, 300);
+}
+
+static void refuse(void *bus, const struct bus_peer *from, struct bus_request *req, struct slice payload)
+{
+    (void)from;
+    (void)payload;
+    bus_reply(bus, req, ERR_NOT_LEADER, SLICE_NONE);
+}
+
+Test(data, a_queue_stays_as_it_is_when_an_older_peer_refuses_its_checkpoint)
+{
+    uint64_t id;
+    struct log *l = outrun_queue(0, &id);
+
+    cr_assert_eq(log_advance_start(l, 5), 0);
+    bus_handle(s.node[1].bus, BUS_SNAPSHOT_OPEN, refuse, s.node[1].bus);
+    pulls_queue(l, id, 2, -1);
 }
 
 static void append_keyed(struct log *l, const char *key, struct slice value)
