@@ -145,7 +145,8 @@ struct nap {
     bool dense;        /* this turn began less than coalesce_us after the last one ended */
     uint8_t vain_naps; /* in a row */
     uint16_t naps_to_skip;
-    unsigned napped_us; /* in front of this turn */
+    bool napped;                    /* in front of this turn */
+    uint64_t began_us, gathered_us; /* this turn; how long after the last one began */
     uint64_t turn_end_ticks;
     uint64_t reads_before, bytes_before; /* the worker's, when this turn began */
     uint64_t hurried_us;

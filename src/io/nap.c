@@ -3,8 +3,9 @@
  * One-way traffic that comes a message at a time costs a loop turn each, some twenty times what the
  * message does; a short sleep before the poll lets the kernel gather them into one read.
  *
- * A *torrent* is such traffic at a client's full speed. Its naps are longer, unless some client of the
- * worker waits for answers. A *lull* is a turn without such traffic, or with a reply. */
+ * A *torrent* is such traffic at a client's full speed, FEW messages in the time of a nap. Its naps are
+ * longer, unless some client of the worker waits for answers.
+ * A *lull* is a turn without such traffic, or with a reply. */
 #include <time.h>
 
 #include "base/clock.h"
@@ -54,6 +55,8 @@ void nap_begin_turn(struct worker *w)
 
     n->dense = n->turn_end_ticks != 0 && clock_ticks() - n->turn_end_ticks < w->set->coalesce_ticks;
     n->turn_end_ticks = 0;
+    n->gathered_us = w->now_us - n->began_us;
+    n->began_us = w->now_us;
     n->oneway = 0;
     n->replied = false;
     n->reads_before = w->stats.reads;
@@ -64,6 +67,7 @@ void nap_begin_turn(struct worker *w)
  * lose its time. Each nap that gathers nothing doubles the wait for the next. */
 static void judge_last(struct nap *n)
 {
+    n->napped = false;
     n->vain_naps = n->oneway >= GATHERS_MIN ? 0 : (uint8_t)MIN_OF(n->vain_naps + 1, VAIN_NAPS_MAX);
     n->naps_to_skip = (uint16_t)((1u << n->vain_naps) - 1);
 }
@@ -77,7 +81,7 @@ static bool is_torrent(const struct worker *w)
         return false;
     if (!list_empty(&n->lull))
         return true;
-    return n->oneway >= FEW * MAX_OF(n->napped_us / w->set->coalesce_us, 1u) &&
+    return (uint64_t)n->oneway * w->set->coalesce_us >= FEW * n->gathered_us && n->oneway >= FEW &&
            n->oneway >= TORRENT_READ_MIN * (w->stats.reads - n->reads_before);
 }
 
@@ -86,7 +90,7 @@ unsigned nap_plan(struct worker *w)
     struct nap *n = &w->nap;
     unsigned us = w->set->coalesce_us;
 
-    if (GM_UNLIKELY(n->napped_us != 0))
+    if (GM_UNLIKELY(n->napped))
         judge_last(n);
     if (n->oneway == 0 || us == 0)
         return 0;
@@ -108,9 +112,9 @@ unsigned nap_plan(struct worker *w)
 
 void nap_take(struct worker *w, unsigned us)
 {
-    w->nap.napped_us = us;
     if (us != 0) {
         nanosleep(&(struct timespec){.tv_nsec = (long)us * 1000}, NULL);
+        w->nap.napped = true;
         stat_add(&w->stats.naps, 1);
     }
     if (w->nap.oneway != 0)

@@ -221,7 +221,6 @@ static void before_poll(struct worker *w)
         ev_async_send(w->loop, &w->async);
     stat_add(&w->stats.turns, 1);
     atomic_fetch_add_explicit(&w->quiescent, 1, memory_order_release); /* even: asleep */
-    w->nap.napped_us = 0;
     if (!pending)
         nap_take(w, nap_us);
 }

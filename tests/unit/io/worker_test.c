@@ -426,7 +426,7 @@ static unsigned nap_behind(unsigned reads, unsigned messages, unsigned bytes, vo
     static struct worker w;
 
     w = (struct worker){.set = &set, .now_us = clock_mono_us(), .stats = {.reads = reads, .bytes_in = bytes}};
-    w.nap = (struct nap){.dense = true, .napped_us = set.coalesce_us};
+    w.nap = (struct nap){.dense = true, .gathered_us = set.coalesce_us * 3 / 2};
     list_init(&w.nap.lull);
     worker_note_oneway(&w, messages);
     if (note != NULL)
@@ -437,7 +437,7 @@ static unsigned nap_behind(unsigned reads, unsigned messages, unsigned bytes, vo
 Test(worker, naps_are_long_only_in_a_torrent_that_nobody_waits_beside)
 {
     cr_assert_eq(nap_behind(2, 30, 3000, NULL), 4);
-    cr_assert_eq(nap_behind(1, 10, 1000, NULL), 1, "too slow");
+    cr_assert_eq(nap_behind(1, 20, 1000, NULL), 1, "too slow");
     cr_assert_eq(nap_behind(30, 30, 3000, NULL), 1, "many clients with a message each");
     cr_assert_eq(nap_behind(2, 1000, 100000, NULL), 1, "batched by the client");
     cr_assert_eq(nap_behind(2, 30, 300000, NULL), 1, "long messages");
