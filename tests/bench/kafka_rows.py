@@ -239,7 +239,8 @@ def drive(build: str, brokers: Brokers, words: list[str]) -> None:
 
 def touch_free_memory() -> None:
     """A virtual machine may hand free pages to its host within seconds. Getting one back costs more than a
-    broker's work on it, and whether a run meets such pages would be luck."""
+    broker's work on it, and whether a run meets such pages would be luck. Only for the row that is held
+    against the floor: the disk may stall while the host takes them again."""
     mmap.mmap(-1, 4 * RUN_MIB * MIB, mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
 
 
@@ -252,7 +253,8 @@ def measure(build: str, brokers: Brokers, row: Row, words: list[str], seconds: s
             cold = Driver(stack, build, brokers.port, [f"topic={COLD_TOPIC}", "produce=0", seconds], nice=10)
         elif row.beside == "busy disk":
             stack.enter_context(busy_disk())
-        touch_free_memory()
+        if row is BATCHES:
+            touch_free_memory()
         before = brokers.cpu_s()
         driver.go()
         read = cold.go().figures() if cold else None
