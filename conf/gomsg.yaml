@@ -115,9 +115,9 @@ amqp:
   max_queues: 0
   # No exchange is declared through this node when the cluster has so many; 0: no limit. Reloadable
   max_exchanges: 0
-  # Pause before reading again while publishes or acknowledgements stream in one at a time; four
-  # times as long at a client's full speed. The sync for a burst of publishes waits up to twenty
-  # times as long for its end; 0: off
+  # Pause before reading again while publishes or acknowledgements stream in one at a time; 0: off
+  # It is four times as long at a client's full speed. The sync for a burst of publishes waits up
+  # to twenty times as long for the burst's end
   coalesce: 100us
 
 # /metrics for Prometheus, /healthz and /readyz. Open while the node recovers, too.
