@@ -50,6 +50,33 @@ static inline bool slice_eq_short(struct slice a, struct slice b)
     return (differ | (x ^ y)) == 0;
 }
 
+/* Copies to where there is room, and returns the end there. Up to 32 bytes take two moves that may
+ * overlap, and no call. */
+static inline __attribute__((always_inline)) uint8_t *slice_copy(uint8_t *to, struct slice s)
+{
+    size_t n = s.len;
+
+    if (n < 4) {
+        if (n != 0) {
+            to[0] = s.data[0];
+            to[n / 2] = s.data[n / 2];
+            to[n - 1] = s.data[n - 1];
+        }
+    } else if (n > 32) {
+        memcpy(to, s.data, n);
+    } else if (n >= 16) {
+        memcpy(to, s.data, 16);
+        memcpy(to + n - 16, s.data + n - 16, 16);
+    } else if (n >= 8) {
+        memcpy(to, s.data, 8);
+        memcpy(to + n - 8, s.data + n - 8, 8);
+    } else {
+        memcpy(to, s.data, 4);
+        memcpy(to + n - 4, s.data + n - 4, 4);
+    }
+    return to + n;
+}
+
 /* Bytewise order, a prefix first: <0, 0, >0. */
 static inline int slice_cmp(struct slice a, struct slice b)
 {

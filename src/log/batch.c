@@ -73,44 +73,59 @@ void record_iter_init(struct record_iter *it, const struct batch_header *h, stru
     it->left = h->record_count;
 }
 
-static struct slice read_nullable(struct reader *r)
+/* reader_varint for the fields of records, which nearly all have one byte or two. */
+static inline __attribute__((always_inline)) int64_t read_field(struct reader *r)
 {
-    int64_t n = reader_varint(r);
+    const uint8_t *p = r->p;
 
-    if (n == -1)
-        return SLICE_NONE;
-    if (n < 0 || (uint64_t)n > reader_left(r)) {
-        r->bad = 1;
+    if (GM_LIKELY(p < r->end && p[0] < 0x80)) {
+        r->p = p + 1;
+        return zigzag_decode(p[0]);
+    }
+    if (GM_LIKELY(reader_left(r) >= 2 && p[1] < 0x80)) {
+        r->p = p + 2;
+        return zigzag_decode((p[0] & 0x7fu) | (unsigned)p[1] << 7);
+    }
+    return reader_varint(r);
+}
+
+static inline __attribute__((always_inline)) struct slice read_nullable(struct reader *r)
+{
+    int64_t n = read_field(r);
+
+    if (GM_UNLIKELY((uint64_t)n > reader_left(r))) {
+        r->bad |= n != -1;
         return SLICE_NONE;
     }
-    return reader_slice(r, (size_t)n);
+    r->p += n;
+    return slice_of(r->p - n, (size_t)n);
 }
 
 int record_iter_next(struct record_iter *it, struct record *ret)
 {
-    struct reader body;
-    struct slice bytes;
+    const struct batch_header *h = it->h;
+    struct reader body = it->r;
     int64_t length, delta, headers;
 
     if (it->left == 0)
         return 0;
-    length = reader_varint(&it->r);
-    if (it->r.bad || length < 0 || (uint64_t)length > reader_left(&it->r))
+    length = read_field(&body);
+    if (GM_UNLIKELY(body.bad || length < 1 || (uint64_t)length > reader_left(&body))) {
+        it->r.bad = 1;
         return ERR_CORRUPT;
-    bytes = reader_slice(&it->r, (size_t)length);
-    body = reader_of(bytes);
-    reader_u8(&body); /* attributes: unused in v2 */
-    ret->timestamp = (int64_t)((uint64_t)it->h->base_timestamp + (uint64_t)reader_varint(&body));
-    delta = reader_varint(&body);
-    if (it->h->attributes & BATCH_ATTR_LOG_APPEND_TIME)
-        ret->timestamp = it->h->max_timestamp;
+    }
+    it->r.p = body.end = body.p + length;
+    body.p++; /* attributes: unused in v2 */
+    ret->timestamp = (int64_t)((uint64_t)h->base_timestamp + (uint64_t)read_field(&body));
+    delta = read_field(&body);
+    if (h->attributes & BATCH_ATTR_LOG_APPEND_TIME)
+        ret->timestamp = h->max_timestamp;
     ret->key = read_nullable(&body);
     ret->value = read_nullable(&body);
-    headers = reader_varint(&body);
-    if (body.bad || delta < 0 || delta > it->h->last_offset_delta || headers < 0 ||
-        (uint64_t)headers > reader_left(&body) / 2)
+    headers = read_field(&body);
+    if (GM_UNLIKELY(body.bad || delta < 0 || delta > h->last_offset_delta || (uint64_t)headers > reader_left(&body) / 2))
         return ERR_CORRUPT;
-    ret->offset = it->h->base_offset + delta;
+    ret->offset = h->base_offset + delta;
     ret->header_count = (uint32_t)headers;
     ret->headers = slice_of(body.p, reader_left(&body));
     it->left--;
@@ -271,42 +286,50 @@ static inline uint8_t *put_varint(uint8_t *p, int64_t v)
     return p + 1;
 }
 
-static uint8_t *put_slice(uint8_t *p, struct slice s)
+/* A whole record but for the bytes of its value; returns their place. `value_len` -1: null. */
+static inline __attribute__((always_inline)) uint8_t *add_record(struct batch_builder *b, int64_t timestamp_ms, struct slice key_a,
+                                                                 struct slice key_b, int64_t value_len)
 {
-    if (s.len != 0)
-        memcpy(p, s.data, s.len);
-    return p + s.len;
+    int64_t ts_delta = (int64_t)((uint64_t)timestamp_ms - (uint64_t)b->base_timestamp); /* old clients send any two */
+    int64_t key_len = key_a.data == NULL && key_b.data == NULL ? -1 : (int64_t)(key_a.len + key_b.len);
+    int32_t delta = b->count;
+    size_t value_bytes = value_len < 0 ? 0 : (size_t)value_len;
+    size_t body = 1 + length_of(ts_delta) + length_of(delta) + length_of(key_len) + key_a.len + key_b.len + length_of(value_len) + value_bytes + 1;
+    uint8_t *p;
+
+    CHECK(b->bytes.len >= BATCH_HEADER_SIZE);
+    if (timestamp_ms > b->max_timestamp || delta == 0)
+        b->max_timestamp = timestamp_ms;
+    b->count++;
+    p = put_varint(buf_reserve(&b->bytes, VARINT_MAX + body), (int64_t)body);
+    b->bytes.len = (size_t)(p - b->bytes.data) + body;
+    *p++ = 0;
+    p = put_varint(p, ts_delta);
+    p = put_varint(p, delta);
+    p = put_varint(p, key_len);
+    p = slice_copy(slice_copy(p, key_a), key_b);
+    p = put_varint(p, value_len);
+    p[value_bytes] = 0; /* no headers */
+    return p;
 }
 
 void batch_add_parts(struct batch_builder *b, int64_t timestamp_ms, struct slice key_a, struct slice key_b,
                      const struct slice *parts, size_t part_count)
 {
-    int64_t ts_delta = (int64_t)((uint64_t)timestamp_ms - (uint64_t)b->base_timestamp); /* old clients send any two */
-    bool key_null = key_a.data == NULL && key_b.data == NULL;
     bool value_null = part_count == 0 || (part_count == 1 && parts[0].data == NULL);
-    size_t key_len = key_a.len + key_b.len, value_len = 0, body;
+    size_t value_len = 0;
     uint8_t *p;
 
-    CHECK(b->bytes.len >= BATCH_HEADER_SIZE);
     for (size_t i = 0; i < part_count; i++)
         value_len += parts[i].len;
-    body = 1 + length_of(ts_delta) + length_of(b->count) + length_of(key_null ? -1 : (int64_t)key_len) + key_len +
-           length_of(value_null ? -1 : (int64_t)value_len) + value_len + 1;
-    p = buf_reserve(&b->bytes, VARINT_MAX + body);
-    p = put_varint(p, (int64_t)body);
-    *p++ = 0;
-    p = put_varint(p, ts_delta);
-    p = put_varint(p, b->count);
-    p = put_varint(p, key_null ? -1 : (int64_t)key_len);
-    p = put_slice(put_slice(p, key_a), key_b);
-    p = put_varint(p, value_null ? -1 : (int64_t)value_len);
+    p = add_record(b, timestamp_ms, key_a, key_b, value_null ? -1 : (int64_t)value_len);
     for (size_t i = 0; i < part_count; i++)
-        p = put_slice(p, parts[i]);
-    *p++ = 0; /* no headers */
-    b->bytes.len = (size_t)(p - b->bytes.data);
-    if (timestamp_ms > b->max_timestamp || b->count == 0)
-        b->max_timestamp = timestamp_ms;
-    b->count++;
+        p = slice_copy(p, parts[i]);
+}
+
+uint8_t *batch_add_blank(struct batch_builder *b, int64_t timestamp_ms, const uint8_t key[2], size_t value_len)
+{
+    return add_record(b, timestamp_ms, slice_of(key, 2), SLICE_NONE, (int64_t)value_len);
 }
 
 void batch_add(struct batch_builder *b, int64_t timestamp_ms, struct slice key, struct slice value)

@@ -119,6 +119,8 @@ void batch_add(struct batch_builder *b, int64_t timestamp_ms, struct slice key, 
 /* The same from parts, without gathering first: key = key_a + key_b, value = the parts in order. */
 void batch_add_parts(struct batch_builder *b, int64_t timestamp_ms, struct slice key_a, struct slice key_b,
                      const struct slice *parts, size_t part_count);
+/* The same with a key of two bytes, and a value that the caller writes to the place returned. */
+uint8_t *batch_add_blank(struct batch_builder *b, int64_t timestamp_ms, const uint8_t key[2], size_t value_len);
 static inline bool batch_is_empty(const struct batch_builder *b)
 {
     return b->count == 0;

@@ -39,6 +39,11 @@ unsigned effect_kind_since(unsigned kind);
 void effect_add(struct effects *fx, enum effect_kind kind, uint32_t db, struct slice name, struct slice value);
 void effect_add_parts(struct effects *fx, enum effect_kind kind, uint32_t db, struct slice name, const struct slice *parts,
                       size_t count);
+/* One of database 0 without a name. The caller writes its value to the place returned. */
+static inline uint8_t *effect_add_blank(struct effects *fx, enum effect_kind kind, size_t value_len)
+{
+    return batch_add_blank(fx->batch, fx->now_ms, (const uint8_t[2]){(uint8_t)kind, 0}, value_len);
+}
 /* ERR_CORRUPT for a short key, ERR_LEVEL for an unknown kind. */
 int effect_read(const struct record *r, struct effect *ret);
 

@@ -85,3 +85,18 @@ Test(slice, short_comparison_agrees_with_the_long_one)
         }
     }
 }
+
+Test(slice, a_copy_of_any_length_writes_its_bytes_and_no_others)
+{
+    uint8_t from[70];
+
+    for (size_t i = 0; i < sizeof(from); i++)
+        from[i] = (uint8_t)(i + 1);
+    for (size_t n = 0; n <= sizeof(from); n++) {
+        uint8_t to[sizeof(from) + 2] = {0}, want[sizeof(to)] = {0};
+
+        memcpy(want + 1, from, n);
+        cr_assert_eq(slice_copy(to + 1, slice_of(n == 0 ? NULL : from, n)), to + 1 + n);
+        cr_assert_eq(memcmp(to, want, sizeof(to)), 0, "%zu bytes", n);
+    }
+}
