@@ -31,14 +31,14 @@ static inline struct ackmap_chunk *find(const struct ackmap *m, int64_t offset)
 
 static inline bool bit_get(const struct ackmap_chunk *c, int64_t offset)
 {
-    uint32_t i = (uint32_t)(offset % ACKMAP_CHUNK);
+    uint32_t i = (uint32_t)offset % ACKMAP_CHUNK;
 
     return (c->bits[i / 64] >> (i % 64)) & 1;
 }
 
 static void bit_set(struct ackmap_chunk *c, int64_t offset)
 {
-    uint32_t i = (uint32_t)(offset % ACKMAP_CHUNK);
+    uint32_t i = (uint32_t)offset % ACKMAP_CHUNK;
 
     if (c->bits == NULL)
         c->bits = mem_zalloc(ACKMAP_WORDS * sizeof(uint64_t));

@@ -3,14 +3,14 @@
 #include "base/check.h"
 #include "base/err.h"
 
-size_t queue_message_encode(const struct queue_message *m, int64_t now_ms,
-                            uint8_t head[QUEUE_MESSAGE_HEAD_MAX], struct slice *parts)
+/* Up to the length of the properties; returns its end. */
+static inline __attribute__((always_inline)) uint8_t *put_head(uint8_t *head, const struct queue_message *m, int64_t now_ms)
 {
+    const struct slice exchange = m->exchange, routing_key = m->routing_key;
     uint8_t *p = head + 1;
     uint8_t flags = 0;
-    size_t n = 0;
 
-    CHECK(m->exchange.len <= 255 && m->routing_key.len <= 255);
+    CHECK(exchange.len <= 255 && routing_key.len <= 255);
     if (m->persistent)
         flags |= QUEUE_MESSAGE_PERSISTENT;
     if (m->died)
@@ -28,16 +28,17 @@ size_t queue_message_encode(const struct queue_message *m, int64_t now_ms,
         p += uvarint_put(p, m->blind_keys.len);
     }
     head[0] = flags;
-    p += uvarint_put(p, m->exchange.len);
-    if (m->exchange.len != 0)
-        memcpy(p, m->exchange.data, m->exchange.len);
-    p += m->exchange.len;
-    p += uvarint_put(p, m->routing_key.len);
-    if (m->routing_key.len != 0)
-        memcpy(p, m->routing_key.data, m->routing_key.len);
-    p += m->routing_key.len;
-    p += uvarint_put(p, m->properties.len);
-    parts[n++] = slice_of(head, (size_t)(p - head));
+    p = slice_copy(p + uvarint_put(p, exchange.len), exchange);
+    p = slice_copy(p + uvarint_put(p, routing_key.len), routing_key);
+    return p + uvarint_put(p, m->properties.len);
+}
+
+size_t queue_message_encode(const struct queue_message *m, int64_t now_ms,
+                            uint8_t head[QUEUE_MESSAGE_HEAD_MAX], struct slice *parts)
+{
+    size_t n = 0;
+
+    parts[n++] = slice_of(head, (size_t)(put_head(head, m, now_ms) - head));
     if (m->properties.len != 0)
         parts[n++] = m->properties;
     if (m->blind_keys.len != 0)
@@ -45,6 +46,28 @@ size_t queue_message_encode(const struct queue_message *m, int64_t now_ms,
     for (size_t i = 0; i < m->body_count; i++)
         parts[n++] = m->body[i];
     return n;
+}
+
+static inline size_t lslice_size(struct slice s)
+{
+    return (GM_LIKELY(s.len < 0x80) ? 1 : uvarint_len(s.len)) + s.len;
+}
+
+void queue_message_add(struct effects *fx, enum effect_kind kind, const struct queue_message *m, size_t body_size)
+{
+    size_t size = 1 + (m->priority != 0) + lslice_size(m->exchange) + lslice_size(m->routing_key) + lslice_size(m->properties) + body_size;
+    uint8_t *start, *p;
+
+    if (m->expiration_ms >= 0)
+        size += uvarint_len((uint64_t)fx->now_ms + (uint64_t)m->expiration_ms);
+    if (m->blind_keys.len != 0)
+        size += lslice_size(m->blind_keys);
+    start = effect_add_blank(fx, kind, size);
+    p = slice_copy(put_head(start, m, fx->now_ms), m->properties);
+    p = slice_copy(p, m->blind_keys);
+    for (size_t i = 0; i < m->body_count; i++)
+        p = slice_copy(p, m->body[i]);
+    CHECK(p == start + size);
 }
 
 struct queue_message queue_message_of(const struct queue_message_view *v)

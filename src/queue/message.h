@@ -21,6 +21,7 @@
 
 #include "base/buf.h"
 #include "base/slice.h"
+#include "log/effect.h"
 
 enum {
     QUEUE_MESSAGE_PERSISTENT = 1,
@@ -79,6 +80,8 @@ struct queue_message queue_message_of(const struct queue_message_view *v);
 #define QUEUE_MESSAGE_HEAD_MAX (1 + 2 * VARINT_MAX + 1 + 2 * (VARINT_MAX + 255) + VARINT_MAX)
 size_t queue_message_encode(const struct queue_message *m, int64_t now_ms,
                             uint8_t head[QUEUE_MESSAGE_HEAD_MAX], struct slice *parts);
+/* The same bytes as an effect, written in place. `body_size`: of all its pieces. */
+void queue_message_add(struct effects *fx, enum effect_kind kind, const struct queue_message *m, size_t body_size);
 /* ERR_CORRUPT. */
 int queue_message_decode(struct slice value, struct queue_message_view *ret);
 

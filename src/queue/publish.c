@@ -2,7 +2,6 @@
 #include "base/budget.h"
 #include "queue/extra.h"
 
-#define PARTS_ON_STACK 16
 #define PENDING_BYTES_MAX (1u << 20) /* a batch larger than this is written at once */
 
 /* RabbitMQ hands a message to a consumer with room at once, so it never counts towards a length limit. Here it is
@@ -169,15 +168,13 @@ static void note_expiry(struct queue *q, const struct queue_message *m, int64_t 
 
 int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms, int64_t *ret_offset)
 {
-    struct slice on_stack[PARTS_ON_STACK], *parts = on_stack;
-    uint8_t head[QUEUE_MESSAGE_HEAD_MAX];
     struct queue_pending *p;
     bool lives = (q->spec.message_ttl_ms != 0 && m->expiration_ms != 0) || is_awaited(q);
     struct queue_message delayed;
     bool refused = false;
     bool keyed = m->filter != NULL || q->spec.key_of != NULL;
     int64_t offset;
-    size_t n, size = 0;
+    size_t size = 0;
     int err;
 
     queue_see_time(q->table, now_ms);
@@ -212,13 +209,8 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
         if (err != 0)
             return err;
     }
-    if (m->body_count > PARTS_ON_STACK - QUEUE_MESSAGE_PARTS)
-        parts = mem_alloc((m->body_count + QUEUE_MESSAGE_PARTS) * sizeof(*parts));
     p = queue_pending_open(q);
-    n = queue_message_encode(m, p->fx.now_ms, head, parts);
-    effect_add_parts(&p->fx, refused ? EFFECT_QUEUE_REFUSED : EFFECT_QUEUE_MESSAGE, QUEUE_LOG_DB, SLICE_NONE, parts, n);
-    if (parts != on_stack)
-        mem_free(parts);
+    queue_message_add(&p->fx, refused ? EFFECT_QUEUE_REFUSED : EFFECT_QUEUE_MESSAGE, m, size);
     offset = p->base + p->batch.count - 1;
     if (GM_UNLIKELY(refused)) {
         ackmap_add_settled(&q->acks, offset);

@@ -1,5 +1,6 @@
 #include <criterion/criterion.h>
 
+#include "base/check.h"
 #include "base/err.h"
 #include "base/rand.h"
 #include "queue/message.h"
@@ -107,4 +108,45 @@ Test(queue_message, random_bytes_never_reach_outside)
         }
         free(exact);
     }
+}
+
+/* Around the lengths at which a varint grows. */
+static struct slice some_bytes(struct rand *r, size_t most)
+{
+    static const size_t lengths[] = {0, 0, 1, 5, 20, 63, 64, 127, 128, 255, 8191, 8192, 16383, 16384};
+    static uint8_t bytes[16384 + 256];
+    size_t n = lengths[rand_below(r, ARRAY_LEN(lengths))];
+
+    for (size_t i = 0; i < sizeof(bytes) && bytes[sizeof(bytes) - 1] == 0; i++)
+        bytes[i] = (uint8_t)(i % 251 + 1);
+    return n == 0 ? SLICE_NONE : slice_of(bytes + rand_below(r, 256), MIN_OF(n, most));
+}
+
+Test(queue_message, written_in_place_it_has_the_bytes_of_its_parts)
+{
+    struct batch_builder in_place = {0}, of_parts = {0};
+    struct rand r;
+
+    rand_seed(&r, 1);
+    batch_begin(&in_place, 1000);
+    batch_begin(&of_parts, 1000);
+    for (int64_t i = 0; i < 300; i++) {
+        struct slice body[] = {some_bytes(&r, SIZE_MAX), some_bytes(&r, SIZE_MAX)};
+        struct queue_message m = {.body = body, .body_count = 2, .persistent = i % 2, .died = i % 3 == 0};
+        struct buf value;
+
+        m.exchange = some_bytes(&r, 255);
+        m.routing_key = some_bytes(&r, 255);
+        m.properties = some_bytes(&r, SIZE_MAX);
+        m.blind_keys = some_bytes(&r, SIZE_MAX);
+        m.priority = (uint8_t)rand_below(&r, 2);
+        m.expiration_ms = (int64_t)rand_below(&r, 3) * 20000 - 1;
+        value = encode(&m, 1000 + i);
+        effect_add(&(struct effects){.batch = &of_parts, .now_ms = 1000 + i}, EFFECT_QUEUE_MESSAGE, 0, SLICE_NONE, buf_slice(&value));
+        queue_message_add(&(struct effects){.batch = &in_place, .now_ms = 1000 + i}, EFFECT_QUEUE_MESSAGE, &m, body[0].len + body[1].len);
+        buf_fini(&value);
+    }
+    cr_assert(slice_eq(batch_finish(&in_place), batch_finish(&of_parts)));
+    batch_builder_fini(&in_place);
+    batch_builder_fini(&of_parts);
 }
