@@ -269,8 +269,11 @@ static void run_publish(struct amqp_session *s, struct amqp_batch *b, const stru
                               .blind_keys = p->blind_keys,
                               .body = &p->body,
                               .body_count = 1,
+                              .filter = NULL, /* with every member named, the compiler does not clear it first */
                               .persistent = p->persistent,
+                              .died = false,
                               .priority = p->priority,
+                              .may_overshoot = false,
                               .promised = b->transaction != NULL,
                               .expiration_ms = p->expiration_ms};
     struct queue_filter filter;

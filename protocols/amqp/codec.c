@@ -257,27 +257,6 @@ bool amqp_reply_is_hard(unsigned code)
 
 /* ---- frames -------------------------------------------------------------------------------------------- */
 
-ssize_t amqp_frame_read(struct slice in, uint32_t frame_max, struct amqp_frame *ret)
-{
-    uint32_t size;
-
-    if (in.len < AMQP_FRAME_HEADER)
-        return 0;
-    ret->type = in.data[0];
-    ret->channel = be16_get(in.data + 1);
-    size = be32_get(in.data + 3);
-    if (frame_max != 0 && size > frame_max) {
-        ret->payload = slice_of(NULL, size);
-        return ERR_TOO_LARGE;
-    }
-    if (in.len - AMQP_FRAME_HEADER < (size_t)size + 1)
-        return 0;
-    ret->payload = slice_of(in.data + AMQP_FRAME_HEADER, size);
-    if (in.data[AMQP_FRAME_HEADER + size] != AMQP_FRAME_END)
-        return ERR_MALFORMED;
-    return AMQP_FRAME_OVERHEAD + (ssize_t)size;
-}
-
 void amqp_put_frame_header(struct buf *out, enum amqp_frame_type type, uint16_t channel, uint32_t size)
 {
     uint8_t *p = buf_reserve(out, AMQP_FRAME_HEADER);
@@ -303,7 +282,12 @@ int amqp_properties_read(struct slice raw, struct amqp_properties *ret)
 
     ret->flags = flags;
     ret->raw = raw;
-#define P(bit, ptype, pname) ret->pname = flags & (1u << (bit)) ? get_##ptype(&d) : (amqp_##ptype){0};
+#define P(bit, ptype, pname) ret->pname = (amqp_##ptype){0};
+#include "protocols/amqp/properties.def"
+#undef P
+#define P(bit, ptype, pname)                                                                                 \
+    if (GM_UNLIKELY(flags & (1u << (bit))))                                                                  \
+        ret->pname = get_##ptype(&d);
 #include "protocols/amqp/properties.def"
 #undef P
     /* Bit 0 would announce a further flag word, bit 1 is unused: class basic has neither. */
@@ -329,18 +313,6 @@ int64_t amqp_expiration_of(const struct amqp_properties *p)
     for (size_t i = 0; i < p->expiration.len && i < 18; i++)
         ms = ms * 10 + (p->expiration.data[i] - '0');
     return p->flags & AMQP_HAS_expiration ? ms : -1;
-}
-
-int amqp_content_header_read(struct slice payload, uint16_t *ret_class, uint64_t *ret_body_size,
-                             struct slice *ret_properties)
-{
-    struct reader r = reader_of(payload);
-
-    *ret_class = reader_be16(&r);
-    (void)reader_be16(&r); /* weight: unused, must be zero, ignored */
-    *ret_body_size = reader_be64(&r);
-    *ret_properties = slice_of(r.p, reader_left(&r));
-    return r.bad || ret_properties->len < 2 ? ERR_MALFORMED : 0;
 }
 
 void amqp_put_content_header(struct buf *out, uint16_t channel, uint64_t body_size, struct slice properties)

@@ -119,7 +119,27 @@ struct amqp_frame {
 /* Reads one frame. Returns its whole length, 0 when more bytes are needed, or ERR_TOO_LARGE (*ret holds type
  * and channel and payload.len the announced size) or ERR_MALFORMED (wrong end octet; *ret is filled in).
  * RabbitMQ lets clients exceed frame_max by 8, as many count the overhead wrongly; so do we. */
-ssize_t amqp_frame_read(struct slice in, uint32_t frame_max, struct amqp_frame *ret);
+static inline ssize_t amqp_frame_read(struct slice in, uint32_t frame_max, struct amqp_frame *ret)
+{
+    uint32_t size;
+
+    *ret = (struct amqp_frame){0};
+    if (in.len < AMQP_FRAME_HEADER)
+        return 0;
+    ret->type = in.data[0];
+    ret->channel = be16_get(in.data + 1);
+    size = be32_get(in.data + 3);
+    if (frame_max != 0 && size > frame_max) {
+        ret->payload = slice_of(NULL, size);
+        return ERR_TOO_LARGE;
+    }
+    if (in.len - AMQP_FRAME_HEADER < (size_t)size + 1)
+        return 0;
+    ret->payload = slice_of(in.data + AMQP_FRAME_HEADER, size);
+    if (in.data[AMQP_FRAME_HEADER + size] != AMQP_FRAME_END)
+        return ERR_MALFORMED;
+    return AMQP_FRAME_OVERHEAD + (ssize_t)size;
+}
 void amqp_put_heartbeat(struct buf *out);
 void amqp_put_frame_header(struct buf *out, enum amqp_frame_type type, uint16_t channel, uint32_t size);
 
@@ -144,8 +164,16 @@ void amqp_properties_write(const struct amqp_properties *p, struct buf *out);
 /* The milliseconds of an expiration that was checked when it was published; -1: there is none. */
 int64_t amqp_expiration_of(const struct amqp_properties *p);
 /* The payload of a header frame. ERR_MALFORMED. */
-int amqp_content_header_read(struct slice payload, uint16_t *ret_class, uint64_t *ret_body_size,
-                             struct slice *ret_properties);
+static inline int amqp_content_header_read(struct slice payload, uint16_t *ret_class, uint64_t *ret_body_size,
+                                           struct slice *ret_properties)
+{
+    bool whole = payload.len >= 12 + 2; /* class, an unused weight and size; flags */
+
+    *ret_class = whole ? be16_get(payload.data) : 0;
+    *ret_body_size = whole ? be64_get(payload.data + 4) : 0;
+    *ret_properties = whole ? slice_of(payload.data + 12, payload.len - 12) : SLICE_NONE;
+    return whole ? 0 : ERR_MALFORMED;
+}
 /* A header frame and the body frames, split to frame_max (0: unlimited). */
 void amqp_put_content_header(struct buf *out, uint16_t channel, uint64_t body_size, struct slice properties);
 void amqp_put_content(struct buf *out, uint16_t channel, uint32_t frame_max, struct slice properties,

@@ -114,23 +114,20 @@ static inline size_t method_size(const struct amqp_consumer *c, const struct que
 }
 
 /* The frame of basic.deliver; returns its end. */
-static inline uint8_t *put_method(uint8_t *p, const struct amqp_consumer *c, uint64_t tag,
-                                  const struct queue_delivery *d)
+static inline __attribute__((always_inline)) uint8_t *put_method(uint8_t *p, const struct amqp_consumer *c,
+                                                                 uint64_t tag, const struct queue_delivery *d)
 {
     size_t fixed = method_size(c, d);
+    uint8_t *frame = p;
 
-    memcpy(p, c->prefix.data, c->prefix.len);
-    be32_put(p + 3, (uint32_t)(fixed - AMQP_FRAME_OVERHEAD));
-    p += c->prefix.len;
+    p = slice_copy(p, buf_slice(&c->prefix));
+    be32_put(frame + 3, (uint32_t)(fixed - AMQP_FRAME_OVERHEAD));
     be64_put(p, tag);
     p[8] = d->redelivered;
     p[9] = (uint8_t)d->exchange.len;
-    p += 10;
-    memcpy(p, d->exchange.data, d->exchange.len);
-    p += d->exchange.len;
+    p = slice_copy(p + 10, d->exchange);
     *p++ = (uint8_t)d->routing_key.len;
-    memcpy(p, d->routing_key.data, d->routing_key.len);
-    p += d->routing_key.len;
+    p = slice_copy(p, d->routing_key);
     *p++ = AMQP_FRAME_END;
     return p;
 }
@@ -155,16 +152,12 @@ static void put_deliver(struct buf *out, const struct amqp_consumer *c, uint32_t
     be32_put(p + 3, (uint32_t)(12 + d->properties.len));
     be32_put(p + 7, AMQP_CLASS_BASIC << 16);
     be64_put(p + 11, d->body.len);
-    p += 19;
-    memcpy(p, d->properties.data, d->properties.len);
-    p += d->properties.len;
+    p = slice_copy(p + 19, d->properties);
     *p++ = AMQP_FRAME_END;
     *p = AMQP_FRAME_BODY;
     be16_put(p + 1, channel);
     be32_put(p + 3, (uint32_t)d->body.len);
-    p += AMQP_FRAME_HEADER;
-    memcpy(p, d->body.data, d->body.len);
-    p += d->body.len;
+    p = slice_copy(p + AMQP_FRAME_HEADER, d->body);
     *p++ = AMQP_FRAME_END;
     buf_advance(out, (size_t)(p - start));
 }

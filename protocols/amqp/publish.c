@@ -310,13 +310,11 @@ int amqp_content_publish(struct amqp_channel *ch)
 
 /* ---- frames -------------------------------------------------------------------------------------------- */
 
-int amqp_on_basic_publish(struct amqp_channel *ch, const struct amqp_basic_publish *m)
+static inline void begin_content(struct amqp_channel *ch, const struct amqp_basic_publish *m)
 {
     struct amqp_session *s = ch->session;
     struct amqp_content *c = &ch->content;
 
-    if (GM_UNLIKELY(m->immediate))
-        return amqp_fail(ch, AMQP_NOT_IMPLEMENTED, "immediate=true");
     if (s->borrowing != NULL)
         amqp_content_own(s->borrowing);
     c->stage = AMQP_CONTENT_HEADER;
@@ -328,6 +326,13 @@ int amqp_on_basic_publish(struct amqp_channel *ch, const struct amqp_basic_publi
     c->body_size = c->body_got = 0;
     c->borrowed = true;
     s->borrowing = ch;
+}
+
+int amqp_on_basic_publish(struct amqp_channel *ch, const struct amqp_basic_publish *m)
+{
+    if (GM_UNLIKELY(m->immediate))
+        return amqp_fail(ch, AMQP_NOT_IMPLEMENTED, "immediate=true");
+    begin_content(ch, m);
     return 0;
 }
 
@@ -434,4 +439,50 @@ int amqp_content_frame(struct amqp_channel *ch, const struct amqp_frame *f)
     }
     return amqp_connection_fail(s, AMQP_UNEXPECTED_FRAME,
                                 "expected method frame, got non method frame instead");
+}
+
+/* ---- all frames at once -------------------------------------------------------------------------------- */
+
+/* Takes a frame off *in, if a whole one of this type and channel stands there. */
+static inline bool take_frame(struct slice *in, const struct amqp_channel *ch, enum amqp_frame_type type, struct slice *ret)
+{
+    struct amqp_frame f;
+    ssize_t n = amqp_frame_read(*in, ch->session->frame_max, &f);
+
+    if (n <= 0 || f.type != type || f.channel != ch->number)
+        return false;
+    *in = slice_of(in->data + n, in->len - (size_t)n);
+    *ret = f.payload;
+    return true;
+}
+
+size_t amqp_publish_at_once(struct amqp_session *s, struct slice in)
+{
+    struct slice rest = in, method, header, properties, body;
+    struct amqp_basic_publish m;
+    struct amqp_channel *ch;
+    uint64_t body_size;
+    uint16_t class_id;
+
+    if (in.len < AMQP_FRAME_HEADER + 4 || be32_get(in.data + AMQP_FRAME_HEADER) != AMQP_ID_basic_publish)
+        return 0;
+    ch = amqp_channel_find(s, be16_get(in.data + 1));
+    if (ch == NULL || ch->state != AMQP_CHANNEL_OPEN || ch->content.stage != AMQP_CONTENT_NONE)
+        return 0;
+    if (!take_frame(&rest, ch, AMQP_FRAME_METHOD, &method) || !take_frame(&rest, ch, AMQP_FRAME_CONTENT_HEADER, &header) ||
+        !take_frame(&rest, ch, AMQP_FRAME_BODY, &body))
+        return 0;
+    if (method.len < 4 || amqp_get_basic_publish(slice_of(method.data + 4, method.len - 4), &m) < 0 || m.immediate)
+        return 0;
+    if (amqp_content_header_read(header, &class_id, &body_size, &properties) < 0 || class_id != AMQP_CLASS_BASIC ||
+        body_size == 0 || body_size != body.len || body_size > AMQP_LIMIT(s, max_message_bytes))
+        return 0;
+    begin_content(ch, &m);
+    ch->content.stage = AMQP_CONTENT_BODY;
+    ch->content.properties = properties;
+    ch->content.body = body;
+    ch->content.body_size = ch->content.body_got = body_size;
+    s->method = 0;
+    (void)complete(ch);
+    return in.len - rest.len;
 }

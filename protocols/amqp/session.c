@@ -313,17 +313,17 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
             return 0;
     }
     while (at < len && !s->parked && s->state != AMQP_CLOSED && !s->broken) {
-        struct amqp_frame f;
-        ssize_t n = amqp_frame_read(slice_of(data + at, len - at), s->frame_max, &f);
+        struct slice rest = slice_of(data + at, len - at);
+        struct amqp_frame f = {.type = AMQP_FRAME_BODY}; /* a whole publish counts as content does */
+        ssize_t n = s->state == AMQP_RUNNING ? (ssize_t)amqp_publish_at_once(s, rest) : 0;
 
-        if (n == 0)
-            break;
-        if (n < 0) {
-            broken_stream(s, &f, (int)n);
-            break;
+        if (n == 0) {
+            n = amqp_frame_read(rest, s->frame_max, &f);
+            if (n < 0)
+                broken_stream(s, &f, (int)n);
+            if (n <= 0 || handle_frame(s, &f) == AMQP_AGAIN)
+                break;
         }
-        if (handle_frame(s, &f) == AMQP_AGAIN)
-            break;
         if (GM_UNLIKELY(list_linked(&s->failing)))
             amqp_failures_end(s);
         at += (size_t)n;
