@@ -322,16 +322,17 @@ static bool extend_here(struct log *l, struct hot *h, size_t len)
 /* Counts small appends; 64 within a second make the log hot (P11). */
 static void note_small(struct log *l)
 {
-    uint32_t now = (uint32_t)(clock_mono_us() / 1000);
+    uint32_t now = (uint32_t)(clock_mono_us() / 1000), count = ALOADX(&l->small_count);
 
     if (now - l->small_since_ms > 1000) {
         l->small_since_ms = now;
-        l->small_count = 0;
+        count = 0;
     }
-    if (++l->small_count >= HOT_APPENDS && store_fsync(l->store) != LOG_FSYNC_ALWAYS) {
-        l->small_count = 0;
+    if (++count >= HOT_APPENDS && store_fsync(l->store) != LOG_FSYNC_ALWAYS) {
+        count = 0;
         hot_promote(l);
     }
+    ASTOREX(&l->small_count, count);
 }
 
 static int make_room(struct log *l, size_t len, int64_t count)

@@ -8,6 +8,9 @@
  * A log that was not appended to for two seconds keeps its window in the file and 16 KiB of it mapped: memory goes by what is written, not by how many logs were. Its next
  * append calls the thread, which faults the window in anew (P26).
  *
+ * A syncfs writes each window to the disk and takes its pages' right to be written, which costs as much as some sixty appends by pwrite. So a log with
+ * fewer between two such rounds stays cold, or cools: there commits are waited for.
+ *
  * h->mutex orders everything that writes at or beyond `zeroed`: the thread's zeros and the owner's pwrites. A log cools when it was idle for 10 s or when another one
  * wants its place: the mapping stays with the segfile until its last reader lets go, the list gets a descriptor of its own. */
 #include <errno.h>
@@ -131,6 +134,18 @@ void hot_demote(struct log *l, bool truncate)
     __atomic_sub_fetch(&s->hot_count, 1, __ATOMIC_RELAXED);
 }
 
+void hot_note_syncfs(struct log *l, struct hot *h, int64_t records)
+{
+    ASTOREX(&l->small_count, 0);
+    if (h != NULL)
+        ASTOREX(&h->lean_rounds, (uint8_t)(records >= HOT_APPENDS / 2 ? 0 : MIN_OF(ALOADX(&h->lean_rounds) + 1, HOT_LEAN_ROUNDS)));
+}
+
+static bool is_lean(const struct hot *h)
+{
+    return ALOADX(&h->lean_rounds) == HOT_LEAN_ROUNDS;
+}
+
 void hot_want(struct log *l, struct hot *h)
 {
     struct log_store *s = l->store;
@@ -241,7 +256,7 @@ static struct hot *tired(struct log_store *s)
     return NULL;
 }
 
-/* Takes the log with the longest rest, when that is long enough. Under s->mutex; with references of its own. */
+/* Takes the log with the longest rest, when that is long enough or it is lean. Under s->mutex; with references of its own. */
 static struct hot *most_idle(struct log_store *s, struct log **ret_log)
 {
     struct hot *best = NULL;
@@ -251,7 +266,7 @@ static struct hot *most_idle(struct log_store *s, struct log **ret_log)
     {
         struct hot *h = LIST_ENTRY(n, struct hot, node);
 
-        if (!h->tried && h->idle_ticks >= least && (best == NULL || h->idle_ticks > best->idle_ticks))
+        if (!h->tried && (h->idle_ticks >= least || is_lean(h)) && (best == NULL || h->idle_ticks > best->idle_ticks))
             best = h;
     }
     if (best != NULL) {
@@ -294,7 +309,7 @@ static void tick(struct log_store *s)
         mutex_unlock(&s->mutex);
         ASTOREX(&s->hot_wanted, false);
         if (__atomic_exchange_n(&l->append_lock, 1, __ATOMIC_ACQUIRE) == 0) {
-            if (l->hot == h && (h->seen_end == l->end || !ALOADX(&s->may_grow)))
+            if (l->hot == h && (h->seen_end == l->end || is_lean(h) || !ALOADX(&s->may_grow)))
                 hot_demote(l, true);
             log_append_unlock(l);
         }

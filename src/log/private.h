@@ -21,7 +21,8 @@
 #include "log/log.h"
 
 #define SMALL_APPEND (16u * 1024)     /* from here on always pwrite (P11) */
-#define HOT_APPENDS 64                /* small appends within a second make a log hot */
+#define HOT_APPENDS 64                /* small appends within a second, and between two syncfs, make a log hot */
+#define HOT_LEAN_ROUNDS 8             /* rounds by syncfs in a row that find fewer than half as many records cool it */
 #define PREFAULT_STEP (64u * 1024)
 #define PREFAULT_WINDOW (128u * 1024)
 #define PREFAULT_WINDOW_MAX (1024u * 1024)
@@ -98,6 +99,7 @@ struct hot {
     uint64_t dropped; /* atomic: below, the mapping was given back */
     uint32_t window;  /* atomic */
     bool queued;      /* atomic: stands in the prefault queue */
+    uint8_t lean_rounds; /* atomic; up to HOT_LEAN_ROUNDS */
     uint64_t asked_us;
     int64_t seen_end; /* the prefault thread's */
     unsigned idle_ticks;
@@ -141,7 +143,7 @@ struct log {
     struct hot *hot;    /* under append_lock, changed under the stripe too */
     struct log_store *store;
     uint64_t segment_bytes;
-    uint32_t small_count;
+    uint32_t small_count; /* atomic: a round may clear it, and that may be lost */
     uint32_t small_since_ms;
     uint32_t index_pos;     /* position of the active segment's last index entry */
     uint32_t reserved;      /* blocks are allocated up to here (log_append_prepare) */
@@ -477,6 +479,7 @@ int swaps_settle(struct log *l, int dirfd);
 /* hot.c */
 void hot_promote(struct log *l);             /* under the append lock */
 void hot_demote(struct log *l, bool truncate); /* under the append lock */
+void hot_note_syncfs(struct log *l, struct hot *h, int64_t records); /* a round made so many durable; h may be NULL */
 void hot_want(struct log *l, struct hot *h);   /* asks for prefault */
 int hot_extend(struct log *l, struct hot *h, uint64_t to); /* zeroes up to `to` at once; h->mutex is taken */
 void hot_unref(struct hot *h);

@@ -293,8 +293,11 @@ static bool run_round(struct log_store *s, uint64_t *ret_gather_us) NO_THREAD_SA
     }
     for (size_t i = 0; i < r.count && err == 0; i++) {
         struct item *it = &r.items[i];
+        int64_t records = MAX_OF(it->end - ALOADX(&it->log->durable), (int64_t)0);
 
-        r.records += MAX_OF(it->end - ALOADX(&it->log->durable), (int64_t)0);
+        r.records += records;
+        if (r.by_syncfs && !it->clean)
+            hot_note_syncfs(it->log, it->hot, records);
         ASTORE(&it->log->durable, it->end);
         ASTOREX(&it->log->verdict, VERDICT_CLEAN); /* whatever it was: the ledger has its mark */
     }

@@ -190,6 +190,44 @@ Test(cost, hot_logs_are_bounded_and_cool_when_idle, .timeout = 60)
     rig_fini(&r);
 }
 
+/* So many appends to each of five logs but the last, which gets 200, and a round. Returns how many are hot. */
+static uint64_t hot_behind_a_round(struct rig *r, struct log *l[5], unsigned appends)
+{
+    struct log_store_stats st;
+
+    for (int i = 0; i < 5; i++)
+        rig_append(r, l[i], i == 4 ? 200 : appends, 10);
+    cr_assert_eq(log_store_sync(r->s), 0);
+    log_store_stats(r->s, &st);
+    return st.hot_logs;
+}
+
+Test(cost, logs_with_few_appends_between_rounds_by_syncfs_are_cold, .timeout = 120)
+{
+    struct rig r;
+    struct log *l[5];
+    char dir[64];
+
+    rig_init(&r);
+    for (int i = 0; i < 5; i++) {
+        snprintf(dir, sizeof(dir), "p-%04d/main", i);
+        l[i] = rig_log(&r, LOG_MAIN, dir, 1);
+    }
+    cr_assert_eq(hot_behind_a_round(&r, l, 200), 5);
+    for (int rounds = 0; hot_behind_a_round(&r, l, 1) != 1; rounds++) {
+        cr_assert_lt(rounds, 100, "they stay hot");
+        usleep(100000);
+    }
+    for (int rounds = 0; rounds < 4; rounds++)
+        cr_assert_eq(hot_behind_a_round(&r, l, 40), 1);
+    cr_assert_eq(hot_behind_a_round(&r, l, 200), 5);
+    for (int i = 0; i < 5; i++) {
+        cr_assert_eq(rig_check(l[i], 0, log_end(l[i])), log_end(l[i]));
+        log_close(l[i]);
+    }
+    rig_fini(&r);
+}
+
 /* ---- a full disk --------------------------------------------------------------------------------------------------------- */
 
 /* In a child with a mount namespace of its own: a file system of 16 MiB. */
