@@ -245,6 +245,25 @@ static bool keep_agreed(const struct topo_node *n, void *arg)
     return kept.len != 0;
 }
 
+/* The cluster's longer retention is to hold again when the nodes' values are deleted. */
+static void yield_to_cluster(struct agreement *a)
+{
+    struct slice of_cluster = topo_defaults(&a->state->v, TOPO_ALL_NODES);
+    struct buf kept = {0};
+
+    for (struct reader r = reader_of(buf_slice(&a->pairs)); reader_left(&r) > 0;) {
+        struct slice key = reader_lslice(&r), value = reader_lslice(&r);
+        struct slice both = value_for_both(key, topo_pairs_get(of_cluster, key), value);
+
+        if (both.data == NULL || slice_eq(both, value)) {
+            buf_put_lslice(&kept, key);
+            buf_put_lslice(&kept, value);
+        }
+    }
+    buf_fini(&a->pairs);
+    a->pairs = kept;
+}
+
 static bool unset_agreed(const struct topo_node *n, void *arg)
 {
     struct agreement *a = arg;
@@ -271,6 +290,7 @@ void topo_defaults_share(struct topo_state *s)
     char name[TOPO_DEFAULTS_NAME];
 
     topo_each_node(&s->v, keep_agreed, &a);
+    yield_to_cluster(&a);
     if (a.pairs.len != 0) {
         topo_edit_config(s, topo_defaults_name(TOPO_ALL_NODES, name), buf_slice(&a.pairs), SLICE_NONE);
         topo_each_node(&s->v, unset_agreed, &a);

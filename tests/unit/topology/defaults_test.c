@@ -110,10 +110,31 @@ Test(defaults, of_retentions_that_differ_a_new_or_restored_node_gets_the_longest
     enter(&s, 3);
     cr_assert_eq(number_on(&s, 2, "retention.ms"), 90);
     cr_assert_eq(number_on(&s, 3, "retention.ms"), -1);
+    set(&s, TOPO_ALL_NODES, "retention.ms", "60");
     set(&s, 1, "retention.ms", "70");
     set(&s, 3, "retention.ms", "80");
     topo_refound(&s, &restored);
     cr_assert_eq(number_on(&s, restored.node_id, "retention.ms"), 90);
+    topo_state_free(&s);
+}
+
+Test(defaults, a_longer_retention_of_the_cluster_outlasts_the_values_of_its_nodes)
+{
+    struct topo_state s = {.self = 1};
+    struct identity restored;
+
+    form(&s);
+    set(&s, TOPO_ALL_NODES, "retention.ms", "-1");
+    set(&s, TOPO_ALL_NODES, "retention.bytes", "5");
+    set(&s, 1, "retention.ms", "10");
+    set(&s, 1, "retention.bytes", "7");
+    enter(&s, 2);
+    cr_assert_eq(number_on(&s, 1, "retention.ms"), 10);
+    cr_assert_eq(number_on(&s, 2, "retention.ms"), -1);
+    cr_assert_eq(number_on(&s, 2, "retention.bytes"), 7);
+    set(&s, 2, "retention.ms", "10");
+    topo_refound(&s, &restored);
+    cr_assert_eq(number_on(&s, restored.node_id, "retention.ms"), -1);
     topo_state_free(&s);
 }
 
