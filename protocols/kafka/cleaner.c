@@ -29,10 +29,11 @@ struct kafka_cleaner {
 };
 
 struct compacted {
+    struct kafka_cleaner *cleaner; /* borrowed */
     uint64_t id;
     char *name; /* owned */
     uint32_t partitions;
-    struct log_clean_rules rules;
+    struct log_clean_rules rules; /* of the pass under way */
 };
 
 struct gathering {
@@ -53,25 +54,9 @@ static bool rest_until(struct kafka_cleaner *c, uint64_t until_us)
     return go_on;
 }
 
-static bool pace(void *arg, size_t bytes)
+static struct log_clean_rules rules_of(const struct config *cfg, const struct topo_topic *t)
 {
-    struct kafka_cleaner *c = arg;
-    uint64_t now = clock_mono_us(), rate = (uint64_t)CONFIG_GET(c->front->options.config, log_cleaner_rate);
-
-    c->paid_us = MAX_OF(c->paid_us, now - AHEAD_US) + (uint64_t)bytes * 1000000 / rate;
-    return rest_until(c, c->paid_us > now + AHEAD_US ? c->paid_us : 0);
-}
-
-static bool gather(const struct topo_topic *t, void *arg)
-{
-    struct gathering *g = arg;
-    const struct config *cfg = g->cleaner->front->options.config;
-    struct compacted row = {.id = t->id, .partitions = t->partitions};
-
-    if (!kafka_topic_cleanup(t).compact)
-        return true;
-    row.name = mem_strdup_slice(t->name);
-    row.rules = (struct log_clean_rules){
+    return (struct log_clean_rules){
         .delete_retention_ms = kafka_topic_number(cfg, t, "delete.retention.ms"),
         .producer_idle_ms = KAFKA_PRODUCER_IDLE_MS,
         .min_lag_ms = kafka_topic_number(cfg, t, "min.compaction.lag.ms"),
@@ -80,21 +65,55 @@ static bool gather(const struct topo_topic *t, void *arg)
         .dirty_ratio = kafka_topic_fraction(t, "min.cleanable.dirty.ratio"),
         .segment_bytes = (uint64_t)kafka_topic_number(cfg, t, "segment.bytes"),
         .memory_bytes = (size_t)CONFIG_GET(cfg, log_cleaner_memory),
-        .pace = pace,
-        .arg = g->cleaner,
     };
-    buf_put(&g->topics, &row, sizeof(row));
-    return true;
 }
 
-/* The passes in front of it may have taken long. */
-static bool is_still_compacted(struct kafka_front *f, const struct compacted *t)
+/* False: it is not to be compacted now. */
+static bool look_up_rules(const struct compacted *t, struct log_clean_rules *ret)
 {
-    const struct topo_topic *now = topo_topic_find(topology_pin(f->options.topology), slice_str(t->name));
-    bool still = now != NULL && now->id == t->id && kafka_topic_cleanup(now).compact;
+    struct kafka_front *f = t->cleaner->front;
+    const struct topo_topic *now;
+    bool still;
 
+    if (!partitions_lease_ok(f->options.partitions))
+        return false; /* the view may lack a change of settings that was answered (rule 17, metadata) */
+    now = topo_topic_find(topology_pin(f->options.topology), slice_str(t->name));
+    still = now != NULL && now->id == t->id && kafka_topic_cleanup(now).compact;
+    if (still)
+        *ret = rules_of(f->options.config, now);
     topology_unpin(f->options.topology);
     return still;
+}
+
+/* A pass ends when the settings have come to keep what it may remove. */
+static bool may_go_on(const struct compacted *t)
+{
+    struct log_clean_rules now;
+
+    return look_up_rules(t, &now) && now.min_lag_ms <= t->rules.min_lag_ms &&
+           now.delete_retention_ms <= t->rules.delete_retention_ms;
+}
+
+static bool pace(void *arg, size_t bytes)
+{
+    const struct compacted *t = arg;
+    struct kafka_cleaner *c = t->cleaner;
+    uint64_t now = clock_mono_us(), rate = (uint64_t)CONFIG_GET(c->front->options.config, log_cleaner_rate);
+
+    c->paid_us = MAX_OF(c->paid_us, now - AHEAD_US) + (uint64_t)bytes * 1000000 / rate;
+    return rest_until(c, c->paid_us > now + AHEAD_US ? c->paid_us : 0) && may_go_on(t);
+}
+
+static bool gather(const struct topo_topic *t, void *arg)
+{
+    struct gathering *g = arg;
+    struct compacted row = {.cleaner = g->cleaner, .id = t->id, .partitions = t->partitions};
+
+    if (!kafka_topic_cleanup(t).compact)
+        return true;
+    row.name = mem_strdup_slice(t->name);
+    buf_put(&g->topics, &row, sizeof(row));
+    return true;
 }
 
 static void clean_partition(struct kafka_front *f, struct compacted *t, uint32_t index)
@@ -107,8 +126,10 @@ static void clean_partition(struct kafka_front *f, struct compacted *t, uint32_t
     int err;
 
     if ((role != PARTITION_LEADER && role != PARTITION_FOLLOWER) || partition_state(p) != PARTITION_OPEN ||
-        !is_still_compacted(f, t) || stream_open_log(f->options.streams, &place, &l) != 0)
+        !look_up_rules(t, &t->rules) || stream_open_log(f->options.streams, &place, &l) != 0)
         return;
+    t->rules.pace = pace;
+    t->rules.arg = t;
     t->rules.now_ms = clock_wall_ms();
     t->rules.follows = role == PARTITION_FOLLOWER;
     err = log_clean(l, &t->rules, &done);
@@ -129,8 +150,6 @@ static void clean_all(struct kafka_cleaner *c)
     struct kafka_front *f = c->front;
     struct gathering g = {.cleaner = c};
 
-    if (!partitions_lease_ok(f->options.partitions))
-        return; /* the view may lack a change of settings that was answered (rule 17, metadata) */
     topo_each_topic(topology_pin(f->options.topology), gather, &g);
     topology_unpin(f->options.topology);
     for (size_t at = 0; at < g.topics.len; at += sizeof(struct compacted)) {

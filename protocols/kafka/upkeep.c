@@ -38,12 +38,9 @@ struct kept_topic {
     uint64_t id;
     char *name;
     uint32_t partitions;
-    uint64_t segment_bytes;
-    struct stream_retention retention;
 };
 
 struct kept_topics {
-    struct kafka_front *front;
     struct kept_topic *rows;
     size_t count, cap;
 };
@@ -51,7 +48,6 @@ struct kept_topics {
 static bool keep_topic(const struct topo_topic *t, void *arg)
 {
     struct kept_topics *all = arg;
-    const struct config *cfg = all->front->options.config;
 
     if (!kafka_topic_cleanup(t).drop)
         return true;
@@ -63,20 +59,39 @@ static bool keep_topic(const struct topo_topic *t, void *arg)
         .id = t->id,
         .name = mem_strdup_slice(t->name),
         .partitions = t->partitions,
-        .segment_bytes = kafka_segment_bytes(all->front, t),
-        .retention = {.max_age_ms = kafka_topic_number(cfg, t, "retention.ms"),
-                      .max_bytes = kafka_topic_number(cfg, t, "retention.bytes"),
-                      .segment_ms = kafka_topic_number(cfg, t, "segment.ms")},
     };
     return true;
 }
 
+/* False: nothing of it is to be dropped now. The logs in front of it may have taken long to open. */
+static bool look_up_retention(struct kafka_front *f, const struct kept_topic *k, struct stream_retention *ret,
+                              uint64_t *ret_segment_bytes)
+{
+    const struct config *cfg = f->options.config;
+    const struct topo_topic *t;
+    bool drops;
+
+    if (!partitions_lease_ok(f->options.partitions))
+        return false; /* the view may lack a change of settings that was answered (rule 17, metadata) */
+    t = topo_topic_find(topology_pin(f->options.topology), slice_str(k->name));
+    drops = t != NULL && t->id == k->id && kafka_topic_cleanup(t).drop;
+    if (drops) {
+        *ret_segment_bytes = kafka_segment_bytes(f, t);
+        *ret = (struct stream_retention){.max_age_ms = kafka_topic_number(cfg, t, "retention.ms"),
+                                         .max_bytes = kafka_topic_number(cfg, t, "retention.bytes"),
+                                         .segment_ms = kafka_topic_number(cfg, t, "segment.ms")};
+    }
+    topology_unpin(f->options.topology);
+    return drops && (ret->max_age_ms >= 0 || ret->max_bytes >= 0);
+}
+
 static void retain_topic(struct kafka_front *f, const struct kept_topic *k, int64_t now_ms)
 {
-    if (k->retention.max_age_ms < 0 && k->retention.max_bytes < 0)
-        return;
-    for (uint32_t i = 0; i < k->partitions; i++) {
-        struct stream_place place = kafka_stream_place(f, k->id, slice_str(k->name), i, k->segment_bytes);
+    struct stream_retention retention;
+    uint64_t segment_bytes;
+
+    for (uint32_t i = 0; i < k->partitions && look_up_retention(f, k, &retention, &segment_bytes); i++) {
+        struct stream_place place = kafka_stream_place(f, k->id, slice_str(k->name), i, segment_bytes);
         struct stream *st;
         unsigned gone;
 
@@ -85,7 +100,7 @@ static void retain_topic(struct kafka_front *f, const struct kept_topic *k, int6
         st = stream_find(f->options.streams, k->id, i);
         if (st == NULL && stream_open(f->options.streams, &place, &st) != 0)
             continue;
-        gone = stream_retain(st, &k->retention, now_ms);
+        gone = stream_retain(st, &retention, now_ms);
         if (gone != 0)
             diag_debug("old segments of a topic partition were dropped", "topic=%s index=%u segments=%u",
                        k->name, i, gone);
@@ -95,10 +110,8 @@ static void retain_topic(struct kafka_front *f, const struct kept_topic *k, int6
 
 static void retain_all(struct kafka_front *f, int64_t now_ms)
 {
-    struct kept_topics all = {.front = f};
+    struct kept_topics all = {0};
 
-    if (!partitions_lease_ok(f->options.partitions))
-        return; /* the view may lack a change of settings that was answered (rule 17, metadata) */
     topo_each_topic(topology_pin(f->options.topology), keep_topic, &all);
     topology_unpin(f->options.topology);
     for (size_t i = 0; i < all.count; i++) {

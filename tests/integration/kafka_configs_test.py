@@ -9,7 +9,7 @@ from pathlib import Path
 
 from access_wire import Admin, Client, i8
 from cluster_kafka_test import KafkaCluster, need_kcat
-from compaction_test import EAGER, IDLE, INVALID_RECORD, QUICK, create, on_disk, put, read
+from compaction_test import EAGER, IDLE, INVALID_RECORD, QUICK, create, keyed, on_disk, put, read
 from dead_letter_test import table
 from kafka_admin_test import settings as all_settings
 from kafka_flexible import ask
@@ -232,6 +232,36 @@ def a_node_without_a_lease_compacts_nothing():
         eventually(lambda: on_disk(node, "t") == [(b"k", b"2")], 60)
 
 
+def a_round_of_compaction_follows_settings_that_keep_more():
+    """The pass over b takes a minute until the rate is raised. Topic a tells that the round has begun."""
+    lag, twice = "log.cleaner.min.compaction.lag.ms", [(b"k", b"1"), (b"k", b"2")]
+
+    def await_rounds():
+        put(k, "d", *twice)
+        eventually(lambda: len(read(k, "d")) == 1, 30)
+
+    for change in {POLICY: "delete"}, {lag: WEEK}:
+        with Node(*SMALL, IDLE, "--log.cleaner_rate=256KiB").start() as node:
+            k, filling = Client(node), keyed([(b"filling", bytes(100_000))])
+            configure(k, ALL, {POLICY: "compact", "log.roll.ms": "1", lag: WEEK})
+            create(k, "d", {**EAGER, "min.compaction.lag.ms": "0"})
+            for topic in "abc":
+                create(k, topic, {})
+                put(k, topic, *twice)
+            assert {k.produce("b", 0, filling)[0] for _ in range(100)} == {0}
+            Admin(node)("config set log.cleaner_interval 20ms")
+            for _ in range(2):  # they seal all segments
+                await_rounds()
+            k = Client(node.restart())
+            configure(k, ALL, {lag: None})
+            Admin(node)("config set log.cleaner_interval 20ms")
+            eventually(lambda k=k: len(read(k, "a")) == 1, 30)
+            configure(k, ALL, change)
+            Admin(node)("config set log.cleaner_rate 1GiB")
+            await_rounds()
+            assert [read(k, topic)[0] for topic in "bc"] == [(0, b"k", b"1")] * 2, change
+
+
 def a_node_that_lost_its_id_keeps_its_defaults():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -274,6 +304,7 @@ if __name__ == "__main__":
         an_open_log_follows_the_size_of_segments,
         the_leader_decides_and_replicas_compact_alike,
         a_node_without_a_lease_compacts_nothing,
+        a_round_of_compaction_follows_settings_that_keep_more,
         a_node_that_lost_its_id_keeps_its_defaults,
         *([retention_follows_the_latest_default_after_a_start] if "--long" in sys.argv else []),  # a minute
     ])  # fmt: skip
