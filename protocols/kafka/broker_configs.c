@@ -102,11 +102,21 @@ static void add_dynamic(struct kafka_config_values *all, const struct topology *
     add(all, row->synonym, topo_pairs_get(topo_defaults(v, TOPO_ALL_NODES), key), KAFKA_SOURCE_CLUSTER);
 }
 
+/* What holds where no client has set anything. */
+static enum kafka_config_source static_value(const struct kafka_session *s,
+                                             const struct kafka_config_row *row, char ret[KAFKA_CONFIG_TEXT])
+{
+    if (strcmp(row->name, "min.insync.replicas") != 0 || min_insync(s) == 1)
+        return kafka_topic_config_default(s->front->options.config, row, ret);
+    snprintf(ret, KAFKA_CONFIG_TEXT, "%" PRId64, min_insync(s));
+    return KAFKA_SOURCE_STATIC;
+}
+
 void kafka_topic_values(const struct kafka_session *s, const struct topo_topic *t,
                         const struct kafka_config_row *row, struct kafka_config_values *ret)
 {
     const struct config *cfg = s->front->options.config;
-    enum kafka_config_source source = kafka_topic_config_default(cfg, row, ret->text);
+    enum kafka_config_source source = static_value(s, row, ret->text);
     struct slice inherited = kafka_topic_inherited(cfg, t, row);
 
     ret->count = 0;
@@ -123,12 +133,8 @@ void kafka_topic_values(const struct kafka_session *s, const struct topo_topic *
 void kafka_broker_values(const struct kafka_session *s, uint32_t node, const struct kafka_config_row *row,
                          struct kafka_config_values *ret)
 {
-    enum kafka_config_source source = kafka_topic_config_default(s->front->options.config, row, ret->text);
+    enum kafka_config_source source = static_value(s, row, ret->text);
 
-    if (strcmp(row->name, "min.insync.replicas") == 0) {
-        snprintf(ret->text, sizeof(ret->text), "%" PRId64, min_insync(s));
-        source = KAFKA_SOURCE_STATIC;
-    }
     ret->count = 0;
     add_dynamic(ret, kafka_view(s), node, row);
     add(ret, row->synonym, slice_str(ret->text), source);

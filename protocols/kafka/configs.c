@@ -163,7 +163,7 @@ static void put_resource(struct kafka_session *s, struct describe *d)
         if (asked(d, kafka_topic_config_row(i)->name))
             put_topic_setting(s, d, t, kafka_topic_config_row(i));
     if (code == 0 && type == RESOURCE_BROKER) {
-        kafka_each_node_config(s, put_node_setting, d);
+        kafka_each_node_config(s, node_of(s, name), put_node_setting, d);
         kafka_each_broker_config(s, node_of(s, name), put_node_setting, d);
     }
     if (code == 0 && type == RESOURCE_GROUP)

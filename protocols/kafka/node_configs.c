@@ -80,17 +80,16 @@ static void tell_listeners(const struct kafka_session *s, struct telling *t)
     }
 }
 
-static int64_t retention_hours(const struct kafka_session *s)
+static int64_t retention_hours(const struct kafka_session *s, uint32_t node)
 {
     struct kafka_config_values all;
     int64_t ms;
 
-    kafka_broker_values(s, (uint32_t)kafka_node_id(s), kafka_topic_config_find(SLICE_LIT("retention.ms")),
-                        &all);
+    kafka_broker_values(s, node, kafka_topic_config_find(SLICE_LIT("retention.ms")), &all);
     return !slice_to_i64(all.at[0].value, &ms) || ms < 0 ? -1 : MIN_OF(ms / 3600000, (int64_t)INT32_MAX);
 }
 
-static void tell_numbers(const struct kafka_session *s, struct telling *t)
+static void tell_numbers(const struct kafka_session *s, uint32_t node, struct telling *t)
 {
     int64_t idle_ms = KAFKA_CONFIG(s, kafka_idle_timeout_ms);
     const struct {
@@ -107,7 +106,7 @@ static void tell_numbers(const struct kafka_session *s, struct telling *t)
         {"group.initial.rebalance.delay.ms", INT, s->front->options.group_initial_rebalance_delay_ms},
         {"group.max.session.timeout.ms", INT, KAFKA_SESSION_TIMEOUT_MAX_MS},
         {"group.min.session.timeout.ms", INT, KAFKA_SESSION_TIMEOUT_MIN_MS},
-        {"log.retention.hours", INT, retention_hours(s)},
+        {"log.retention.hours", INT, retention_hours(s, node)},
         {"max.connections", INT, KAFKA_CONFIG(s, kafka_max_connections)},
         {"node.id", INT, kafka_node_id(s)},
         {"num.network.threads", INT, workers_count(s->front->options.workers)},
@@ -136,13 +135,13 @@ static void tell_fixed_defaults(struct telling *t)
     }
 }
 
-void kafka_each_node_config(const struct kafka_session *s,
+void kafka_each_node_config(const struct kafka_session *s, uint32_t node,
                             void (*fn)(const struct kafka_node_config *c, void *arg), void *arg)
 {
     struct telling t = {fn, arg, {0}};
 
     tell_listeners(s, &t);
-    tell_numbers(s, &t);
+    tell_numbers(s, node, &t);
     tell_fixed_defaults(&t);
     tell_text(&t, "auto.create.topics.enable", BOOL,
               KAFKA_CONFIG(s, kafka_auto_create_topics) ? "true" : "false");

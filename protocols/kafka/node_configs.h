@@ -14,8 +14,9 @@ struct kafka_node_config {
     const struct kafka_config_values *synonyms; /* borrowed; NULL: only itself */
 };
 
-/* Those that no client can change; broker_configs.h has the others. */
-void kafka_each_node_config(const struct kafka_session *s,
+/* Those that no client can change; broker_configs.h has the others. `node` is this one or
+ * TOPO_ALL_NODES. */
+void kafka_each_node_config(const struct kafka_session *s, uint32_t node,
                             void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);
 
 #endif

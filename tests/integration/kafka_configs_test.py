@@ -76,6 +76,8 @@ def the_nearest_value_wins_also_after_a_kill():
         assert (told["retention.ms"], told["segment.ms"][0]) == (chain[2:], ("5", OF_BROKER))
         configure(k, ALL, {RETENTION: None})
         assert describe(k, TOPIC, "u")["retention.ms"] == chain[3:]
+        configure(k, "1", {RETENTION: "7200000"})
+        assert all_settings(k)["log.retention.hours"] == "168", "the cluster's, as its log.retention.ms"
 
 
 def lists_are_changed_from_what_is_in_force():
@@ -202,6 +204,7 @@ def the_leader_decides_and_replicas_compact_alike():
         configure(k, str(leader), {"compression.type": "zstd"})
         assert "--entity-default" in alter(k, str(leader), (POLICY, SET, "compact"))[1]
         assert "cluster.min_insync" in alter(k, ALL, ("min.insync.replicas", SET, "1"))[1]
+        assert describe(k, TOPIC, "t")["min.insync.replicas"] == [("2", STATIC)]
         eventually(lambda: stored_codec(k, "t") == ZSTD)
         c.member(leader).kill()
         eventually(lambda: c.leaders("t")[0] not in (leader, -1), 30)
