@@ -498,12 +498,15 @@ def lists_are_sorted_by_any_kind_of_value_and_have_any_column():
             "messages": "cfhedbag",
             "message_stats.publish": "cfhedbag",
             "consumers": "habcdefg",
+            "consumer_capacity": "habcdefg",
+            "consumer_utilisation": "habcdefg",
             "durable": "cdefgabh",
             "arguments.k": "hgfedcba",
             "messages.x": "abcdefgh",
             "messages,x": "abcdefgh",
         }.items():
             assert "".join(q["name"] for q in api.get(f"/queues?sort={key}")) == order, key
+        eventually(lambda: "idle_since" in api.get("/queues?sort=idle_since")[-1], 30, 0.2)  # h has none
         for column in api.get("/queues")[0].keys() - {"idle_since"}:
             assert api.get(f"/queues?columns=name,{column}")[0].keys() == {"name", column}
 

@@ -334,6 +334,17 @@ static void write_rows(struct queues *qs, const uint64_t *ids, size_t count)
     listing_close(&qs->listing);
 }
 
+/* These members come from the queue's count; of `state`, "crashed" does. */
+static bool needs_counts(struct slice sort)
+{
+    static const char *const members[] = {"message*", "memory", "consumer*", "idle_since", "state"};
+
+    for (size_t i = 0; i < ARRAY_LEN(members); i++)
+        if (slice_glob(slice_str(members[i]), sort, false))
+            return true;
+    return false;
+}
+
 /* The counts of all queues are fetched only when the order depends on them, or most are listed. */
 void api_queues(struct api_request *r)
 {
@@ -346,8 +357,7 @@ void api_queues(struct api_request *r)
         qs.matches = api_matches_new();
     if (listing_begin(&qs.listing, r, fill_queue, &qs)) {
         qs.listing.as_text = true;
-        by_counts = slice_glob(SLICE_LIT("me*"), qs.listing.sort, false) ||
-                    slice_eq(qs.listing.sort, SLICE_LIT("consumers"));
+        by_counts = needs_counts(qs.listing.sort);
         if (counted && by_counts)
             api_counts_ask(r->server, NULL, 0, &qs.counts);
         ids = choose_ids(&qs, &count);
