@@ -126,10 +126,35 @@ static size_t next_character(struct slice utf8, size_t at)
     return at;
 }
 
+/* The bytes from `at` on that stand for themselves. */
+static struct slice plain_run(struct slice pattern, size_t at, int escape)
+{
+    size_t end = at;
+
+    while (end < pattern.len && pattern.data[end] != '%' && pattern.data[end] != '_' &&
+           pattern.data[end] != escape)
+        end++;
+    return slice_of(pattern.data + at, end - at);
+}
+
+/* Moves *t to the next place of `run` in the text. False: there is none. */
+static bool seek(struct pass *p, struct slice text, struct slice run, size_t *t)
+{
+    const uint8_t *found;
+    size_t from = *t;
+
+    if (run.len == 0)
+        return true;
+    found = text.len - from < run.len ? NULL : memmem(text.data + from, text.len - from, run.data, run.len);
+    *t = found == NULL ? text.len : (size_t)(found - text.data);
+    return spend(p, *t - from) && found != NULL;
+}
+
 /* After a mismatch only the last % takes more, so the work is at most pattern x text. */
 static bool is_like(struct pass *p, struct slice text, struct slice pattern, int escape)
 {
     size_t t = 0, at = 0, retry_t = 0, retry_at = 0;
+    struct slice run = SLICE_NONE; /* behind the last % */
 
     while (spend(p, 1)) {
         bool escaped = at + 1 < pattern.len && pattern.data[at] == escape;
@@ -139,6 +164,9 @@ static bool is_like(struct pass *p, struct slice text, struct slice pattern, int
         if (c == '%' && !escaped) {
             if (at == pattern.len)
                 return true;
+            run = plain_run(pattern, at, escape);
+            if (!seek(p, text, run, &t))
+                break;
             retry_at = at;
             retry_t = t;
         } else if (t == text.len) {
@@ -148,8 +176,11 @@ static bool is_like(struct pass *p, struct slice text, struct slice pattern, int
         } else if (c == text.data[t]) {
             t++;
         } else if (retry_at != 0) {
+            retry_t = next_character(text, retry_t);
+            if (!seek(p, text, run, &retry_t))
+                break;
             at = retry_at;
-            t = retry_t = next_character(text, retry_t);
+            t = retry_t;
         } else {
             break;
         }

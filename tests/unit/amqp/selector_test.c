@@ -91,14 +91,16 @@ Test(amqp_selector, depth_and_size_are_bounded)
 
 Test(amqp_selector, many_wildcards_are_cheap_and_steps_are_bounded)
 {
+    static const char *const pieces[] = {"a%", "a", "a_"};
+
     repeat("a", 100000);
     amqp_table_put_str(&headers, "long", buf_slice(&text));
     buf_clear(&text);
-    for (int costly = 0; costly < 2; costly++) {
+    for (size_t i = 0; i < ARRAY_LEN(pieces); i++) {
         repeat("{not_like," ID("long") ",<<\"%", 1);
-        repeat(costly ? "a" : "a%", 1000);
+        repeat(pieces[i], 1000);
         repeat("b\">>,no_escape}.", 1);
-        cr_assert(matches() == !costly && why.len == 0);
+        cr_assert(matches() == (strchr(pieces[i], '_') == NULL) && why.len == 0);
     }
 }
 
