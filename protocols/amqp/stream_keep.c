@@ -62,7 +62,6 @@ struct amqp_stream_keeper {
 struct kept {
     struct stream_place place;
     char topic[TOPO_STREAM_NAME_MAX];
-    struct stream_retention retention;
 };
 
 /* A negative bound is none. */
@@ -95,18 +94,25 @@ static bool drops_old_records(const struct topo_topic *t)
     return policy.data == NULL || memmem(policy.data, policy.len, "delete", strlen("delete")) != NULL;
 }
 
+/* False: nothing of it is to be dropped here. */
+static bool retention_of(const struct topology *v, const struct topo_topic *t, struct stream_retention *ret)
+{
+    const struct topo_queue *q = topo_stream_queue(v, t->name);
+
+    if (q == NULL || !q->owns_topic || !drops_old_records(t))
+        return false;
+    *ret = (struct stream_retention){.max_age_ms = topo_topic_number(t, "retention.ms", -1),
+                                     .max_bytes = topo_topic_number(t, "retention.bytes", -1)};
+    bound_by_policies(v, q, ret);
+    return ret->max_age_ms >= 0 || ret->max_bytes >= 0;
+}
+
 static bool note(const struct topo_topic *t, void *arg)
 {
     struct amqp_stream_keeper *k = arg;
-    const struct topo_queue *q = topo_stream_queue(k->view, t->name);
     struct kept one = {0};
 
-    if (q == NULL || !q->owns_topic || !drops_old_records(t))
-        return true;
-    one.retention.max_age_ms = topo_topic_number(t, "retention.ms", -1);
-    one.retention.max_bytes = topo_topic_number(t, "retention.bytes", -1);
-    bound_by_policies(k->view, q, &one.retention);
-    if (one.retention.max_age_ms < 0 && one.retention.max_bytes < 0)
+    if (!retention_of(k->view, t, &(struct stream_retention){0}))
         return true;
     memcpy(one.topic, t->name.data, t->name.len);
     for (uint32_t i = 0; i < t->partitions; i++) {
@@ -114,6 +120,24 @@ static bool note(const struct topo_topic *t, void *arg)
         buf_put(&k->kept, &one, sizeof(one));
     }
     return true;
+}
+
+/* By the settings of this moment: its log, and those in front of it, may have taken long to open. */
+static void retain(const struct amqp_front *f, const struct kept *one, struct stream *s)
+{
+    struct stream_retention retention;
+    const struct topology *v;
+    const struct topo_topic *t;
+    bool drops;
+
+    if (!partitions_lease_ok(f->o.partitions))
+        return; /* the view may lack a change of settings that was answered (rule 17, metadata) */
+    v = topology_pin(f->o.topology);
+    t = topo_topic_find(v, one->place.topic);
+    drops = t != NULL && t->id == one->place.topic_id && retention_of(v, t, &retention);
+    topology_unpin(f->o.topology);
+    if (drops)
+        (void)stream_retain(s, &retention, clock_wall_ms());
 }
 
 static void retain_run(struct bg_job *job)
@@ -131,7 +155,7 @@ static void retain_run(struct bg_job *job)
         one.place.topic.data = (const uint8_t *)one.topic;
         s = open_led(k->front, &one.place);
         if (s != NULL)
-            (void)stream_retain(s, &one.retention, clock_wall_ms());
+            retain(k->front, &one, s);
         stream_unref(s);
     }
     buf_fini(&k->kept);

@@ -235,6 +235,26 @@ def a_node_without_a_lease_compacts_nothing():
         eventually(lambda: on_disk(node, "t") == [(b"k", b"2")], 60)
 
 
+def a_node_without_a_lease_drops_nothing_of_a_stream_queue():
+    if not need_kcat():
+        return
+    with KafkaCluster(3) as c:
+        Amqp(c.members[0].ports["amqp"]).declare("q", arguments=table(x_queue_type="stream", x_max_age="4s"))
+        leader = c.member(eventually(lambda: max(c.leaders("q")[0], 0), 30))
+        others = [m for m in c.members if m is not leader]
+        c.kcat("-P", "-t", "q", "-K:", "-X", "enable.idempotence=true", data=b"k:kept\n")
+        old_at = time.monotonic() + 4
+        for m in others:
+            m.kill()
+        eventually(lambda: not leader.gomsg("cluster", "status")["lease"], 30)
+        if time.monotonic() < old_at - 1:  # else it may have gone in time
+            time.sleep(old_at + 3 - time.monotonic())  # a round of retention comes every 2 s
+            assert [t["records"] for t in leader.gomsg("topics")] == [1]
+        for m in others:
+            m.begin()
+        eventually(lambda: c.kcat("-C", "-t", "q", "-e", "-q") == "", 60)
+
+
 def a_round_of_compaction_follows_settings_that_keep_more():
     """The pass over b takes a minute until the rate is raised. Topic a tells that the round has begun."""
     lag, twice = "log.cleaner.min.compaction.lag.ms", [(b"k", b"1"), (b"k", b"2")]
@@ -307,6 +327,7 @@ if __name__ == "__main__":
         an_open_log_follows_the_size_of_segments,
         the_leader_decides_and_replicas_compact_alike,
         a_node_without_a_lease_compacts_nothing,
+        a_node_without_a_lease_drops_nothing_of_a_stream_queue,
         a_round_of_compaction_follows_settings_that_keep_more,
         a_node_that_lost_its_id_keeps_its_defaults,
         *([retention_follows_the_latest_default_after_a_start] if "--long" in sys.argv else []),  # a minute
