@@ -252,6 +252,12 @@ static void wait_for_record(struct rpart *part, uint64_t now)
 
 /* ---- progress -------------------------------------------------------------------------------------------------------------------------- */
 
+/* A leader whose disk hangs would never get away (rule 25): its successor commits in its place. */
+static bool leaves_commit_to_successor(const struct rlog *l)
+{
+    return synced_fears_a_tail(l) && insync_vouch_is_overdue(l->part);
+}
+
 static bool drained(struct rpart *part)
 {
     LIST_FOREACH(node, &part->logs)
@@ -260,7 +266,7 @@ static bool drained(struct rpart *part)
 
         if (l->log == NULL || log_failed(l->log) != 0)
             continue;
-        if (log_hw(l->log) < log_end(l->log))
+        if (log_hw(l->log) < log_end(l->log) && !leaves_commit_to_successor(l))
             return false;
         /* The successor itself, in case it counts for nothing yet. */
         for (unsigned i = 0; i < part->follower_count; i++)

@@ -113,13 +113,24 @@ static bool has_synced(struct rpart *part)
     return log_store_round_over(logs, part->vouch_round);
 }
 
+bool insync_vouch_is_overdue(const struct rpart *part)
+{
+    return replication_now_us() - part->vouch_us > SYNC_PATIENCE_US;
+}
+
+void insync_vouch(struct rpart *part)
+{
+    if (may_propose(part) && has_synced(part))
+        propose(part, part->rec.insync);
+}
+
 /* Any request has the topology forget whom it remembers and the new set does not hold. Whom it holds a move may drop next (rule 12e). */
 static bool may_forget_for(struct rpart *part, uint32_t insync)
 {
     uint32_t remembered = part->rec.last_known | part->rec.eligible;
 
     return remembered == 0 || has_synced(part) || ((remembered & ~insync) == 0 && !synced_lacks(part, part->r->node_id)) || log_store_health(part->r->o.logs) != 0 ||
-           replication_now_us() - part->vouch_us > SYNC_PATIENCE_US;
+           insync_vouch_is_overdue(part);
 }
 
 static bool is_enough(const struct part_record *rec)

@@ -114,7 +114,7 @@ struct rpart {
     int64_t carried_at;      /* ... and how far its main log was here then */
     uint32_t insync_known;
     uint64_t insync_changes;
-    bool held;              /* a watermark waits for hold_until_us */
+    bool held;              /* a watermark waits for hold_until_us, or for insync_vouch */
     bool recent;            /* a watermark took who is not in the set into account (R16) */
     /* following */
     struct fetcher *following; /* NULL: none */
@@ -437,6 +437,7 @@ void synced_appended(struct rlog *l); /* following: its topic's flush.ms holds f
 bool synced_may_look(const struct follower *f, uint64_t now); /* whether it has caught up, again */
 bool synced_enough(struct rpart *part, struct follower *f, uint64_t now); /* to join the in-sync set */
 bool synced_lacks(struct rpart *part, uint32_t node); /* leading: its disk may lack what was answered as synced */
+bool synced_fears_a_tail(const struct rlog *l); /* leading: it commits nothing until insync_vouch is through */
 
 /* discard.c */
 void discard_look(struct rpart *part, uint64_t now);
@@ -484,6 +485,8 @@ void watermark_update_all(struct rpart *part);
 /* insync.c */
 void insync_joined(struct rpart *part, struct follower *f); /* it may have caught up */
 void insync_scan(struct rpart *part, uint64_t now);
+void insync_vouch(struct rpart *part); /* has the last known forgotten, if this node has synced */
+bool insync_vouch_is_overdue(const struct rpart *part);
 void insync_excuse(struct rpart *part, uint64_t us); /* this worker stood still for so long, and heard nobody: no follower is late by that */
 void insync_forget(struct rpart *part);
 void insync_free_all(struct replication *r);

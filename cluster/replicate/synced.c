@@ -8,7 +8,11 @@
  *
  * With log.fsync: always or flush.messages an answer says that the leader's disk has the write. Any other
  * replica may be dropped, so that must hold of the next leader, too (rule 12e): before a handover, and after
- * a failover before the former leader is forgotten. */
+ * a failover before the former leader is forgotten.
+ *
+ * After a power cut, rule 19 ranks the last known copies by last epoch and end. That finds what was committed
+ * only if none of them has other records in its place. So such a log commits nothing while a last known replica
+ * may have a tail of its own (rule 12f). */
 #include "cluster/replicate/private.h"
 #include "cluster/topology/wish.h"
 
@@ -95,6 +99,21 @@ bool synced_lacks(struct rpart *part, uint32_t node)
             continue;
         if (durable_at(l, node) < log_end(l->log) && answers_when_synced(part->r, &l->key))
             return true;
+    }
+    return false;
+}
+
+/* The watermark waits for members of the in-sync set anyway. A copy that has failed says that it is empty. */
+bool synced_fears_a_tail(const struct rlog *l)
+{
+    struct rpart *part = l->part;
+    uint32_t outside = part->rec.last_known & ~part->rec.insync;
+
+    for (unsigned i = 0; l->pos != NULL && i < part->follower_count; i++) {
+        bool is_prefix = l->pos[i].known && l->pos[i].end > 0;
+
+        if ((outside >> part->followers[i].member & 1) && !is_prefix)
+            return answers_when_synced(part->r, &l->key);
     }
     return false;
 }

@@ -4,6 +4,7 @@
  *     b   the committed in-sync set has min_insync members (for a topic that asks for more, that many), and nobody else may be elected, who would lack it (R28)
  *     c   two members of the committed set have it, or this node's durable position covers it: who is alone in the set leads again after a power cut and asks nobody (R29)
  *     d   with a replication factor of 1, all of them have synced it (synced.c)
+ *     f   where answers wait for a sync, no last known replica may have other records there (synced.c)
  *
  * and while a former leader may believe in its lease, nothing is committed (rule 20). It never goes back here. */
 #include "cluster/replicate/private.h"
@@ -32,6 +33,16 @@ static uint32_t needed(const struct rpart *part, const struct rlog *l)
     return MIN_OF(MAX_OF(part->rec.min_insync, l->min_insync), MAX_OF(replicas, 1u));
 }
 
+/* Commits wait for it, so it is not left to the next scan, unless disk or controller take long. */
+static void hasten_vouch(struct rpart *part)
+{
+    insync_vouch(part);
+    if (insync_vouch_is_overdue(part))
+        return;
+    part->held = true;
+    replication_arm_soon(part->r);
+}
+
 void watermark_update(struct rlog *l)
 {
     struct rpart *part = l->part;
@@ -45,6 +56,10 @@ void watermark_update(struct rlog *l)
         return;
     if (count_bits(part->rec.insync) < needed(part, l) || part->rec.eligible != 0)
         return;
+    if (part->rec.last_known != 0 && synced_fears_a_tail(l)) {
+        hasten_vouch(part);
+        return;
+    }
     if (part->hold_until_us != 0) {
         if (now < part->hold_until_us) {
             replication_arm_soon(part->r);

@@ -74,7 +74,7 @@ int sim_apply(struct sim *s, struct buf *command)
 
 void sim_enter(struct sim *s, uint32_t id)
 {
-    struct topo_node n = {.id = id, .level = s->level};
+    struct topo_node n = {.id = id, .level = s->level, .unclean = s->lost_power};
     struct buf b = {0};
     char name[16];
 

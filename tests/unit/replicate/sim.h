@@ -30,6 +30,7 @@ struct sim {
     uint32_t lag_max_ms;
     enum log_fsync fsync;
     uint32_t sync_ms;
+    bool lost_power; /* nodes say so when they start */
     uint64_t segment_bytes, snapshot_log_bytes, snapshot_keep_bytes;
     const char *failpoint; /* of every node's store */
     struct sim_node node[SIM_NODES + 1]; /* by id */

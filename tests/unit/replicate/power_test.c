@@ -1,0 +1,234 @@
+/* A power cut of all nodes with log.fsync: always (rule 19), at its worst: every tail that was never
+ * committed is on a disk. Node 1 leads first, then node 2, then node 3. */
+#include <criterion/criterion.h>
+#include <pthread.h>
+
+#include "cluster/topology/partition.h"
+#include "sim.h"
+
+enum { CHANCE_NAPS = 300 }; /* for a commit that need not come */
+
+static struct sim s;
+static uint64_t topic_id;
+
+static struct log *open_topic(uint32_t node)
+{
+    struct log_options o = {.kind = LOG_TOPIC, .dir = "p-0000/topic/t-0", .log_id = topic_id << 20};
+    struct log *l;
+
+    cr_assert_eq(log_open(s.node[node].store, &o, &l), 0);
+    return l;
+}
+
+struct extent {
+    int64_t start, hw, end;
+    int32_t epoch;
+};
+
+static struct extent topic_at(uint32_t node)
+{
+    struct log *l = open_topic(node);
+    struct extent e = {log_start(l), log_hw(l), log_end(l), log_last_epoch(l)};
+
+    log_close(l);
+    return e;
+}
+
+static void comes_to_lead(uint32_t node)
+{
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, node, 0)) == PARTITION_LEADER));
+}
+
+static void append(uint32_t node, int records)
+{
+    struct batch_builder b = {0};
+    struct log *l;
+    int64_t offset;
+
+    comes_to_lead(node);
+    l = open_topic(node);
+    for (int i = 0; i < records; i++) {
+        batch_begin(&b, 1000);
+        batch_add(&b, 1000, SLICE_LIT("k"), SLICE_LIT("v"));
+        cr_assert_eq(log_append(l, &b, &offset), 0);
+    }
+    batch_builder_fini(&b);
+    log_close(l);
+}
+
+static void trim(uint32_t node, int64_t start)
+{
+    struct log *l = open_topic(node);
+
+    cr_assert_eq(log_advance_start(l, start), 0);
+    log_close(l);
+}
+
+/* All have one record, which is committed. */
+static void begin(uint32_t nodes, enum log_fsync fsync)
+{
+    struct topo_topic t = {.name = SLICE_LIT("t"), .partitions = 1, .replication_factor = 3, .uuid = {1}};
+    struct buf b = {0};
+
+    sim_init(&s, nodes, 1);
+    s.fsync = fsync;
+    s.lag_max_ms = 60000;
+    sim_begin(&s, nodes);
+    topo_cmd_topic_create(&b, &t);
+    cr_assert_eq(sim_apply(&s, &b), 0);
+    pthread_mutex_lock(&s.mutex);
+    topic_id = topo_topic_find(&s.state.v, t.name)->id;
+    pthread_mutex_unlock(&s.mutex);
+    append(1, 1);
+    cr_assert(SIM_WAIT(topic_at(1).hw == 1));
+}
+
+static void let_reach_controller(uint32_t node, bool reaches)
+{
+    __atomic_store_n(&s.cut[node][0], !reaches, __ATOMIC_SEQ_CST);
+}
+
+static void fail_with_a_tail(uint32_t node, int records)
+{
+    sim_isolate(&s, node, true);
+    append(node, records);
+    sim_stop(&s, node);
+    sim_fence(&s, node, false);
+}
+
+/* It must when it reaches the controller. */
+static bool commits(uint32_t node, int64_t end)
+{
+    comes_to_lead(node);
+    if (!__atomic_load_n(&s.cut[node][0], __ATOMIC_SEQ_CST))
+        cr_assert(SIM_WAIT(topic_at(node).hw == end));
+    for (int i = 0; i < CHANCE_NAPS && topic_at(node).hw < end; i++)
+        sim_nap();
+    return topic_at(node).hw == end;
+}
+
+/* Any last known replica may have the greatest main log: `wanted` has, if it is one. Returns the leader. */
+static uint32_t cut_power(uint32_t wanted)
+{
+    struct topo_partition_change c;
+    struct buf b = {0};
+
+    for (uint32_t node = 1; node <= s.nodes; node++)
+        if (s.node[node].up)
+            sim_stop(&s, node);
+    for (uint32_t node = 1; node <= s.nodes; node++) {
+        sim_fence(&s, node, false);
+        sim_isolate(&s, node, false);
+        let_reach_controller(node, true);
+    }
+    s.lost_power = true;
+    for (uint32_t node = 1; node <= s.nodes; node++)
+        sim_start(&s, node);
+    pthread_mutex_lock(&s.mutex);
+    topo_change_of(&c, topo_partition_at(&s.state.v, 0));
+    pthread_mutex_unlock(&s.mutex);
+    cr_assert_eq(c.leader, 0);
+    c.unclean = true;
+    c.leader = topo_set_has(&c.last_known, wanted) ? wanted : c.last_known.nodes[0];
+    topo_set_add(&c.insync, c.leader);
+    topo_cmd_partition_change(&b, 0, &c, 1);
+    cr_assert_eq(sim_apply(&s, &b), 0);
+    comes_to_lead(c.leader);
+    return c.leader;
+}
+
+static void old_tail_meets_an_empty_log(uint32_t elected, bool reaches_controller)
+{
+    begin(3, LOG_FSYNC_ALWAYS);
+    let_reach_controller(2, reaches_controller);
+    fail_with_a_tail(1, 10);
+    append(2, 3);
+    if (commits(2, 4)) {
+        struct extent e;
+
+        trim(2, 4);
+        cr_assert(SIM_WAIT(topic_at(3).start == 4));
+        e = topic_at(cut_power(elected));
+        cr_assert(e.start == 4 && e.end == 4, "it holds %lld to %lld", (long long)e.start, (long long)e.end);
+    }
+    sim_end(&s);
+}
+
+Test(power, an_old_tail_does_not_continue_a_log_that_was_trimmed_empty)
+{
+    old_tail_meets_an_empty_log(2, false);
+    old_tail_meets_an_empty_log(2, true);
+}
+
+Test(power, an_old_tail_does_not_replace_a_log_that_was_trimmed_empty)
+{
+    old_tail_meets_an_empty_log(1, false);
+    old_tail_meets_an_empty_log(1, true);
+}
+
+/* Node 3 commits a record of epoch 1 and writes nothing. Node 2 has another there, of epoch 2. */
+static void later_tail_meets_an_inherited_record(bool reaches_controller)
+{
+    begin(4, LOG_FSYNC_ALWAYS);
+    let_reach_controller(3, reaches_controller);
+    sim_isolate(&s, 2, true);
+    append(1, 1);
+    cr_assert(SIM_WAIT(topic_at(3).end == 2 && topic_at(4).end == 2));
+    sim_stop(&s, 1);
+    sim_fence(&s, 1, false);
+    fail_with_a_tail(2, 1);
+    if (commits(3, 2))
+        cr_assert_eq(topic_at(cut_power(3)).epoch, 1);
+    sim_end(&s);
+}
+
+Test(power, a_tail_of_a_later_epoch_does_not_replace_what_was_inherited_and_committed)
+{
+    later_tail_meets_an_inherited_record(false);
+    later_tail_meets_an_inherited_record(true);
+}
+
+Test(power, by_default_a_new_leader_commits_without_the_controller)
+{
+    begin(3, LOG_FSYNC_INTERVAL);
+    let_reach_controller(2, false);
+    fail_with_a_tail(1, 1);
+    append(2, 1);
+    cr_assert(SIM_WAIT(topic_at(2).hw == 2));
+    sim_end(&s);
+}
+
+Test(power, a_follower_that_left_without_a_tail_holds_up_no_commit)
+{
+    begin(3, LOG_FSYNC_ALWAYS);
+    let_reach_controller(1, false);
+    sim_stop(&s, 3);
+    sim_fence(&s, 3, false);
+    append(1, 1);
+    cr_assert(SIM_WAIT(topic_at(1).hw == 2));
+    sim_end(&s);
+}
+
+static void pass(void *mutex)
+{
+    pthread_mutex_lock(mutex);
+    pthread_mutex_unlock(mutex);
+}
+
+Test(power, a_new_leader_whose_disk_hangs_can_hand_over)
+{
+    static pthread_mutex_t disk = PTHREAD_MUTEX_INITIALIZER;
+    bool handed_over;
+
+    begin(3, LOG_FSYNC_ALWAYS);
+    log_store_set_cut(s.node[2].store, pass, pass, &disk);
+    pthread_mutex_lock(&disk);
+    sim_stop(&s, 1);
+    sim_fence(&s, 1, false);
+    append(2, 1);
+    handed_over = SIM_WAIT((replication_hand_over(s.node[2].r, 0, 3), sim_leader(&s, 0) == 3));
+    pthread_mutex_unlock(&disk);
+    cr_assert(handed_over);
+    cr_assert(commits(3, 2));
+    sim_end(&s);
+}
