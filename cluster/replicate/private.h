@@ -523,7 +523,7 @@ enum pull_checkpoint { PULL_NO_CHECKPOINT, PULL_BESIDE, PULL_RESTART };
 struct pull_item {
     uint32_t node;
     struct log_key key;
-    int64_t end;
+    int64_t start, end;
     int32_t epoch;
     int64_t gave_up; /* the end of the own log when it was cut whole for this one; 0 */
     enum pull_checkpoint wanted, tried;

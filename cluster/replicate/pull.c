@@ -4,6 +4,7 @@
  *     asking    LOG_ENDS at each of them
  *     pulling   LOG_READ of one log after the other, until the ends are equal; a log that parts is cut first, as work
  *               a queue gets that replica's checkpoint where a follower would get its leader's
+ *     trimming  a topic takes the latest start that any of them has
  *     done      the step that opens the partition runs
  *
  * Who does not answer for PATIENCE is left out: what only it had is lost, and that is said. But a compacted log that missed a purge is
@@ -33,7 +34,7 @@ struct pull {
     unsigned count, asked;
     struct pull_item *items; /* owned */
     size_t n, cap, at;
-    bool gleans, took;
+    bool gleans, took, trims;
     uint32_t refuses;   /* a node of an older build, which gives checkpoints only as a leader; 0 */
     uint64_t begun_us;
     bool busy;          /* a call is under way */
@@ -114,13 +115,19 @@ static bool is_ahead(struct log *log, int32_t epoch, int64_t end_there)
     return epoch > mine || ((epoch == mine || epoch < 0) && end_there > log_end(log));
 }
 
+/* A deletion is answered when the leader alone has synced it (R20). */
+static bool starts_later(const struct rlog *l, int64_t start_there)
+{
+    return l->key.kind == LOG_TOPIC && start_there > log_start(l->log) && start_there <= log_end(l->log);
+}
+
 static void add_item(struct pull *p, uint32_t node, const struct log_end_entry *e)
 {
     if (p->n == p->cap) {
         p->cap = p->cap == 0 ? 16 : p->cap * 2;
         p->items = mem_realloc(p->items, p->cap * sizeof(p->items[0]));
     }
-    p->items[p->n++] = (struct pull_item){.node = node, .key = e->key, .end = e->end, .epoch = e->epoch};
+    p->items[p->n++] = (struct pull_item){.node = node, .key = e->key, .start = e->start, .end = e->end, .epoch = e->epoch};
 }
 
 /* True: failed for good, the node is left out. */
@@ -301,6 +308,16 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
     }
 }
 
+/* The start was told with the ends, but the senders that go in front of it were not. */
+static void take_start(struct pull *p, struct rlog *l, const struct fetch_log *a)
+{
+    if (starts_later(l, a->start)) {
+        follower_take_senders(l, a);
+        log_advance_start(l->log, a->start);
+    }
+    p->at++;
+}
+
 static void got_read(struct bus_call *c, int err, struct slice payload)
 {
     struct pull *p = CONTAINER_OF(c, struct pull, call);
@@ -323,6 +340,9 @@ static void got_read(struct bus_call *c, int err, struct slice payload)
         p->fresh = NULL; /* after a restart it counts its purges from 0 */
         if (l == NULL || l->log == NULL || try_later(p, it->node, err))
             p->at++;
+    } else if (p->trims) {
+        p->since_us = replication_now_us();
+        take_start(p, l, &a);
     } else {
         p->since_us = replication_now_us();
         take(p, it, l, &a, reader_left(&rd) >= 4 ? reader_be32(&rd) : 0);
@@ -348,7 +368,7 @@ static void ask_read(struct pull *p, struct pull_item *it, struct rlog *l)
 /* To lead now would take from the others, too, what this replica had and gave up. Any of them may have it. */
 static bool must_go_round_again(struct pull *p)
 {
-    for (const struct pull_item *it = p->items; it < p->items + p->n; it++) {
+    for (const struct pull_item *it = p->items; !p->trims && it < p->items + p->n; it++) {
         struct rlog *l = it->gave_up == 0 ? NULL : rlog_find(p->r, &it->key);
 
         if (l == NULL || l->log == NULL || log_failed(l->log) != 0 || log_end(l->log) >= it->gave_up || !is_ahead(l->log, it->epoch, it->end))
@@ -359,6 +379,24 @@ static bool must_go_round_again(struct pull *p)
         p->since_us = replication_now_us();
         p->not_before_us = p->since_us + AGAIN_US;
         return true;
+    }
+    return false;
+}
+
+/* Last of all, since a log cannot be cut below its start. False: no topic is left to ask about. */
+static bool ask_start(struct pull *p)
+{
+    if (!p->trims)
+        p->at = 0;
+    p->trims = true;
+    for (; p->at < p->n; p->at++) {
+        struct pull_item *it = &p->items[p->at];
+        struct rlog *l = rlog_find(p->r, &it->key);
+
+        if (l != NULL && l->log != NULL && log_failed(l->log) == 0 && starts_later(l, it->start)) {
+            ask_read(p, it, l);
+            return true;
+        }
     }
     return false;
 }
@@ -384,7 +422,7 @@ static void go_on(struct pull *p)
         buf_fini(&b);
         return;
     }
-    for (; p->at < p->n; p->at++) {
+    for (; !p->trims && p->at < p->n; p->at++) {
         struct pull_item *it = &p->items[p->at];
         struct rlog *l = rlog_get(part, &it->key);
 
@@ -401,6 +439,8 @@ static void go_on(struct pull *p)
         return;
     }
     if (must_go_round_again(p))
+        return;
+    if (!p->gleans && ask_start(p))
         return;
     if (!p->gleans || p->took)
         diag_info("has what the other replicas had", "partition=%u epoch=%d logs=%zu", part->index, part->rec.epoch, p->n);

@@ -232,3 +232,26 @@ Test(power, a_new_leader_whose_disk_hangs_can_hand_over)
     cr_assert(commits(3, 2));
     sim_end(&s);
 }
+
+/* A follower syncs its start only at intervals. */
+static void deleted_records_meet_a_copy_that_has_them(int missed)
+{
+    struct extent e;
+
+    begin(3, LOG_FSYNC_ALWAYS);
+    append(1, 4);
+    cr_assert(commits(1, 5));
+    sim_stop(&s, 2);
+    append(1, missed);
+    trim(1, 3);
+    e = topic_at(cut_power(2));
+    cr_assert_eq(e.start, 3);
+    cr_assert_eq(e.end, 5 + missed);
+    sim_end(&s);
+}
+
+Test(power, deleted_records_stay_deleted)
+{
+    deleted_records_meet_a_copy_that_has_them(0);
+    deleted_records_meet_a_copy_that_has_them(2);
+}
