@@ -17,6 +17,7 @@
 #include "metrics/metrics.h"
 
 #define PIECE_PACE_US 250000 /* 4 MiB a second: a follower that is slower is late */
+#define EMPTY_HAS_NO_EPOCH_LEVEL 7 /* an older follower may name one, and has nothing to cut then */
 
 static struct follower *follower_of(struct rpart *part, uint32_t node, unsigned *ret_slot)
 {
@@ -124,6 +125,21 @@ bool session_agrees(struct log *log, int64_t end, int32_t epoch)
     return known == epoch && known_end >= end;
 }
 
+/* No epoch is known below the start, so any log that ends just there seems to agree. What it has is ours if its
+ * epoch is the one that ours begins with, or if the sets say that it has all that was committed. Of a topic it
+ * drops all that anyway. */
+static bool may_differ_below_start(const struct rlog *l, const struct follower *f, const struct fetch_position *p)
+{
+    const struct rpart *part = l->part;
+
+    if (p->end != log_start(l->log) || p->end == 0 || p->epoch < 0 || l->key.kind == LOG_TOPIC)
+        return false;
+    if ((part->rec.insync | part->rec.eligible | part->pending) >> f->member & 1)
+        return false;
+    return topology_view(part->r->o.topology)->level >= EMPTY_HAS_NO_EPOCH_LEVEL &&
+           p->epoch != (p->end < log_end(l->log) ? log_epoch_at(l->log, p->end) : log_last_epoch(l->log));
+}
+
 static void note_main(struct rlog *l, struct follower *f)
 {
     struct rpos *pos = &l->pos[f - l->part->followers];
@@ -192,7 +208,7 @@ static void take_position(struct rlog *l, struct follower *f, struct rpos *pos, 
     pos->inflight = pos->sent_data = false;
     pos->ask_end = p->end;
     pos->ask_epoch = p->epoch;
-    pos->wrong = !session_agrees(l->log, p->end, p->epoch);
+    pos->wrong = !session_agrees(l->log, p->end, p->epoch) || may_differ_below_start(l, f, p);
     if (pos->wrong) {
         pos->known = false;
     } else {
@@ -390,9 +406,11 @@ void session_tell_where(struct log *log, int64_t end, int32_t epoch, struct fetc
 
 /* The logs parted where ours begins, or before: the epochs tell no more than that. What the follower has below our start may be
  * wrong, and is in its memory; without its last record it is too far behind, and gets the snapshot or checkpoint (rule 3). */
-static void tell_to_begin_anew(const struct rlog *l, struct fetch_log *a)
+static void tell_to_begin_anew(const struct rpos *pos, struct fetch_log *a)
 {
-    if (a->status != FETCH_DIVERGED || a->end != a->start || a->start == 0 || l->key.kind == LOG_TOPIC)
+    bool parted = a->status == FETCH_DIVERGED ? a->end == a->start : pos->ask_end == a->start;
+
+    if (!parted || a->start == 0 || pos->log->key.kind == LOG_TOPIC)
         return;
     a->status = FETCH_RANGE;
     a->end = a->start - 1;
@@ -552,7 +570,7 @@ static void put_log(struct session *s, struct rpos *pos, size_t max, struct buf 
     a.senders = buf_slice(&senders);
     if (pos->wrong) {
         session_tell_where(l->log, pos->ask_end, pos->ask_epoch, &a);
-        tell_to_begin_anew(l, &a);
+        tell_to_begin_anew(pos, &a);
         fetch_log_put(out, &a);
         pos->wrong = false;
         pos->inflight = true;

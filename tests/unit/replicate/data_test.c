@@ -648,6 +648,35 @@ Test(data, a_queues_followers_get_its_checkpoint_with_what_was_dropped)
     sim_end(&s);
 }
 
+/* Node 1 is told nothing to cut, since it could not. */
+Test(data, a_queue_that_was_trimmed_empty_goes_on_where_a_later_epoch_begins)
+{
+    struct log *l;
+    uint64_t id;
+
+    sim_init(&s, 3, 1);
+    s.lag_max_ms = 60000;
+    sim_begin(&s, 3);
+    id = declare_queue("q");
+    l = open_queue(1, id);
+    append(l, 3, 10);
+    cr_assert(SIM_WAIT(log_hw(l) == 3));
+    write_checkpoint(1, id, 3);
+    cr_assert_eq(log_advance_start(l, 3), 0);
+    log_close(l);
+    cr_assert(SIM_WAIT(queue_is(2, id, 3, 3, 3)));
+    sim_isolate(&s, 1, true);
+    sim_fence(&s, 1, false);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, 2, 0)) == PARTITION_LEADER));
+    l = open_queue(2, id);
+    append(l, 1, 10);
+    log_close(l);
+    sim_isolate(&s, 1, false);
+    sim_activate(&s, 1);
+    cr_assert(SIM_WAIT(queue_is(1, id, 3, 4, 3)));
+    sim_end(&s);
+}
+
 static void queue_begins_within(size_t size)
 {
     uint32_t leader, away;

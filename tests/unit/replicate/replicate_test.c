@@ -852,6 +852,37 @@ Test(replicate, who_parted_before_the_leaders_log_begins_keeps_nothing_of_it)
     sim_end(&s);
 }
 
+/* No epoch is known below the leader's start, so nothing shows that the two differ there. */
+static void tail_ends_at_the_leaders_start(int behind_it)
+{
+    int64_t tail_end, end;
+
+    sim_init(&s, 3, 1);
+    s.lag_max_ms = 60000;
+    sim_begin(&s, 3);
+    sim_isolate(&s, 1, true);
+    cr_assert_eq(sim_set(&s, 1, "k", "lost", &tail_end), 0);
+    sim_fence(&s, 1, false);
+    cr_assert(SIM_WAIT(plays(2, PARTITION_LEADER)));
+    cr_assert_eq(sim_set(&s, 2, "k", "committed", &end), 0);
+    cr_assert_eq(end, tail_end);
+    cr_assert(SIM_WAIT(log_hw(main_log(2, 0)) == end));
+    cr_assert(sim_snapshot(&s, 2));
+    cr_assert_eq(log_advance_start(main_log(2, 0), end), 0);
+    fill(0, behind_it);
+    sim_isolate(&s, 1, false);
+    sim_activate(&s, 1);
+    cr_assert(SIM_WAIT(sim_insync(&s, 0) == 3));
+    cr_assert(SIM_WAIT(sim_equal(&s)));
+    sim_end(&s);
+}
+
+Test(replicate, a_tail_that_ends_where_the_leaders_log_begins_is_not_kept)
+{
+    tail_ends_at_the_leaders_start(0);
+    tail_ends_at_the_leaders_start(5);
+}
+
 Test(replicate, a_follower_too_far_behind_gets_the_leaders_snapshot)
 {
     uint32_t leader, away;
