@@ -443,6 +443,8 @@ void follower_appended(struct rlog *l, int err, size_t bytes)
             queue_grew(l, bytes);
         return;
     }
+    if (err == ERR_NOSPACE && pull_waits_for_room(l))
+        return;
     DIAG_EVERY(DIAG_WARN, "a follower cannot append", "log=\"%s\" error=%s", log_dir(l->log), err_name(err));
     l->retry_us = replication_now_us() + RETRY_APPEND_US;
     l->part->retry_appends = true;

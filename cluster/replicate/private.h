@@ -436,6 +436,7 @@ void synced_request(struct rlog *l); /* following: the leader may wait for this 
 void synced_appended(struct rlog *l); /* following: its topic's flush.ms holds for this copy, too */
 bool synced_may_look(const struct follower *f, uint64_t now); /* whether it has caught up, again */
 bool synced_enough(struct rpart *part, struct follower *f, uint64_t now); /* to join the in-sync set */
+bool synced_is_promised(const struct rlog *l); /* its answers wait for a sync */
 bool synced_lacks(struct rpart *part, uint32_t node); /* leading: its disk may lack what was answered as synced */
 bool synced_fears_a_tail(const struct rlog *l); /* leading: it commits nothing until insync_vouch is through */
 
@@ -532,6 +533,7 @@ bool pull_is_due(const struct rpart *part);
 void pull_begin(struct rpart *part);
 void pull_continue(struct rpart *part); /* work on one of its logs is done */
 void pull_installed(struct rlog *l, int err);
+bool pull_waits_for_room(struct rlog *l); /* an append found none; true: it is pulled again soon */
 void pull_forget(struct rpart *part);
 void pulls_tick(struct replication *r);
 void pulls_free(struct replication *r);

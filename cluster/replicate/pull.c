@@ -229,6 +229,19 @@ static bool missed_purge(struct pull *p, const struct pull_item *it, const struc
     return l->key.kind == LOG_TOPIC && !(p->fresh == it && p->fresh_purges == purges) && batches_were_purged(batches);
 }
 
+/* To lead without it would take from the others what was answered as synced. */
+bool pull_waits_for_room(struct rlog *l)
+{
+    struct pull *p = l->part->pull;
+
+    if (p == NULL || p->gleans || !synced_is_promised(l))
+        return false;
+    DIAG_EVERY(DIAG_WARN, "no room for what another replica has; the partition waits", "log=\"%s\"", log_dir(l->log));
+    p->long_told = 0;
+    p->not_before_us = replication_now_us() + AGAIN_US;
+    return true;
+}
+
 static int append(struct rlog *l, struct slice batches)
 {
     int64_t end_now;
@@ -272,6 +285,8 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
         }
         if (err == 0)
             err = h.base_offset < log_end(l->log) ? ERR_OUT_OF_ORDER : append(l, a->data);
+        if (err == ERR_NOSPACE && pull_waits_for_room(l))
+            return;
         if (err != 0) {
             diag_error("a log cannot be pulled", "log=\"%s\" node=%u error=%s", log_dir(l->log), it->node, err_name(err));
             p->at++;

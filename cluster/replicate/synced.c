@@ -74,9 +74,10 @@ bool synced_enough(struct rpart *part, struct follower *f, uint64_t now)
     return enough;
 }
 
-static bool answers_when_synced(struct replication *r, const struct log_key *key)
+bool synced_is_promised(const struct rlog *l)
 {
-    const struct topo_topic *t = key->kind == LOG_TOPIC ? record_topic(r, key->id) : NULL;
+    struct replication *r = l->part->r;
+    const struct topo_topic *t = l->key.kind == LOG_TOPIC ? record_topic(r, l->key.id) : NULL;
 
     return log_store_sync_always(r->o.logs) || (t != NULL && topo_topic_config(t, "flush.messages").len != 0);
 }
@@ -97,7 +98,7 @@ bool synced_lacks(struct rpart *part, uint32_t node)
 
         if (l->log == NULL || l->pos == NULL || log_failed(l->log) != 0)
             continue;
-        if (durable_at(l, node) < log_end(l->log) && answers_when_synced(part->r, &l->key))
+        if (durable_at(l, node) < log_end(l->log) && synced_is_promised(l))
             return true;
     }
     return false;
@@ -113,7 +114,7 @@ bool synced_fears_a_tail(const struct rlog *l)
         bool is_prefix = l->pos[i].known && l->pos[i].end > 0;
 
         if ((outside >> part->followers[i].member & 1) && !is_prefix)
-            return answers_when_synced(part->r, &l->key);
+            return synced_is_promised(l);
     }
     return false;
 }

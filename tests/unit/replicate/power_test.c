@@ -3,10 +3,11 @@
 #include <criterion/criterion.h>
 #include <pthread.h>
 
+#include "base/mem.h"
 #include "cluster/topology/partition.h"
 #include "sim.h"
 
-enum { CHANCE_NAPS = 300 }; /* for a commit that need not come */
+enum { CHANCE_NAPS = 300 }; /* for something that need not come */
 
 static struct sim s;
 static uint64_t topic_id;
@@ -108,7 +109,7 @@ static bool commits(uint32_t node, int64_t end)
 }
 
 /* Any last known replica may have the greatest main log: `wanted` has, if it is one. Returns the leader. */
-static uint32_t cut_power(uint32_t wanted)
+static uint32_t cut_power_and_elect(uint32_t wanted)
 {
     struct topo_partition_change c;
     struct buf b = {0};
@@ -133,8 +134,15 @@ static uint32_t cut_power(uint32_t wanted)
     topo_set_add(&c.insync, c.leader);
     topo_cmd_partition_change(&b, 0, &c, 1);
     cr_assert_eq(sim_apply(&s, &b), 0);
-    comes_to_lead(c.leader);
     return c.leader;
+}
+
+static uint32_t cut_power(uint32_t wanted)
+{
+    uint32_t leader = cut_power_and_elect(wanted);
+
+    comes_to_lead(leader);
+    return leader;
 }
 
 static void old_tail_meets_an_empty_log(uint32_t elected, bool reaches_controller)
@@ -254,4 +262,42 @@ Test(power, deleted_records_stay_deleted)
 {
     deleted_records_meet_a_copy_that_has_them(0);
     deleted_records_meet_a_copy_that_has_them(2);
+}
+
+Test(power, a_pull_waits_for_room)
+{
+    begin(3, LOG_FSYNC_ALWAYS);
+    sim_stop(&s, 2);
+    append(1, 1);
+    s.failpoint = "append:1:enospc";
+    cr_assert_eq(topic_at(cut_power(2)).end, 2);
+    sim_end(&s);
+}
+
+Test(power, a_pull_waits_for_room_for_a_long_batch)
+{
+    static uint64_t disk_free = 1u << 20; /* atomic */
+    const size_t size = 5u << 20;
+    char *value = mem_zalloc(size);
+    struct batch_builder b = {0};
+    struct log *l;
+    int64_t offset;
+
+    begin(3, LOG_FSYNC_ALWAYS);
+    sim_stop(&s, 2);
+    l = open_topic(1);
+    batch_begin(&b, 1000);
+    batch_add(&b, 1000, SLICE_LIT("k"), slice_of(value, size));
+    cr_assert_eq(log_append(l, &b, &offset), 0);
+    batch_builder_fini(&b);
+    mem_free(value);
+    log_close(l);
+    s.disk_free = &disk_free;
+    cut_power_and_elect(2);
+    for (int i = 0; i < 2 * CHANCE_NAPS; i++)
+        sim_nap();
+    __atomic_store_n(&disk_free, UINT64_C(1) << 40, __ATOMIC_RELEASE);
+    comes_to_lead(2);
+    cr_assert_eq(topic_at(2).end, 2);
+    sim_end(&s);
 }

@@ -157,6 +157,8 @@ void sim_start(struct sim *s, uint32_t id)
     CHECK(workers_new(&(struct workers_options){.count = 1, .extra = 1}, &n->ws) == 0);
     CHECK(workers_start(n->ws) == 0);
     so.data_dir = po.data_dir = n->dir;
+    so.disk_free = s->disk_free;
+    so.disk_reserve_bytes = s->disk_free != NULL; /* without one, nobody looks */
     CHECK(log_store_open(&so, n->ws, &n->store) == 0);
     po.store = n->store;
     po.workers = n->ws;

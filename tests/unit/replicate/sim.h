@@ -33,6 +33,7 @@ struct sim {
     bool lost_power; /* nodes say so when they start */
     uint64_t segment_bytes, snapshot_log_bytes, snapshot_keep_bytes;
     const char *failpoint; /* of every node's store */
+    const uint64_t *disk_free; /* ... and what it takes for free space; NULL: the truth */
     struct sim_node node[SIM_NODES + 1]; /* by id */
     pthread_mutex_t mutex; /* the topology's state */
     struct topo_state state;
