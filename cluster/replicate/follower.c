@@ -147,6 +147,8 @@ static void put_position(struct buf *b, struct rlog *l)
 {
     struct fetch_position p = {.key = l->key, .end = log_end(l->log), .durable = log_durable(l->log), .epoch = log_last_epoch(l->log)};
 
+    if (l->key.kind != LOG_TOPIC && log_start(l->log) == p.end)
+        p.epoch = -1; /* all that it had was committed, and there is nothing to cut (R10) */
     if (has_failed(l)) {
         p.end = p.durable = 0;
         p.epoch = -1;
@@ -441,6 +443,8 @@ void follower_appended(struct rlog *l, int err, size_t bytes)
             queue_grew(l, bytes);
         return;
     }
+    if (err == ERR_NOSPACE && pull_waits_for_room(l))
+        return;
     DIAG_EVERY(DIAG_WARN, "a follower cannot append", "log=\"%s\" error=%s", log_dir(l->log), err_name(err));
     l->retry_us = replication_now_us() + RETRY_APPEND_US;
     l->part->retry_appends = true;

@@ -8,7 +8,11 @@
  *
  * With log.fsync: always or flush.messages an answer says that the leader's disk has the write. Any other
  * replica may be dropped, so that must hold of the next leader, too (rule 12e): before a handover, and after
- * a failover before the former leader is forgotten. */
+ * a failover before the former leader is forgotten.
+ *
+ * After a power cut, rule 19 ranks the last known copies by last epoch and end. That finds what was committed
+ * only if none of them has other records in its place. So such a log commits nothing while a last known replica
+ * may have a tail of its own (rule 12f). */
 #include "cluster/replicate/private.h"
 #include "cluster/topology/wish.h"
 
@@ -70,9 +74,10 @@ bool synced_enough(struct rpart *part, struct follower *f, uint64_t now)
     return enough;
 }
 
-static bool answers_when_synced(struct replication *r, const struct log_key *key)
+bool synced_is_promised(const struct rlog *l)
 {
-    const struct topo_topic *t = key->kind == LOG_TOPIC ? record_topic(r, key->id) : NULL;
+    struct replication *r = l->part->r;
+    const struct topo_topic *t = l->key.kind == LOG_TOPIC ? record_topic(r, l->key.id) : NULL;
 
     return log_store_sync_always(r->o.logs) || (t != NULL && topo_topic_config(t, "flush.messages").len != 0);
 }
@@ -93,8 +98,23 @@ bool synced_lacks(struct rpart *part, uint32_t node)
 
         if (l->log == NULL || l->pos == NULL || log_failed(l->log) != 0)
             continue;
-        if (durable_at(l, node) < log_end(l->log) && answers_when_synced(part->r, &l->key))
+        if (durable_at(l, node) < log_end(l->log) && synced_is_promised(l))
             return true;
+    }
+    return false;
+}
+
+/* The watermark waits for members of the in-sync set anyway. A copy that has failed says that it is empty. */
+bool synced_fears_a_tail(const struct rlog *l)
+{
+    struct rpart *part = l->part;
+    uint32_t outside = part->rec.last_known & ~part->rec.insync;
+
+    for (unsigned i = 0; l->pos != NULL && i < part->follower_count; i++) {
+        bool is_prefix = l->pos[i].known && l->pos[i].end > 0;
+
+        if ((outside >> part->followers[i].member & 1) && !is_prefix)
+            return synced_is_promised(l);
     }
     return false;
 }
