@@ -85,6 +85,7 @@ def basic_rows(prefix: str, options: str) -> list[Row]:
 ONE_NODE = basic_rows("", "")
 BATCHES, BATCHES_ALL, RECORDS = ONE_NODE[:3]
 ONE_NODE += [
+    Row("one record, acks=all, flush.messages=1", "batch=1 acks=-1 flush=1"),
     Row("one record, half load, cold reads", half_of=RECORDS, beside="cold reads"),
     Row("64 KiB, acks=all, half load, busy disk", half_of=BATCHES_ALL, beside="busy disk"),
     Row("the same with 1,000 requests in flight", "depth=1000", half_of=BATCHES_ALL, beside="busy disk"),
