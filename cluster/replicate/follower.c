@@ -147,7 +147,7 @@ static void put_position(struct buf *b, struct rlog *l)
 {
     struct fetch_position p = {.key = l->key, .end = log_end(l->log), .durable = log_durable(l->log), .epoch = log_last_epoch(l->log)};
 
-    if (l->key.kind != LOG_TOPIC && log_start(l->log) == p.end)
+    if (log_start(l->log) == p.end)
         p.epoch = -1; /* all that it had was committed, and there is nothing to cut (R10) */
     if (has_failed(l)) {
         p.end = p.durable = 0;

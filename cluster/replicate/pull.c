@@ -370,6 +370,8 @@ static void ask_read(struct pull *p, struct pull_item *it, struct rlog *l)
     struct fetch_position pos = {.key = it->key, .end = log_end(l->log), .epoch = log_last_epoch(l->log), .durable = 0};
     struct buf b = {0};
 
+    if (it->key.kind == LOG_TOPIC && log_start(l->log) == pos.end)
+        pos.epoch = -1; /* it may be that of a tail that was dropped, and there is nothing to cut (R10) */
     fetch_position_put(&b, &pos);
     buf_put_u8(&b, FETCH_PIECES);
     p->busy = true;

@@ -2,6 +2,7 @@
  * committed is on a disk. Node 1 leads first, then node 2, then node 3. */
 #include <criterion/criterion.h>
 #include <pthread.h>
+#include <stdio.h>
 
 #include "base/mem.h"
 #include "cluster/topology/partition.h"
@@ -11,10 +12,26 @@ enum { CHANCE_NAPS = 300 }; /* for something that need not come */
 
 static struct sim s;
 static uint64_t topic_id;
+static char topic_dir[32];
+static uint32_t keeps_power; /* a node; 0 */
+
+/* From here on it is the topic that is meant. */
+static void create_topic(const char *name, uint8_t uuid)
+{
+    struct topo_topic t = {.name = slice_str(name), .partitions = 1, .replication_factor = 3, .uuid = {uuid}};
+    struct buf b = {0};
+
+    topo_cmd_topic_create(&b, &t);
+    cr_assert_eq(sim_apply(&s, &b), 0);
+    pthread_mutex_lock(&s.mutex);
+    topic_id = topo_topic_find(&s.state.v, t.name)->id;
+    pthread_mutex_unlock(&s.mutex);
+    snprintf(topic_dir, sizeof(topic_dir), "p-0000/topic/%s-0", name);
+}
 
 static struct log *open_topic(uint32_t node)
 {
-    struct log_options o = {.kind = LOG_TOPIC, .dir = "p-0000/topic/t-0", .log_id = topic_id << 20};
+    struct log_options o = {.kind = LOG_TOPIC, .dir = topic_dir, .log_id = topic_id << 20};
     struct log *l;
 
     cr_assert_eq(log_open(s.node[node].store, &o, &l), 0);
@@ -68,18 +85,11 @@ static void trim(uint32_t node, int64_t start)
 /* All have one record, which is committed. */
 static void begin(uint32_t nodes, enum log_fsync fsync)
 {
-    struct topo_topic t = {.name = SLICE_LIT("t"), .partitions = 1, .replication_factor = 3, .uuid = {1}};
-    struct buf b = {0};
-
     sim_init(&s, nodes, 1);
     s.fsync = fsync;
     s.lag_max_ms = 60000;
     sim_begin(&s, nodes);
-    topo_cmd_topic_create(&b, &t);
-    cr_assert_eq(sim_apply(&s, &b), 0);
-    pthread_mutex_lock(&s.mutex);
-    topic_id = topo_topic_find(&s.state.v, t.name)->id;
-    pthread_mutex_unlock(&s.mutex);
+    create_topic("t", 1);
     append(1, 1);
     cr_assert(SIM_WAIT(topic_at(1).hw == 1));
 }
@@ -115,7 +125,7 @@ static uint32_t cut_power_and_elect(uint32_t wanted)
     struct buf b = {0};
 
     for (uint32_t node = 1; node <= s.nodes; node++)
-        if (s.node[node].up)
+        if (s.node[node].up && node != keeps_power)
             sim_stop(&s, node);
     for (uint32_t node = 1; node <= s.nodes; node++) {
         sim_fence(&s, node, false);
@@ -123,8 +133,12 @@ static uint32_t cut_power_and_elect(uint32_t wanted)
         let_reach_controller(node, true);
     }
     s.lost_power = true;
-    for (uint32_t node = 1; node <= s.nodes; node++)
-        sim_start(&s, node);
+    for (uint32_t node = 1; node <= s.nodes; node++) {
+        if (node == keeps_power)
+            sim_activate(&s, node);
+        else
+            sim_start(&s, node);
+    }
     pthread_mutex_lock(&s.mutex);
     topo_change_of(&c, topo_partition_at(&s.state.v, 0));
     pthread_mutex_unlock(&s.mutex);
@@ -299,5 +313,44 @@ Test(power, a_pull_waits_for_room_for_a_long_batch)
     __atomic_store_n(&disk_free, UINT64_C(1) << 40, __ATOMIC_RELEASE);
     comes_to_lead(2);
     cr_assert_eq(topic_at(2).end, 2);
+    sim_end(&s);
+}
+
+/* Node 1 drops its tail of epoch 1 with all below node 2's start. Node 3 has epoch 2 there, and misses that start. */
+static void empty_a_log_that_had_a_tail(void)
+{
+    begin(3, LOG_FSYNC_ALWAYS);
+    sim_isolate(&s, 1, true);
+    append(1, 3);
+    sim_fence(&s, 1, false);
+    append(2, 3);
+    cr_assert(commits(2, 4));
+    sim_isolate(&s, 3, true);
+    trim(2, 4);
+    sim_isolate(&s, 1, false);
+    sim_isolate(&s, 3, true);
+    sim_activate(&s, 1);
+    cr_assert(SIM_WAIT(topic_at(1).start == 4 && sim_is_insync(&s, 0, 1)));
+}
+
+Test(power, a_topic_that_was_trimmed_empty_follows_a_leader_that_starts_earlier)
+{
+    empty_a_log_that_had_a_tail();
+    sim_stop(&s, 2);
+    sim_fence(&s, 1, false);
+    sim_fence(&s, 2, false);
+    sim_isolate(&s, 3, false);
+    sim_activate(&s, 1);
+    append(3, 1);
+    cr_assert(commits(3, 5));
+    sim_end(&s);
+}
+
+Test(power, a_topic_that_was_trimmed_empty_is_pulled_from_a_replica_that_starts_earlier)
+{
+    empty_a_log_that_had_a_tail();
+    keeps_power = 1; /* a start would make it forget the epoch */
+    cr_assert_eq(cut_power(1), 1);
+    cr_assert_eq(topic_at(1).end, 4);
     sim_end(&s);
 }
