@@ -7,8 +7,8 @@
  *     trimming  a topic takes the latest start that any of them has
  *     done      the step that opens the partition runs
  *
- * Who does not answer for PATIENCE is left out: what only it had is lost, and that is said. But a compacted log that missed a purge is
- * copied from its beginning (log/clean.h), and what was given up for that is waited for until it is back.
+ * Who does not answer for PATIENCE is left out, and asked only once for each further log: what only it had is lost, and that is said. But a compacted log
+ * that missed a purge is copied from its beginning (log/clean.h), and what was given up for that is waited for until it is back.
  *
  * Gleaning goes the same way with less at stake: it waits little for the absent, and glean.c says whom it asks and what it takes. */
 #include "base/diag.h"
@@ -36,6 +36,7 @@ struct pull {
     size_t n, cap, at;
     bool gleans, took, trims;
     uint32_t refuses;   /* a node of an older build, which gives checkpoints only as a leader; 0 */
+    uint32_t silent;    /* the node that was last left out, until it answers; 0 */
     uint64_t begun_us;
     bool busy;          /* a call is under way */
     struct bus_call call;
@@ -135,6 +136,10 @@ static bool try_later(struct pull *p, uint32_t node, int err)
 {
     uint64_t now = replication_now_us();
 
+    if (node == p->silent) {
+        p->since_us = now;
+        return true;
+    }
     p->not_before_us = now + (p->gleans ? GLEAN_AGAIN_US : AGAIN_US);
     if (p->gleans && err != ERR_AGAIN && err != ERR_TIMEOUT && now - p->begun_us >= ABSENT_US) {
         DIAG_EVERY(DIAG_INFO, "a partition opens without hearing from a replica", "partition=%u node=%u error=%s", p->part->index, node, err_name(err));
@@ -146,6 +151,7 @@ static bool try_later(struct pull *p, uint32_t node, int err)
     diag_warn("a replica cannot be asked for its logs; what only it has is lost", "partition=%u node=%u error=%s", p->part->index, node,
               err_name(err));
     p->since_us = now;
+    p->silent = node;
     return true;
 }
 
@@ -351,6 +357,8 @@ static void got_read(struct bus_call *c, int err, struct slice payload)
     l = rlog_find(p->r, &it->key);
     if (err == 0)
         err = fetch_log_get(&rd, &a);
+    if (err == 0 && it->node == p->silent)
+        p->silent = 0;
     if (err != 0 || l == NULL || l->log == NULL) {
         p->fresh = NULL; /* after a restart it counts its purges from 0 */
         if (l == NULL || l->log == NULL || try_later(p, it->node, err))

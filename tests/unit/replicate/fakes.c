@@ -178,7 +178,7 @@ static void deliver_request(struct worker *w, struct mail *m)
 
     (void)w;
     pthread_mutex_lock(&lock);
-    if (broken(q->from, q->to)) {
+    if (broken(q->from, q->to) || (q->type == BUS_LOG_READ && __atomic_load_n(&q->to->sim->pulls_break, __ATOMIC_SEQ_CST))) {
         q->err = ERR_CLOSED;
         buf_clear(&q->payload);
         post_reply(q);

@@ -354,3 +354,23 @@ Test(power, a_topic_that_was_trimmed_empty_is_pulled_from_a_replica_that_starts_
     cr_assert_eq(topic_at(1).end, 4);
     sim_end(&s);
 }
+
+/* It is given ten seconds. So much for each log would outlast this test's patience. */
+Test(power, a_replica_that_fails_during_the_pull_is_waited_for_once)
+{
+    bool leads = false;
+
+    begin(3, LOG_FSYNC_ALWAYS);
+    sim_stop(&s, 2);
+    sim_stop(&s, 3);
+    for (uint8_t i = 2; i < 22; i++) {
+        create_topic((char[]){(char)('A' + i), 0}, i);
+        append(1, 1);
+    }
+    __atomic_store_n(&s.pulls_break, true, __ATOMIC_SEQ_CST);
+    cr_assert_eq(cut_power_and_elect(2), 2);
+    for (int i = 0; i < 4 && !leads; i++)
+        leads = SIM_WAIT(partition_role(sim_partition(&s, 2, 0)) == PARTITION_LEADER);
+    cr_assert(leads);
+    sim_end(&s);
+}

@@ -42,6 +42,7 @@ struct sim {
     /* the network */
     bool cut[SIM_NODES + 1][SIM_NODES + 1]; /* atomic: from, to */
     uint32_t loss;                          /* atomic: of 1000 messages so many end as a broken connection */
+    bool pulls_break;                       /* atomic: so does every LOG_READ */
     uint32_t slow_ms;                       /* atomic: what a read of a file there takes longer */
     size_t longest;                         /* atomic: bytes of the longest message since it was last set to 0 */
     size_t unanswered;                      /* atomic: bytes of the longest command since then that did not reach the controller */
