@@ -569,6 +569,7 @@ def a_node_under_load():
 
 def cluster_of(count):
     config = {"cluster.total_partitions": 8, "node.threads": 1, "log.segment_bytes": "1MiB"}
+    config["kv.ack"] = "quorum"  # else the failover may take a write from between two that stay
     return Cluster(count, loopback=True, config=config)
 
 
