@@ -9,7 +9,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster_form_test import Cluster
-from node import PATIENCE, eventually, run_tests
+from node import PATIENCE, THREADS, eventually, run_tests
 from wire import Amqp, AmqpClosed, Resp, RespError
 
 UNKNOWN = object()
@@ -184,7 +184,7 @@ def what_is_acknowledged_at_quorum_survives_its_leader():
 
 def a_value_of_any_size_survives_its_leader():
     """Longer than any message between nodes: it goes to the followers in pieces, and the other keys of the node go on meanwhile."""
-    size = 170 << 20
+    size = (40 if THREADS else 170) << 20  # ThreadSanitizer replicates a few MB a second
     # Beside a sanitizer one piece of it can take longer than replicas may lag.
     with Cluster(3, "--kv.ack=quorum", *(["--cluster.replica_lag_max=30s"] if SHORT else [])) as c:
         client = Client(c)
@@ -391,7 +391,7 @@ def who_is_stopped_waits_for_followers_that_left_the_in_sync_set():
             for m in followers:
                 m.signal(signal.SIGSTOP)
             for n in range(12):
-                assert client.call("k", "SET", "k", b"%02d" % n + os.urandom(1 << 20)) == b"OK"
+                assert client.call("k", "SET", "k", b"%02d" % n + os.urandom(1 << (17 if THREADS else 20))) == b"OK"
             stopping = threading.Thread(target=leaver.stop)
             if not before:
                 stopping.start()
