@@ -8,8 +8,8 @@
  * A log that was not appended to for two seconds keeps its window in the file and 16 KiB of it mapped: memory goes by what is written, not by how many logs were. Its next
  * append calls the thread, which faults the window in anew (P26).
  *
- * A syncfs writes each window to the disk and takes its pages' right to be written, which costs as much as some sixty appends by pwrite. So a log with
- * fewer between two such rounds stays cold, or cools: there commits are waited for.
+ * A syncfs writes each window to the disk and takes its pages' right to be written, which costs more than a few appends by pwrite. So a log with
+ * few between two such rounds stays cold, or cools: there commits are waited for.
  *
  * h->mutex orders everything that writes at or beyond `zeroed`: the thread's zeros and the owner's pwrites. A log cools when it was idle for 10 s or when another one
  * wants its place: the mapping stays with the segfile until its last reader lets go, the list gets a descriptor of its own. */
