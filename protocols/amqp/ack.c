@@ -19,13 +19,24 @@ static void settle_one(struct amqp_channel *ch, enum queue_settle how, uint64_t 
         amqp_tx_settle(ch, how, tag, h);
 }
 
+static unsigned settle_up_to(struct amqp_channel *ch, enum queue_settle how, uint64_t tag)
+{
+    struct queue_handle h;
+    unsigned n = 0;
+
+    if (GM_LIKELY(ch->tx == NULL))
+        return amqp_batch_settle_up_to(ch, how, tag);
+    for (uint64_t at; amqp_unacked_pop(&ch->unacked, tag, &at, &h); n++)
+        amqp_tx_settle(ch, how, at, &h);
+    return n;
+}
+
 /* Section 1.8.3.13: tag 0 with `multiple` means all; RabbitMQ accepts it even when nothing is outstanding. */
 static int settle(struct amqp_channel *ch, enum queue_settle how, uint64_t tag, bool multiple)
 {
     struct amqp_session *s = ch->session;
     struct queue_handle h;
-    uint64_t at;
-    unsigned n = 0;
+    unsigned n;
 
     if (!multiple) {
         if (!amqp_unacked_take(&ch->unacked, tag, &h))
@@ -37,10 +48,7 @@ static int settle(struct amqp_channel *ch, enum queue_settle how, uint64_t tag, 
         if (tag != 0 && !amqp_unacked_known(&ch->unacked, tag))
             return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "unknown delivery tag %llu",
                              (unsigned long long)tag);
-        while (amqp_unacked_pop(&ch->unacked, tag == 0 ? UINT64_MAX : tag, &at, &h)) {
-            settle_one(ch, how, at, &h);
-            n++;
-        }
+        n = settle_up_to(ch, how, tag == 0 ? UINT64_MAX : tag);
     }
     if (how == QUEUE_ACK)
         amqp_count_event(ch, AMQP_EVENT_ACK, n);
@@ -73,13 +81,9 @@ int amqp_on_basic_reject(struct amqp_channel *ch, const struct amqp_basic_reject
  * requeue. */
 static int recover(struct amqp_channel *ch, bool requeue)
 {
-    struct queue_handle h;
-    uint64_t tag;
-
     if (!requeue)
         return amqp_fail(ch, AMQP_NOT_IMPLEMENTED, "requeue=false");
-    while (amqp_unacked_pop(&ch->unacked, UINT64_MAX, &tag, &h))
-        amqp_batch_settle(ch, QUEUE_REQUEUE, &h);
+    amqp_batch_settle_up_to(ch, QUEUE_REQUEUE, UINT64_MAX);
     return amqp_batch_flush(ch->session) == ERR_PARKED ? AMQP_AGAIN : 0;
 }
 

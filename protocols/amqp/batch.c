@@ -86,7 +86,7 @@ static inline struct amqp_batch_part *part_of(struct amqp_batch *b, uint32_t par
     return part_seek(b, partition);
 }
 
-static struct amqp_op *add_op(struct amqp_batch *b, struct amqp_batch_part *part)
+static inline struct amqp_op *add_op(struct amqp_batch *b, struct amqp_batch_part *part)
 {
     uint32_t index;
 
@@ -159,7 +159,8 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
     }
 }
 
-void amqp_batch_settle(struct amqp_channel *ch, enum queue_settle how, const struct queue_handle *h)
+/* Returns the op that ends with it, or NULL: it has gone its own way. */
+static struct amqp_op *add_settle(struct amqp_channel *ch, enum queue_settle how, const struct queue_handle *h)
 {
     const struct amqp_source *source = &ch->sources[h->consumer];
     struct amqp_batch *b;
@@ -168,11 +169,11 @@ void amqp_batch_settle(struct amqp_channel *ch, enum queue_settle how, const str
 
     if (GM_UNLIKELY(source->attachment != NULL)) {
         amqp_remote_settle(ch, h->consumer, how, h);
-        return;
+        return NULL;
     }
     if (GM_UNLIKELY(source->stream)) {
         amqp_stream_settle(ch, h->consumer);
-        return;
+        return NULL;
     }
     b = amqp_batch_get(ch->session);
     part = part_of(b, source->partition);
@@ -193,6 +194,32 @@ void amqp_batch_settle(struct amqp_channel *ch, enum queue_settle how, const str
         op->channel = ch;
     }
     op->count++;
+    return op;
+}
+
+void amqp_batch_settle(struct amqp_channel *ch, enum queue_settle how, const struct queue_handle *h)
+{
+    (void)add_settle(ch, how, h);
+}
+
+unsigned amqp_batch_settle_up_to(struct amqp_channel *ch, enum queue_settle how, uint64_t tag)
+{
+    struct queue_handle h;
+    unsigned count = 0;
+
+    for (uint64_t at; amqp_unacked_pop(&ch->unacked, tag, &at, &h); count++) {
+        struct amqp_op *op = add_settle(ch, how, &h);
+        struct amqp_batch *b = ch->session->batch;
+        uint32_t more;
+
+        if (op == NULL)
+            continue;
+        more = amqp_unacked_pop_run(&ch->unacked, tag, op->source, b->handles + b->handle_count, b->handle_cap - b->handle_count);
+        b->handle_count += more;
+        op->count += more;
+        count += more;
+    }
+    return count;
 }
 
 /* ---- running ------------------------------------------------------------------------------------------- */

@@ -128,6 +128,8 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
                         struct buf *body);
 /* Gathers the settling of one delivery. */
 void amqp_batch_settle(struct amqp_channel *ch, enum queue_settle how, const struct queue_handle *h);
+/* The same for all up to a tag. Returns how many they were. */
+unsigned amqp_batch_settle_up_to(struct amqp_channel *ch, enum queue_settle how, uint64_t tag);
 /* Runs it. 0, or ERR_PARKED: the session was parked and the batch owns what it needs; amqp_session_continue follows. */
 int amqp_batch_flush(struct amqp_session *s);
 void amqp_batch_free(struct amqp_batch *b);
@@ -158,6 +160,7 @@ void amqp_round_submit(struct amqp_round *r, bool waits);
 bool amqp_burst_arm(struct amqp_session *s, struct log_commit *commit, uint32_t count);
 /* log_commit_arm for a commit that may share the sync round of a burst under way on this worker. */
 bool amqp_burst_arm_along(struct amqp_worker *aw, struct log_commit *commit);
+void amqp_burst_confirmed(struct amqp_session *s); /* nothing is unconfirmed any more */
 void amqp_burst_end(struct amqp_session *s); /* if one is under way */
 void amqp_round_discard(struct amqp_round *r); /* it was not submitted */
 void amqp_round_try(struct amqp_round *r); /* one thing it waited for is there */

@@ -1,18 +1,41 @@
 /* Bursts: one sync round for a publisher that sends many messages and then waits for their confirms.
  *
  * A round that begins at the first of them covers few, and the rest waits for it and for another. So the
- * round is asked for when the burst is as long as the last one was, or else at the worker's next lull.
+ * round is asked for when the burst is as long as usual, or else at the worker's next lull.
  * Only the asking is put off: each confirm waits for its commit as ever. */
 #include "protocols/amqp/batch.h"
 
 enum { BURST_MIN = 16, BURST_LONG = 64 }; /* messages; a shorter one is over before a long nap is */
+enum { SHORTER_MAX = 2 };                 /* a client that stalls amid a burst makes two short ones of it */
+enum { SLOW_TURNS = 3 };                  /* one long nap did not gather it */
+
+static struct amqp_burst next_behind(const struct amqp_burst *b)
+{
+    if (b->count < b->usual && b->shorter < SHORTER_MAX)
+        return (struct amqp_burst){.usual = b->usual, .shorter = b->shorter + 1};
+    return (struct amqp_burst){.usual = b->count,
+                               .steady = b->count == b->usual && b->count >= BURST_LONG && b->turns >= SLOW_TURNS};
+}
+
+void amqp_burst_confirmed(struct amqp_session *s)
+{
+    struct amqp_burst *b = &s->burst;
+
+    if (b->open)
+        return;
+    if (b->steady)
+        worker_expect_burst(s->aw->worker);
+    b->turns = b->steady;
+    b->steady = false;
+    b->count = 0;
+}
 
 void amqp_burst_end(struct amqp_session *s)
 {
     if (!s->burst.open)
         return;
     list_remove(&s->burst.lull.node);
-    s->burst = (struct amqp_burst){.last = s->burst.count};
+    s->burst = next_behind(&s->burst);
     s->aw->bursts--;
     log_store_request_gathered(s->front->o.store, s->aw->burst_round);
 }
@@ -37,21 +60,21 @@ bool amqp_burst_arm(struct amqp_session *s, struct log_commit *commit, uint32_t 
     uint64_t round = 0;
     bool done;
 
-    if (list_empty(&s->rounds) && !b->open)
-        b->count = 0;
+    b->turns += b->turn_us != worker_now_us(s->aw->worker);
+    b->turn_us = worker_now_us(s->aw->worker);
     b->count += count;
-    if (MAX_OF(b->count, b->last) < BURST_MIN)
+    if (MAX_OF(b->count, b->usual) < BURST_MIN)
         done = log_commit_arm(commit);
     else
         done = log_commit_arm_unasked(commit, &round);
-    if (round == 0 || b->last < BURST_LONG)
+    if (round == 0 || b->usual < BURST_LONG)
         worker_note_hurry(s->aw->worker);
     if (round == 0)
         return done;
     s->aw->burst_round = MAX_OF(s->aw->burst_round, round);
     if (!b->open)
         begin(s);
-    if (b->count == b->last)
+    if (b->count == b->usual)
         amqp_burst_end(s);
     return false;
 }

@@ -9,7 +9,8 @@
 /* A header or body frame of an open channel. */
 int amqp_content_frame(struct amqp_channel *ch, const struct amqp_frame *f);
 /* Of a running session: a sound basic.publish whose method, header and one body frame begin `in` is
- * handled as the three would be. Returns their length; 0: something else stands there. */
+ * handled as the three would be, and so are its repeats with other bodies. Returns their length; 0:
+ * something else stands there. */
 size_t amqp_publish_at_once(struct amqp_session *s, struct slice in);
 /* The input buffer is about to go: copies what is borrowed from it. */
 void amqp_content_own(struct amqp_channel *ch);

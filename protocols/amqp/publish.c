@@ -257,7 +257,21 @@ static void gather(struct amqp_channel *ch, struct amqp_publish *p, const struct
     amqp_batch_publish(s, p, route, held);
 }
 
-int amqp_content_publish(struct amqp_channel *ch)
+/* Returns the number of its confirm, or 0. */
+static inline uint64_t count_message(struct amqp_channel *ch, const struct amqp_route *route, size_t body_size)
+{
+    amqp_count_event(ch, AMQP_EVENT_PUBLISH, 1);
+    amqp_usage_publish(body_size, route->unroutable ? 0 : route->count);
+    amqp_flow_count(ch->session->aw, route);
+    if (!ch->confirming)
+        return 0;
+    metrics_add(METRIC_AMQP_TO_CONFIRM, 1);
+    return ++ch->published;
+}
+
+/* Returns the route if a message that differs in its body alone needs no more than to be counted and
+ * gathered like *ret; else NULL. */
+static const struct amqp_route *publish_content(struct amqp_channel *ch, struct amqp_publish *ret)
 {
     struct amqp_session *s = ch->session;
     struct amqp_content *c = &ch->content;
@@ -265,27 +279,15 @@ int amqp_content_publish(struct amqp_channel *ch)
     struct amqp_properties properties;
     int64_t expiration_ms = -1;
     const struct amqp_route *route = content_look(ch, c, &properties, &expiration_ms, &temporary);
+    bool plain;
 
     if (route == NULL)
-        return 0;
+        return NULL;
     if (GM_UNLIKELY(ch->events[AMQP_EVENT_PUBLISH] == 0))
         metrics_add(METRIC_AMQP_PUBLISHERS_OPENED, 1);
-    amqp_count_event(ch, AMQP_EVENT_PUBLISH, 1);
-    amqp_usage_publish(c->body.len, route->unroutable ? 0 : route->count);
-    amqp_flow_count(s->aw, route);
     s->published = true;
-    if (ch->confirming) {
-        ch->published++;
-        metrics_add(METRIC_AMQP_TO_CONFIRM, 1);
-    }
-    if (route->unroutable && !(c->exchange.len == 0 && amqp_reply_is_name(c->routing_key) && amqp_reply_send(s, c))) {
-        amqp_count_event(ch, c->mandatory ? AMQP_EVENT_RETURN : AMQP_EVENT_DROP, 1);
-        if (c->mandatory)
-            return_message(ch, c);
-    }
-    if (route->count != 0 || ch->confirming || route->traced) {
-        struct amqp_publish p = {.channel = ch,
-                                 .confirm = ch->confirming ? ch->published : 0,
+    *ret = (struct amqp_publish){.channel = ch,
+                                 .confirm = count_message(ch, route, c->body.len),
                                  .exchange = c->exchange,
                                  .routing_key = c->routing_key,
                                  .properties = c->properties,
@@ -293,9 +295,14 @@ int amqp_content_publish(struct amqp_channel *ch)
                                  .persistent = properties.delivery_mode == 2,
                                  .priority = properties.priority,
                                  .expiration_ms = expiration_ms};
-
-        gather(ch, &p, &properties, route);
+    if (route->unroutable && !(c->exchange.len == 0 && amqp_reply_is_name(c->routing_key) && amqp_reply_send(s, c))) {
+        amqp_count_event(ch, c->mandatory ? AMQP_EVENT_RETURN : AMQP_EVENT_DROP, 1);
+        if (c->mandatory)
+            return_message(ch, c);
     }
+    if (route->count != 0 || ch->confirming || route->traced)
+        gather(ch, ret, &properties, route);
+    plain = temporary == NULL && !route->unroutable && !route->traced && ret->properties.data == c->properties.data;
     if (GM_UNLIKELY(temporary != NULL))
         amqp_route_free(temporary);
     if (c->borrowed)
@@ -305,6 +312,14 @@ int amqp_content_publish(struct amqp_channel *ch)
     worker_note_oneway(s->aw->worker, 1);
     if (properties.flags & (AMQP_HAS_reply_to | AMQP_HAS_correlation_id)) /* a call, or its answer */
         worker_note_hurry(s->aw->worker);
+    return plain ? route : NULL;
+}
+
+int amqp_content_publish(struct amqp_channel *ch)
+{
+    struct amqp_publish p;
+
+    (void)publish_content(ch, &p);
     return 0;
 }
 
@@ -456,10 +471,43 @@ static inline bool take_frame(struct slice *in, const struct amqp_channel *ch, e
     return true;
 }
 
+/* A publisher's messages often differ in their bodies alone. Takes those off *in that repeat `first`, which
+ * began at `begin` and was just published. They came before it was routed, so its route is theirs. */
+static void publish_repeats(struct amqp_publish *first, const struct amqp_route *route, const uint8_t *begin, struct slice *in)
+{
+    struct amqp_channel *ch = first->channel;
+    struct amqp_session *s = ch->session;
+    /* All that stands before the body's size in the content header, and from there to its size in the body frame. */
+    const struct slice front = slice_of(begin, (size_t)(first->properties.data - 8 - begin));
+    const struct slice back = slice_of(first->properties.data, first->properties.len + 1 + 3);
+    const size_t body_at = front.len + 8 + back.len + 4;
+    const uint64_t size_max = MIN_OF(AMQP_LIMIT(s, max_message_bytes), s->frame_max == 0 ? UINT32_MAX : s->frame_max);
+    const uint8_t *at = in->data, *end = in->data + in->len;
+    unsigned count = 0;
+
+    for (; (size_t)(end - at) > body_at && !list_linked(&s->failing); count++) {
+        size_t size = be32_get(at + body_at - 4);
+
+        if (size == 0 || size > size_max || size >= (size_t)(end - at) - body_at || at[body_at + size] != AMQP_FRAME_END ||
+            be64_get(at + front.len) != size)
+            break;
+        if (memcmp(at, front.data, front.len) != 0 || memcmp(at + front.len + 8, back.data, back.len) != 0)
+            break;
+        first->body = slice_of(at + body_at, size);
+        first->confirm = count_message(ch, route, size);
+        amqp_batch_publish(s, first, route, NULL);
+        at += body_at + size + 1;
+    }
+    worker_note_oneway(s->aw->worker, count);
+    *in = slice_of(at, (size_t)(end - at));
+}
+
 size_t amqp_publish_at_once(struct amqp_session *s, struct slice in)
 {
     struct slice rest = in, method, header, properties, body;
+    const struct amqp_route *route;
     struct amqp_basic_publish m;
+    struct amqp_publish p;
     struct amqp_channel *ch;
     uint64_t body_size;
     uint16_t class_id;
@@ -483,6 +531,9 @@ size_t amqp_publish_at_once(struct amqp_session *s, struct slice in)
     ch->content.body = body;
     ch->content.body_size = ch->content.body_got = body_size;
     s->method = 0;
-    (void)complete(ch);
+    if (GM_UNLIKELY(ch->tx != NULL))
+        (void)complete(ch);
+    else if ((route = publish_content(ch, &p)) != NULL)
+        publish_repeats(&p, route, in.data, &rest);
     return in.len - rest.len;
 }

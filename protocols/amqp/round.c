@@ -115,6 +115,8 @@ static void rounds_answer(struct amqp_session *s)
     }
     if (pending.serial != 0 && s->conn != NULL)
         round_answer_part(s, &none, &pending);
+    if (list_empty(&s->rounds))
+        amqp_burst_confirmed(s);
     if (go_on) {
         s->tx_waits = false;
         amqp_session_continue(s);

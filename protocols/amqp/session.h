@@ -216,7 +216,11 @@ enum amqp_secure { /* STARTING: what connection.secure has sent */
 struct amqp_burst {
     struct worker_hook lull;
     bool open;
-    uint32_t count, last; /* messages of this burst so far, and of the one before */
+    bool steady;           /* the last one was long, as long as usual, and slow to arrive */
+    uint8_t shorter;       /* bursts in a row that were not as long as usual */
+    uint32_t count, usual; /* messages of this burst so far, and of those before */
+    uint32_t turns;        /* that brought some of it, or napped for it */
+    uint64_t turn_us;      /* the last of them */
 };
 
 struct amqp_session {
@@ -475,6 +479,8 @@ bool amqp_unacked_take(struct amqp_unacked *u, uint64_t tag, struct queue_handle
 /* Takes out everything up to and including `tag` (UINT64_MAX: everything), oldest first, one call at a time;
  * false: no more. */
 bool amqp_unacked_pop(struct amqp_unacked *u, uint64_t tag, uint64_t *ret_tag, struct queue_handle *ret);
+/* The same for up to `max` that follow each other and came from one source. Returns how many; it may leave some. */
+uint32_t amqp_unacked_pop_run(struct amqp_unacked *u, uint64_t tag, uint16_t source, struct queue_handle *ret, uint32_t max);
 bool amqp_unacked_known(const struct amqp_unacked *u, uint64_t tag);
 uint32_t amqp_unacked_count(const struct amqp_unacked *u);
 const struct queue_handle *amqp_unacked_oldest(const struct amqp_unacked *u, uint64_t *ret_tag); /* NULL: none */

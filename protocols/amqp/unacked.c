@@ -150,6 +150,24 @@ bool amqp_unacked_pop(struct amqp_unacked *u, uint64_t tag, uint64_t *ret_tag, s
     return true;
 }
 
+uint32_t amqp_unacked_pop_run(struct amqp_unacked *u, uint64_t tag, uint16_t source, struct queue_handle *ret, uint32_t max)
+{
+    uint32_t n = 0;
+
+    if (u->old_first < u->old_count)
+        return 0;
+    for (; n < max && u->base < u->next && u->base <= tag; u->base++) {
+        const struct queue_handle *h = slot(u, u->base);
+
+        if (h->offset_flags == HOLE || h->consumer != source)
+            break;
+        ret[n++] = *h;
+    }
+    u->live -= n;
+    advance(u);
+    return n;
+}
+
 void amqp_unacked_restore(struct amqp_unacked *u, uint64_t tag, const struct queue_handle *h)
 {
     uint32_t i;

@@ -142,6 +142,7 @@ struct ahead {
 struct nap {
     unsigned oneway; /* messages of this turn */
     bool replied;
+    bool expects;      /* a burst, in answer to this turn's output */
     bool dense;        /* this turn began less than coalesce_us after the last one ended */
     uint8_t vain_naps; /* in a row */
     uint16_t naps_to_skip;
@@ -149,7 +150,8 @@ struct nap {
     uint64_t began_us, gathered_us; /* this turn; how long after the last one began */
     uint64_t turn_end_ticks;
     uint64_t reads_before, bytes_before; /* the worker's, when this turn began */
-    uint64_t hurried_us;
+    uint64_t hurried_us, torrent_until_us;
+    _Atomic uint32_t asleep; /* a futex */
     struct list lull; /* hooks */
     uint64_t lull_by_us;
 };
@@ -157,6 +159,7 @@ void nap_begin_turn(struct worker *w);
 unsigned nap_plan(struct worker *w); /* once at a turn's end: microseconds, or 0 */
 bool nap_is_lull(const struct worker *w); /* or it has been awaited long enough */
 void nap_take(struct worker *w, unsigned us);
+void nap_end(struct worker *w); /* on any thread, behind its mail */
 
 struct worker {
     uint32_t magic;

@@ -123,6 +123,7 @@ void worker_post(struct worker *to, struct mail *m)
         }
     } else {
         ev_async_send(to->loop, &to->async);
+        nap_end(to);
     }
 }
 

@@ -110,6 +110,8 @@ void worker_note_oneway(struct worker *w, unsigned n);
 void worker_note_reply(struct worker *w);
 /* A one-way message whose client soon waits for what comes of it: naps stay short for a while. */
 void worker_note_hurry(struct worker *w);
+/* What this turn sends will bring a long burst of them: a nap gathers its beginning. */
+void worker_expect_burst(struct worker *w);
 /* More one-way messages are expected: one run when they cease, at the latest after twenty times coalesce_us.
  * Without naps that is the end of this turn. list_remove takes the hook back. */
 void worker_hook_lull(struct worker *w, struct worker_hook *h);

@@ -249,7 +249,8 @@ static void trim_window(const struct round *r, const struct item *it)
     if (h->file->base != it->segment)
         return;
     h->synced = it->pos;
-    if (tail > from) {
+    /* Not page by page where rounds come in quick succession. */
+    if (tail > from + (r->began_us - ALOADX(&r->s->round_ended_us) < GATHER_BEHIND_US ? PREFAULT_STEP : 0)) {
         ASTORE(&h->dropped, tail);
         madvise(h->file->map + from, (size_t)(tail - from), MADV_DONTNEED);
     }

@@ -49,15 +49,11 @@ static void bit_set(struct ackmap_chunk *c, int64_t offset)
 static void bits_fill(struct ackmap_chunk *c, int64_t from, int64_t to)
 {
     for (int64_t o = from; o < to;) {
-        uint32_t i = (uint32_t)(o % ACKMAP_CHUNK);
+        uint32_t i = (uint32_t)(o % ACKMAP_CHUNK), n = (uint32_t)MIN_OF(to - o, 64 - i % 64);
 
-        if (i % 64 == 0 && to - o >= 64 && c->bits != NULL) {
-            c->bits[i / 64] = ~0ull;
-            o += 64;
-        } else {
-            bit_set(c, o);
-            o++;
-        }
+        bit_set(c, o); /* which makes the bits */
+        c->bits[i / 64] |= ~0ull >> (64 - n) << (i % 64);
+        o += n;
     }
 }
 

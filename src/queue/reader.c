@@ -4,6 +4,9 @@
 #include "base/diag.h"
 #include "queue/internal.h"
 
+#define FETCH_MIN 128u /* bytes of a record; the processor foresees shorter ones, and the rest of longer ones */
+#define FETCH_MAX 2048u
+
 void queue_reader_init(struct queue_reader *r)
 {
     *r = (struct queue_reader){0};
@@ -111,6 +114,17 @@ static int next_batch(struct queue_reader *r, struct queue *q)
     return 0;
 }
 
+/* A backlog has left the caches. The next record is taken for as long as the last one. (gcc drops
+ * the call of a function that only prefetches.) */
+static inline __attribute__((always_inline)) void fetch_ahead(const struct queue_reader *r, size_t len)
+{
+    const uint8_t *next = r->records.r.p;
+
+    len = MIN_OF(MIN_OF(len + 64, FETCH_MAX), (size_t)(r->data + r->len - next));
+    for (size_t at = 0; at < len; at += 64)
+        __builtin_prefetch(next + at);
+}
+
 int queue_reader_find(struct queue_reader *r, struct queue *q, int64_t offset, size_t want_bytes,
                       bool read_cold, struct record *ret, struct log_span *cold)
 {
@@ -131,6 +145,8 @@ int queue_reader_find(struct queue_reader *r, struct queue *q, int64_t offset, s
             if (err == 0)
                 return corrupt(q, offset, "no such record");
             r->next = ret->offset + 1;
+            if (ret->value.len >= FETCH_MIN)
+                fetch_ahead(r, ret->value.len);
             if (ret->offset == offset && r->long_apart && !read_cold && !r->copied && ret->value.len >= QUEUE_LONG)
                 return hand_over(r, cold);
             if (ret->offset == offset)

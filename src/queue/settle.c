@@ -1,6 +1,8 @@
 /* Settling deliveries, and purging. */
 #include "queue/extra.h"
 
+#define RUN_MIN 4 /* fewer are quicker one by one */
+
 void queue_requeue(struct queue *q, const struct queue_handle *h)
 {
     uint32_t count = (uint32_t)(h->offset_flags & QUEUE_HANDLE_COUNT) >> 8;
@@ -33,12 +35,35 @@ static bool come_back(struct queue *q, const struct queue_handle *h, enum queue_
     return fate != QUEUE_FATE_WAITS;
 }
 
+/* Acknowledges the first handles as far as they are runs of live neighbours. Returns how many. */
+static size_t ack_runs(struct queue *q, const struct queue_handle *handles, size_t n)
+{
+    size_t done = 0;
+
+    while (n - done >= RUN_MIN) {
+        int64_t from = queue_handle_offset(&handles[done]), to = from + 1;
+        size_t count = 1;
+
+        for (; done + count < n && queue_handle_offset(&handles[done + count]) == to; to++)
+            count++;
+        if (count < RUN_MIN || count > q->unacked || ackmap_count_live(&q->acks, from, to) != count)
+            break;
+        ackmap_settle_range(&q->acks, from, to);
+        queue_note_settled(q, from, to - from);
+        q->settled_since += count;
+        q->acked += count;
+        q->unacked -= count;
+        done += count;
+    }
+    return done;
+}
+
 void queue_settle(struct queue *q, struct queue_consumer *c, enum queue_settle how,
                   const struct queue_handle *handles, size_t n)
 {
     bool keeps = queue_settle_keeps(how) && q->spec.message_ttl_ms != 0; /* else it was delivered at once, and not kept */
 
-    for (size_t i = 0; i < n && q->unacked != 0; i++) {
+    for (size_t i = how == QUEUE_ACK ? ack_runs(q, handles, n) : 0; i < n && q->unacked != 0; i++) {
         int64_t offset = queue_handle_offset(&handles[i]);
 
         if (!keeps) {

@@ -82,6 +82,14 @@ def a_publisher_that_leaves_amid_its_burst_holds_no_other_up():
             stays.wait_for_all()
 
 
+def each_of_equal_messages_is_returned():
+    with quiet_node() as node:
+        c = Publisher(node.start())
+        c.send(c.publish_bytes("nowhere", b"x").replace(b"nowhere\0", b"nowhere\1") * 5)  # mandatory
+        for _ in range(5):
+            c.expect(60, 50)
+
+
 if __name__ == "__main__":
     run_tests(
         [
@@ -90,5 +98,6 @@ if __name__ == "__main__":
             a_publisher_that_never_rests_is_confirmed_meanwhile,
             a_consumer_gets_the_burst_of_a_publisher_that_left,
             a_publisher_that_leaves_amid_its_burst_holds_no_other_up,
+            each_of_equal_messages_is_returned,
         ]
     )

@@ -1,27 +1,28 @@
-/* A publish whose frames stand side by side takes a path of its own, which must answer as the other. */
+/* A publish whose frames stand side by side takes a path of its own, and so does one that repeats the
+ * publish before it. Both must answer as the path that takes a frame at a time. */
 #include <criterion/criterion.h>
 
 #include "rig.h"
 
 enum { FRAMES = 3, BODY_MAX = 8 };
 
-/* All that comes up to the end of an exception, or of the answer to basic.get. */
+/* All that comes up to the end of an exception, or of a basic.get that finds nothing. */
 static struct buf read_answers(struct client *c)
 {
     struct buf said = {0};
-    bool got = false;
 
     for (;;) {
         struct frame f = client_read(c);
 
         buf_put_be32(&said, f.id);
         buf_put_lslice(&said, f.payload);
-        got |= f.id == AMQP_ID_basic_get_ok;
         if (f.type == 0 || f.id == AMQP_ID_basic_get_empty || f.id == AMQP_ID_channel_close ||
-            f.id == AMQP_ID_connection_close || (got && f.type == AMQP_FRAME_BODY))
+            f.id == AMQP_ID_connection_close)
             return said;
     }
 }
+
+static struct buf forerunner; /* a whole publish in front of the frames, or nothing */
 
 /* Heartbeats between the frames keep them apart. */
 static struct buf answers_to(struct rig *r, const struct buf frames[FRAMES], bool apart)
@@ -34,12 +35,14 @@ static struct buf answers_to(struct rig *r, const struct buf frames[FRAMES], boo
     client_declare(&c, 1, "q", false);
     amqp_put_queue_purge(&c.out, 1, &(struct amqp_queue_purge){.queue = SLICE_LIT("q")});
     client_expect(&c, 1, AMQP_ID_queue_purge_ok);
+    buf_put_slice(&c.out, buf_slice(&forerunner));
     for (int i = 0; i < FRAMES; i++) {
         buf_put_slice(&c.out, buf_slice(&frames[i]));
         if (apart)
             amqp_put_heartbeat(&c.out);
     }
-    amqp_put_basic_get(&c.out, 1, &(struct amqp_basic_get){.queue = SLICE_LIT("q"), .no_ack = true});
+    for (int i = 0; i < 3; i++)
+        amqp_put_basic_get(&c.out, 1, &(struct amqp_basic_get){.queue = SLICE_LIT("q"), .no_ack = true});
     said = read_answers(&c);
     client_close(&c);
     return said;
@@ -69,7 +72,7 @@ static void make_frames(struct buf frames[FRAMES], struct slice body)
     buf_put_u8(&frames[2], AMQP_FRAME_END);
 }
 
-Test(amqp_publish, frames_side_by_side_are_answered_as_frames_apart, .timeout = 120)
+static void compare_each_change(void)
 {
     struct rig *r = rig_start(&(struct rig_options){.max_message_bytes = BODY_MAX});
     struct buf frames[FRAMES] = {0};
@@ -94,4 +97,22 @@ Test(amqp_publish, frames_side_by_side_are_answered_as_frames_apart, .timeout = 
     for (int i = 0; i < FRAMES; i++)
         buf_fini(&frames[i]);
     rig_stop(r);
+}
+
+Test(amqp_publish, frames_side_by_side_are_answered_as_frames_apart, .timeout = 120)
+{
+    compare_each_change();
+}
+
+Test(amqp_publish, a_repeat_with_another_body_is_answered_as_frames_apart, .timeout = 120)
+{
+    struct buf frames[FRAMES] = {0};
+
+    make_frames(frames, SLICE_LIT("first"));
+    for (int i = 0; i < FRAMES; i++) {
+        buf_put_slice(&forerunner, buf_slice(&frames[i]));
+        buf_fini(&frames[i]);
+    }
+    compare_each_change();
+    buf_fini(&forerunner);
 }

@@ -101,3 +101,22 @@ Test(amqp_unacked, skipped_tags_need_no_memory_and_are_unknown)
     cr_assert_leq(u.cap, 64);
     amqp_unacked_fini(&u);
 }
+
+Test(amqp_unacked, a_run_ends_at_its_tag_a_hole_another_source_or_its_room)
+{
+    struct amqp_unacked u = {0};
+    struct queue_handle h[20];
+
+    for (uint32_t i = 1; i <= 20; i++)
+        amqp_unacked_push(&u, &(struct queue_handle){.size = i, .consumer = i > 12});
+    amqp_unacked_take(&u, 9, h);
+    cr_assert_eq(amqp_unacked_pop_run(&u, 3, 0, h, 20), 3);
+    cr_assert_eq(amqp_unacked_pop_run(&u, 20, 0, h, 2), 2);
+    cr_assert_eq(amqp_unacked_pop_run(&u, 20, 0, h, 20), 3);
+    cr_assert_eq(amqp_unacked_pop_run(&u, 20, 0, h, 20), 3);
+    cr_assert(h[0].size == 10 && h[2].size == 12);
+    cr_assert_not(amqp_unacked_known(&u, 12));
+    cr_assert_eq(amqp_unacked_count(&u), 8);
+    cr_assert_eq(amqp_unacked_pop_run(&u, UINT64_MAX, 1, h, 20), 8);
+    amqp_unacked_fini(&u);
+}

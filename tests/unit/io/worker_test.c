@@ -434,6 +434,17 @@ static unsigned nap_behind(unsigned reads, unsigned messages, unsigned bytes, vo
     return nap_plan(&w) / set.coalesce_us;
 }
 
+static void be_in_a_torrent(struct worker *w)
+{
+    w->nap.torrent_until_us = w->now_us + 1;
+}
+
+static void expect_in_a_hurry(struct worker *w)
+{
+    worker_expect_burst(w);
+    worker_note_hurry(w);
+}
+
 Test(worker, naps_are_long_only_in_a_torrent_that_nobody_waits_beside)
 {
     cr_assert_eq(nap_behind(2, 30, 3000, NULL), 4);
@@ -443,4 +454,40 @@ Test(worker, naps_are_long_only_in_a_torrent_that_nobody_waits_beside)
     cr_assert_eq(nap_behind(2, 30, 300000, NULL), 1, "long messages");
     cr_assert_eq(nap_behind(2, 30, 3000, worker_note_hurry), 1);
     cr_assert_eq(nap_behind(2, 30, 3000, worker_note_reply), 0);
+    cr_assert_eq(nap_behind(1, 5, 300, be_in_a_torrent), 4, "slow for a turn");
+    cr_assert_eq(nap_behind(2, 1000, 100000, be_in_a_torrent), 1);
+    cr_assert_eq(nap_behind(0, 0, 0, worker_expect_burst), 4);
+    cr_assert_eq(nap_behind(0, 0, 0, expect_in_a_hurry), 0);
+}
+
+static void expect_a_burst(struct worker *w, void *arg)
+{
+    (void)arg;
+    worker_expect_burst(w);
+}
+
+static void tell_if_woken(struct worker *w, void *arg)
+{
+    *(bool *)arg = !w->nap.napped;
+}
+
+Test(worker, mail_of_another_thread_ends_a_nap)
+{
+    struct workers *ws;
+    struct worker *w;
+    bool ended = false;
+
+    cr_assert_eq(workers_new(&(struct workers_options){.count = 1, .coalesce_us = 100000}, &ws), 0);
+    cr_assert_eq(workers_start(ws), 0);
+    w = workers_get(ws, 0);
+    for (int i = 0; i < 20 && !ended; i++) { /* on a busy machine the nap may be over before the mail */
+        worker_run(w, expect_a_burst, NULL);
+        for (int ms = 0; ms < 400 && !w->nap.asleep; ms++)
+            usleep(1000);
+        usleep(1000);
+        if (w->nap.asleep)
+            worker_run(w, tell_if_woken, &ended);
+    }
+    cr_assert(ended);
+    finish(ws);
 }
