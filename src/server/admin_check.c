@@ -114,16 +114,47 @@ static bool rests_on_doubtful(const struct topology *v, const struct topo_partit
     return topo_is_insync(p, self) && sound < topo_partition_min_insync(v, p);
 }
 
-static json_t *judge_doubtful(struct server *s)
+static bool votes(const struct topology_group *g, uint32_t node)
+{
+    for (unsigned i = 0; i < MIN_OF(g->count, (unsigned)ARRAY_LEN(g->members)); i++)
+        if (g->members[i].node_id == node)
+            return g->members[i].voter;
+    return false;
+}
+
+/* Without a majority of the voters all leases end, however many replicas are in sync. */
+static bool is_needed_for_majority(struct server *s, const struct topology *v, const json_t *nodes)
+{
+    uint32_t self = topology_node_id(s->topology);
+    unsigned voters = 0, sound = 0;
+    struct topology_group g;
+
+    topology_group_get(s->topology, &g);
+    for (unsigned i = 0; i < MIN_OF(g.count, (unsigned)ARRAY_LEN(g.members)); i++)
+        voters += g.members[i].voter;
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *node = json_array_get(nodes, i);
+        uint32_t id = (uint32_t)vitals_number(node, "node");
+
+        sound += id != self && votes(&g, id) && strcmp(vitals_text(node, "state"), "away") != 0 &&
+                 !is_doubtful(v, node);
+    }
+    return votes(&g, self) && sound <= voters / 2;
+}
+
+static json_t *judge_other_nodes(struct server *s)
 {
     json_t *nodes = server_vitals(s);
     const struct topology *v = topology_pin(s->topology);
+    bool needed = is_needed_for_majority(s, v, nodes);
     unsigned count = 0;
 
     for (uint32_t i = 0; topo_partition_at(v, i) != NULL; i++)
         count += rests_on_doubtful(v, topo_partition_at(v, i), topology_node_id(s->topology), nodes);
     topology_unpin(s->topology);
     json_decref(nodes);
+    if (count == 0 && needed)
+        return judge(NULL, false, "without this node too few voters are left for a majority");
     if (count == 0)
         return judge(NULL, true, "every partition keeps its quorum without this node");
     return judge(NULL, false,
@@ -145,7 +176,7 @@ json_t *admin_check_quorum_critical(struct server *s, unsigned argc, const struc
     count = json_array_size(critical);
     json_decref(critical);
     if (count == 0)
-        return judge_doubtful(s);
+        return judge_other_nodes(s);
     return judge(NULL, false, "partitions that lose their quorum without this node: %zu", count);
 }
 

@@ -1,7 +1,7 @@
 /* /api/health/checks and /api/aliveness-test: 200 with {"status":"ok"}, or 503 with the reason. */
 #include "base/clock.h"
 #include "io/tls.h"
-#include "server/api/reports.h"
+#include "server/vitals.h"
 
 /* `failure` NULL: it passes. Takes `more`, which may be NULL. */
 static void verdict(struct api_request *r, const char *failure, json_t *more)
@@ -43,11 +43,14 @@ void api_aliveness(struct api_request *r)
 
 /* ---- alarms ---- */
 
+/* Takes the nodes; the first is this one. Another whose disk failed is fenced, and not among them. */
 static void judge_alarms(struct api_request *r, json_t *nodes, const char *failure)
 {
     static const char *const resources[][2] = {{"mem_alarm", "memory"}, {"disk_free_alarm", "disk"}};
     json_t *alarms = json_array();
 
+    if (log_store_health(r->server->logs) != 0)
+        json_object_set_new(json_array_get(nodes, 0), "disk_free_alarm", json_true());
     for (size_t i = 0; i < json_array_size(nodes); i++)
         for (size_t k = 0; k < ARRAY_LEN(resources); k++)
             if (json_is_true(json_object_get(json_array_get(nodes, i), resources[k][0])))
@@ -208,6 +211,18 @@ json_t *api_critical_partitions(struct server *s)
     return critical;
 }
 
+/* The in-sync sets do not show a node that has just died, nor the loss of a majority. */
+static void judge_as_the_verb(struct api_request *r)
+{
+    json_t *rows = admin_check_quorum_critical(r->server, 0, NULL, NULL), *row = json_array_get(rows, 0);
+
+    if (strcmp(vitals_text(row, "state"), "ok") == 0)
+        verdict(r, NULL, NULL);
+    else
+        verdict(r, vitals_text(row, "finding"), json_pack("{s:[]}", "partitions"));
+    json_decref(rows);
+}
+
 void api_check_quorum_critical(struct api_request *r)
 {
     json_t *critical;
@@ -218,7 +233,7 @@ void api_check_quorum_critical(struct api_request *r)
     }
     critical = api_critical_partitions(r->server);
     if (json_array_size(critical) == 0)
-        verdict(r, NULL, NULL);
+        judge_as_the_verb(r);
     else
         verdict(r, "There are partitions that would lose their quorum if the target node is shut down",
                 json_pack("{s:O}", "partitions", critical));
