@@ -225,6 +225,18 @@ static json_t *address_json(const struct topo_node *n, enum topo_listener l)
     return json_string(text);
 }
 
+/* Without a majority nobody is fenced, so the states of nodes stay as they were. */
+static bool is_missed(const struct server *s, uint32_t node)
+{
+    struct bus_peer_info peers[64];
+    unsigned n = s->bus == NULL || server_has_majority(s) ? 0 : bus_peers(s->bus, peers, ARRAY_LEN(peers));
+
+    for (unsigned i = 0; i < n && i < ARRAY_LEN(peers); i++)
+        if (peers[i].node_id == node && node != topology_node_id(s->topology))
+            return !peers[i].control_up;
+    return false;
+}
+
 static bool add_node(const struct topo_node *n, void *arg)
 {
     struct listing *l = arg;
@@ -238,7 +250,8 @@ static bool add_node(const struct topo_node *n, void *arg)
         leads += p != NULL && p->leader == n->id;
         replicas += p != NULL && topo_is_replica(p, n->id);
     }
-    snprintf(notes, sizeof(notes), "%s%s%s%s%s%s%s", n->id == topology_controller(l->s->topology) ? "controller " : "", n->drain == TOPO_DRAIN_LEADERS ? "gives leaderships up " : n->drain == TOPO_DRAIN_REPLICAS ? "gives replicas up " : "", n->slow ? "slow " : "", n->clock_off ? "clock off " : "", n->full ? "disk full " : "", n->building ? "builds its memory " : "", n->unclean ? "started after a crash " : "");
+    snprintf(notes, sizeof(notes), "%s%s%s%s%s%s%s%s", is_missed(l->s, n->id) ? "no connection " : "",
+             n->id == topology_controller(l->s->topology) ? "controller " : "", n->drain == TOPO_DRAIN_LEADERS ? "gives leaderships up " : n->drain == TOPO_DRAIN_REPLICAS ? "gives replicas up " : "", n->slow ? "slow " : "", n->clock_off ? "clock off " : "", n->full ? "disk full " : "", n->building ? "builds its memory " : "", n->unclean ? "started after a crash " : "");
     if (notes[0] != '\0')
         notes[strlen(notes) - 1] = '\0';
     json_object_set_new(row, "name", admin_json_slice(n->name));
@@ -299,7 +312,7 @@ static json_t *set_json(const struct topo_replica_set *set)
     return json_string(text);
 }
 
-static const char *partition_health(const struct topology *v, const struct topo_partition *p)
+static const char *partition_health(const struct server *s, const struct topology *v, const struct topo_partition *p)
 {
     struct topo_replica_set insync = topo_insync(p);
 
@@ -308,6 +321,8 @@ static const char *partition_health(const struct topology *v, const struct topo_
                p->eligible != 0   ? "offline: waits for an eligible replica" :
                p->last_known != 0 ? "offline: waits for all last known replicas" :
                                     "offline: the last copies are damaged; gomsgctl partitions recover";
+    if (!server_has_majority(s))
+        return "unknown: no majority";
     if (topo_is_recovering(p))
         return "recovering";
     if (insync.count < topo_partition_min_insync(v, p))
@@ -338,7 +353,7 @@ json_t *admin_cluster_partitions(struct server *s, unsigned argc, const struct s
         sets[3] = topo_last_known(p);
         sets[4] = topo_adding(p);
         row = json_pack("{s:i, s:i, s:i, s:I, s:o, s:o, s:o, s:o, s:o, s:s, s:s}", "partition", (int)i, "leader", (int)p->leader, "epoch", (int)p->epoch, "version", (json_int_t)p->version, "replicas", set_json(&sets[0]),
-                        "insync", set_json(&sets[1]), "eligible", set_json(&sets[2]), "last_known", set_json(&sets[3]), "adding", set_json(&sets[4]), "health", partition_health(v, p), "role",
+                        "insync", set_json(&sets[1]), "eligible", set_json(&sets[2]), "last_known", set_json(&sets[3]), "adding", set_json(&sets[4]), "health", partition_health(s, v, p), "role",
                         roles[partition_role(partitions_get(s->partitions, i))]);
         if (__atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE) && p->leader == topology_node_id(s->topology)) {
             n = replication_replicas(s->replication, i, lags, TOPO_REPLICAS_MAX);

@@ -293,6 +293,8 @@ static json_t *queue_row(struct server *s, uint64_t id)
     engine = queue_find(partition_queues(g.p), id);
     if (engine == NULL && partition_role(g.p) == PARTITION_LEADER)
         err = open_for_looking(s, &g, id, &engine);
+    else if (engine == NULL && topo_partition_at(topology_view(s->topology), q->partition)->leader == 0)
+        snprintf(led, sizeof(led), "its partition has no leader");
     else if (engine == NULL) /* a follower's copy is not opened: what is in it is the leader's business */
         snprintf(led, sizeof(led), "led by node %u", topo_partition_at(topology_view(s->topology), q->partition)->leader);
     if (engine != NULL) {

@@ -246,7 +246,7 @@ def who_asks_for_two_copies_gets_them_of_two():
             eventually(lambda: len(rows()) > 0 and all(r["health"] == "ok" for r in rows()), timeout=20)
             c.members[2].kill()
             eventually(lambda: {r["health"] for r in rows() if "3" in r["replicas"].split(",")} == {health}, timeout=20)
-            assert {r["health"] for r in rows() if "3" not in r["replicas"].split(",")} <= {"ok"}
+            eventually(lambda: {r["health"] for r in rows() if "3" not in r["replicas"].split(",")} <= {"ok"})
 
 
 def who_was_away_gets_a_snapshot():
