@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -17,10 +18,30 @@ static int say_failed(const char *file)
     return EXIT_REFUSED;
 }
 
-/* It holds the hashes of passwords, so a new one is for its owner alone. */
+/* It holds the hashes of passwords, so a new one is for its owner alone. The room is taken first, so
+ * that a full disk does not cost the export before; a rename would lose its owner and its links. */
+static int open_with_room(const char *file, off_t size)
+{
+    int fd = open(file, O_WRONLY | O_CREAT, 0600), err;
+    struct stat before;
+    bool full;
+
+    if (fd < 0 || fstat(fd, &before) < 0 || !S_ISREG(before.st_mode))
+        return fd;
+    err = posix_fallocate(fd, 0, size);
+    full = err == ENOSPC || err == EDQUOT || err == EFBIG;
+    if (ftruncate(fd, full ? before.st_size : size) < 0)
+        err = errno;
+    else if (!full)
+        return fd;
+    close(fd);
+    errno = err;
+    return -1;
+}
+
 static int write_file(const char *file, const char *text)
 {
-    int fd = strcmp(file, "-") == 0 ? dup(STDOUT_FILENO) : open(file, O_WRONLY | O_CREAT | O_TRUNC, 0600);
+    int fd = strcmp(file, "-") == 0 ? dup(STDOUT_FILENO) : open_with_room(file, (off_t)strlen(text));
     FILE *out = fd < 0 ? NULL : fdopen(fd, "w");
     bool written = out != NULL && fputs(text, out) >= 0;
 
@@ -78,6 +99,13 @@ static int import_from(const struct ctl_options *o, int argc, char **argv)
             fprintf(stderr, "gomsgctl: %s, line %d: %s\n", argv[2], error.line, error.text);
         else
             fprintf(stderr, "gomsgctl: %s\n", error.text);
+        return EXIT_REFUSED;
+    }
+    /* curl saves a refusal of the management API like any other answer. */
+    if (json_is_array(definitions) || json_is_string(json_object_get(definitions, "error"))) {
+        fprintf(stderr, "gomsgctl: %s holds no definitions, but %s\n", argv[2],
+                json_is_array(definitions) ? "a list" : "a server's error");
+        json_decref(definitions);
         return EXIT_REFUSED;
     }
     words[2] = json_dumps(definitions, JSON_COMPACT);
