@@ -56,12 +56,23 @@ static bool is(const struct verb *v, const char *words)
 /* "no queues", "no permissions": on stderr, so that a program reads nothing. */
 static void say_none(const struct verb *v)
 {
+    static const char *const irregular[][2] = {
+        {"groups lag", "offsets"},
+        {"policy list", "policies"},
+        {"operator-policy list", "operator policies"},
+        {"permission list-topic", "topic permissions"},
+        {"cdc list", "captures"},
+    };
     const char *last = strrchr(v->words, ' ');
 
+    for (size_t i = 0; i < ARRAY_LEN(irregular); i++) {
+        if (is(v, irregular[i][0])) {
+            fprintf(stderr, "gomsgctl: no %s\n", irregular[i][1]);
+            return;
+        }
+    }
     if (last != NULL && strcmp(last, " list") == 0)
         fprintf(stderr, "gomsgctl: no %.*ss\n", (int)(last - v->words), v->words);
-    else if (is(v, "groups lag"))
-        fprintf(stderr, "gomsgctl: no offsets\n");
     else
         fprintf(stderr, "gomsgctl: no %s\n", last == NULL ? v->words : last + 1);
 }
