@@ -35,6 +35,20 @@ static void complain(struct reading *r, unsigned line, const char *fmt, ...)
     config_error(r->errors, r->count, where, "%s", text);
 }
 
+/* To YAML, [::1]:9000 begins a list. */
+static bool has_bare_ipv6(const char *line, size_t len)
+{
+    size_t begin = 0;
+
+    for (size_t i = 1; i + 1 < len && strchr("#'\"", line[i]) == NULL; i++) {
+        if (line[i] == '[')
+            begin = i;
+        if (begin != 0 && line[i] == ']' && line[i + 1] == ':' && strchr(" [,", line[begin - 1]) != NULL)
+            return true;
+    }
+    return false;
+}
+
 /* What one does not see in an editor is the usual reason why a line cannot be read: a tab in front, a blank or colon that is none (copied from a web page or typed by an input method). */
 static const char *unseen_in(const char *line, size_t len)
 {
@@ -56,6 +70,8 @@ static const char *unseen_in(const char *line, size_t len)
         return "holds a full-width space; write a plain blank";
     if (memmem(line, len, wide_colon, 3) != NULL && memchr(line, ':', len) == NULL)
         return "holds a full-width colon; write a plain one and a blank";
+    if (has_bare_ipv6(line, len))
+        return "holds an IPv6 address without quotes; write it as \"[::1]:9000\"";
     return NULL;
 }
 

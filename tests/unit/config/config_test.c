@@ -159,6 +159,14 @@ Test(config, what_one_does_not_see_in_an_editor_is_named)
     refused("```yaml\nnode:\n  threads: 1\n```\n", "t.yaml:1: the line is the fence of a Markdown page");
 }
 
+Test(config, an_ipv6_address_without_quotes_is_named)
+{
+    refused("amqp:\n  listen: [::]:5672\n", "t.yaml:2: the line holds an IPv6 address without quotes");
+    refused("amqp:\n  listen:\n    - [fd00::1]:5672\n", "t.yaml:3: the line holds an IPv6 address");
+    refused("cluster:\n  seeds: [[::1]:9000, [::1]:9001]\n", "t.yaml:2: the line holds an IPv6 address");
+    refused("amqp:\n  listen: \"[::]:5672\" # or [::1]:5672\n\tx: 1\n", "t.yaml:3: the line is indented");
+}
+
 Test(config, files_are_read_as_people_save_them)
 {
     static const char utf16[] = "\xff\xfen\0o\0d\0e\0:\0\r\0\n\0 \0 \0t\0h\0r\0e\0a\0d\0s\0:\0 \0""7\0\r\0\n";
