@@ -29,7 +29,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Partitions without a leader: {{ $value }}"
-          description: "gomsgctl cluster health names them."
+          description: "gomsgctl cluster partitions names them."
       - alert: GomsgWritesRefused
         expr: >-
           max by (job) (gomsg_cluster_partitions_below_min_insync > 0
@@ -38,7 +38,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Partitions with too few replicas for level quorum: {{ $value }}"
-          description: "Bring a node back; gomsgctl cluster health names the partitions."
+          description: "Bring a node back; gomsgctl cluster partitions names them."
       - alert: GomsgReplicasOutOfSync
         expr: gomsg_replicas_out_of_sync > 0
         for: 10m

@@ -69,7 +69,7 @@ tests:
               {job: gomsg, severity: critical}
             exp_annotations:
               summary: "Partitions without a leader: 2"
-              description: "gomsgctl cluster health names them."
+              description: "gomsgctl cluster partitions names them."
   - interval: 1m
     input_series:
       - series: gomsg_cluster_partitions_below_min_insync{job="gomsg", instance="a"}
@@ -88,7 +88,7 @@ tests:
               {job: gomsg, severity: critical}
             exp_annotations:
               summary: "Partitions with too few replicas for level quorum: 3"
-              description: "Bring a node back; gomsgctl cluster health names the partitions."
+              description: "Bring a node back; gomsgctl cluster partitions names them."
   - interval: 1m
     input_series:
       - series: gomsg_replicas_out_of_sync{job="gomsg", instance="a"}
