@@ -48,6 +48,7 @@ integration_tests = \
 	%D%/long_test.py \
 	%D%/ctl_test.py \
 	%D%/ctl_groups_test.py \
+	%D%/ctl_outage_test.py \
 	%D%/ctl_table_test.py \
 	%D%/ctl_watch_test.py \
 	%D%/backup_test.py \

@@ -1,0 +1,107 @@
+"""What gomsgctl and the management API's health checks say when nodes or disks are lost."""
+
+import json
+import resource
+import signal
+import subprocess
+from pathlib import Path
+
+from amqp_cluster import amqp, formed
+from ctl_test import GOMSGCTL, ctl
+from management_test import Api, user
+from node import Node, eventually, run_tests
+from wire import Resp, RespError
+
+CRITICAL = "/health/checks/node-is-quorum-critical"
+
+
+def api_of(node):
+    return Api(node.ports["http"], "rig", "rig", node.host)
+
+
+def a_node_is_needed_for_its_vote():
+    with formed(cluster_total_partitions=3, cluster_min_insync=1) as cluster:
+        first, _, third = cluster.living()
+        eventually(lambda: ctl(first, "check", "quorum-critical"))
+        third.kill()
+        eventually(lambda: "is away" in ctl(first, "why", "nodes"), 30)
+        ctl(first, "check", "quorum-critical", code=1)
+        eventually(lambda: "too few voters" in api_of(first).get(CRITICAL, 503)["reason"], 30)
+
+
+def the_last_node_does_not_say_that_all_is_well():
+    with formed(cluster_total_partitions=3) as cluster:
+        first, *others = cluster.living()
+        eventually(lambda: api_of(first).get(CRITICAL))
+        for node in others:
+            node.kill()
+        api_of(first).get(CRITICAL, 503)
+        eventually(lambda: {p["health"] for p in first.ctl("cluster", "partitions")} == {"unknown: no majority"}, 30)
+        api_of(first).get(CRITICAL, 503)
+        missed = {n["name"] for n in first.ctl("cluster", "nodes") if "no connection" in n["notes"]}
+        assert missed == {n.name for n in others}, missed
+
+
+def a_queue_without_a_leader_says_so():
+    with formed(cluster_total_partitions=3, cluster_replication_factor=1, cluster_min_insync=1) as cluster:
+        first, _, third = cluster.living()
+        client = amqp(first)
+        for i in range(12):
+            client.declare(f"q{i}")
+        third.kill()
+        eventually(lambda: "has no leader" in ctl(first, "queues"), 30, every=0.2)
+
+
+def a_failed_sync_is_an_alarm():
+    with Node() as node:
+        node.start(env={"GOMSG_FAILPOINT": "sync:8:eio"})
+        api, client = user(node, "ada", "management"), Resp(node.ports["resp"])
+        ctl(node, "config", "set", "log.fsync", "always")
+        try:
+            while client.call("SET", "k", "v") == b"OK":
+                pass
+        except (RespError, OSError, EOFError):
+            pass
+        eventually(lambda: node.metric("gomsg_log_sync_failed") == 1)
+        for check in ("alarms", "local-alarms"):
+            assert [a["resource"] for a in api.get("/health/checks/" + check, 503)["alarms"]] == ["disk"]
+        node.kill()
+
+
+def an_export_without_room_leaves_the_one_before():
+    with Node().start() as node:
+        file = Path(node.root, "definitions.json")
+        file.write_text("x" * 10000)
+        ctl(node, "definitions", "export", str(file))
+        before = file.read_text()
+        assert json.loads(before)["users"]
+
+        def without_room():
+            signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+            resource.setrlimit(resource.RLIMIT_FSIZE, (len(before), len(before)))
+
+        ctl(node, "vhost", "add", "shop")
+        ctl(node, "definitions", "export", str(file), code=1, preexec_fn=without_room)
+        assert file.read_text() == before
+        assert "shop" in ctl(node, "definitions", "export", "/dev/stdout")
+
+
+def a_saved_refusal_is_not_imported():
+    with Node().start() as node:
+        for text in ('{"error": "not_authorized", "reason": "Not_Authorized"}', '[{"name": "q"}]'):
+            assert "holds no definitions" in ctl(node, "definitions", "import", "-", stdin=text, code=1)
+        said = subprocess.run([GOMSGCTL, "-d", node.data, "policy", "list"], capture_output=True, check=True)
+        assert said.stderr == b"gomsgctl: no policies\n"
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            a_node_is_needed_for_its_vote,
+            the_last_node_does_not_say_that_all_is_well,
+            a_queue_without_a_leader_says_so,
+            a_failed_sync_is_an_alarm,
+            an_export_without_room_leaves_the_one_before,
+            a_saved_refusal_is_not_imported,
+        ]
+    )
