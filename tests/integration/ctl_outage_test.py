@@ -33,6 +33,7 @@ def the_last_node_does_not_say_that_all_is_well():
     with formed(cluster_total_partitions=3) as cluster:
         first, *others = cluster.living()
         eventually(lambda: api_of(first).get(CRITICAL))
+        amqp(first).declare("q")
         for node in others:
             node.kill()
         api_of(first).get(CRITICAL, 503)
@@ -40,6 +41,8 @@ def the_last_node_does_not_say_that_all_is_well():
         api_of(first).get(CRITICAL, 503)
         missed = {n["name"] for n in first.ctl("cluster", "nodes") if "no connection" in n["notes"]}
         assert missed == {n.name for n in others}, missed
+        assert sorted(n["running"] for n in api_of(first).get("/nodes")) == [False, False, True]
+        assert api_of(first).get("/queues")[0]["state"] == "minority"
 
 
 def a_queue_without_a_leader_says_so():

@@ -148,6 +148,7 @@ json_t *api_nodes_churn(const json_t *facts)
 struct nodes {
     const struct topology *view;
     json_t *facts, *rows;
+    bool majority; /* without one nobody is fenced */
 };
 
 /* "partitions" are those of the network, which RabbitMQ's nodes may live on in; these cannot.
@@ -164,6 +165,8 @@ static bool add_node(const struct topo_node *n, void *arg)
     for (size_t i = 0; i < json_array_size(ns->facts); i++)
         if (json_integer_value(json_object_get(json_array_get(ns->facts, i), "id")) == n->id)
             json_object_update(row, json_array_get(ns->facts, i));
+    if (!ns->majority)
+        json_object_set_new(row, "running", json_boolean(json_object_get(row, "id") != NULL));
     json_array_append_new(ns->rows, row);
     return true;
 }
@@ -174,6 +177,7 @@ void api_nodes(struct api_request *r)
     struct nodes ns = {.facts = api_nodes_facts(r->server, &whole), .rows = json_array()};
     json_t *named = NULL;
 
+    ns.majority = server_has_majority(r->server);
     ns.view = api_pin(r);
     topo_each_node(ns.view, add_node, &ns);
     api_unpin(r);

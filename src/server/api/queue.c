@@ -92,9 +92,10 @@ static void fill_place(struct row *row, struct queues *qs, const struct topo_que
 
     ROW_AS(row_put_json, row, "node", node_name(qs, alone.nodes[0]));
     ROW_TEXT(row, "state",
-             slice_str(alone.nodes[0] == 0 ? "down"
-                       : qs->count->failed ? "crashed"
-                                           : "running"));
+             slice_str(alone.nodes[0] == 0      ? "down"
+                       : qs->count->failed      ? "crashed"
+                       : server_has_majority(s) ? "running"
+                                                : "minority"));
     if (!q->durable)
         return;
     ROW_AS(row_put_json, row, "leader", node_name(qs, alone.nodes[0]));
