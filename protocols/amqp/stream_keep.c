@@ -1,5 +1,6 @@
 /* What happens to stream queues without a client: retention, counts for people, start and stop. */
 #include "base/clock.h"
+#include "cluster/topology/cleanup.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/stream_private.h"
 
@@ -86,20 +87,12 @@ static void bound_by_policies(const struct topology *v, const struct topo_queue 
     buf_fini(&space);
 }
 
-/* The list was checked: it has the words "compact" and "delete", or one, or none. */
-static bool drops_old_records(const struct topo_topic *t)
-{
-    struct slice policy = topo_topic_config(t, "cleanup.policy");
-
-    return policy.data == NULL || memmem(policy.data, policy.len, "delete", strlen("delete")) != NULL;
-}
-
 /* False: nothing of it is to be dropped here. */
 static bool retention_of(const struct topology *v, const struct topo_topic *t, struct stream_retention *ret)
 {
     const struct topo_queue *q = topo_stream_queue(v, t->name);
 
-    if (q == NULL || !q->owns_topic || !drops_old_records(t))
+    if (q == NULL || !q->owns_topic || !topo_topic_drops_old_records(t))
         return false;
     *ret = (struct stream_retention){.max_age_ms = topo_topic_number(t, "retention.ms", -1),
                                      .max_bytes = topo_topic_number(t, "retention.bytes", -1)};
@@ -126,15 +119,12 @@ static bool note(const struct topo_topic *t, void *arg)
 static void retain(const struct amqp_front *f, const struct kept *one, struct stream *s)
 {
     struct stream_retention retention;
-    const struct topology *v;
-    const struct topo_topic *t;
+    struct topo_pinned now;
     bool drops;
 
-    if (!partitions_lease_ok(f->o.partitions))
-        return; /* the view may lack a change of settings that was answered (rule 17, metadata) */
-    v = topology_pin(f->o.topology);
-    t = topo_topic_find(v, one->place.topic);
-    drops = t != NULL && t->id == one->place.topic_id && retention_of(v, t, &retention);
+    if (!topo_topic_pin_current(f->o.topology, f->o.partitions, one->place.topic, one->place.topic_id, &now))
+        return;
+    drops = retention_of(now.view, now.topic, &retention);
     topology_unpin(f->o.topology);
     if (drops)
         (void)stream_retain(s, &retention, clock_wall_ms());

@@ -12,6 +12,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/cleanup.h"
 #include "log/clean.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/session.h"
@@ -72,15 +73,14 @@ static struct log_clean_rules rules_of(const struct config *cfg, const struct to
 static bool look_up_rules(const struct compacted *t, struct log_clean_rules *ret)
 {
     struct kafka_front *f = t->cleaner->front;
-    const struct topo_topic *now;
+    struct topo_pinned now;
     bool still;
 
-    if (!partitions_lease_ok(f->options.partitions))
-        return false; /* the view may lack a change of settings that was answered (rule 17, metadata) */
-    now = topo_topic_find(topology_pin(f->options.topology), slice_str(t->name));
-    still = now != NULL && now->id == t->id && kafka_topic_cleanup(now).compact;
+    if (!topo_topic_pin_current(f->options.topology, f->options.partitions, slice_str(t->name), t->id, &now))
+        return false;
+    still = topo_topic_is_compacted(now.topic);
     if (still)
-        *ret = rules_of(f->options.config, now);
+        *ret = rules_of(f->options.config, now.topic);
     topology_unpin(f->options.topology);
     return still;
 }
@@ -109,7 +109,7 @@ static bool gather(const struct topo_topic *t, void *arg)
     struct gathering *g = arg;
     struct compacted row = {.cleaner = g->cleaner, .id = t->id, .partitions = t->partitions};
 
-    if (!kafka_topic_cleanup(t).compact)
+    if (!topo_topic_is_compacted(t))
         return true;
     row.name = mem_strdup_slice(t->name);
     buf_put(&g->topics, &row, sizeof(row));

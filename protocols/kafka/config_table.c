@@ -301,13 +301,6 @@ double kafka_topic_fraction(const struct topo_topic *t, const char *name)
     return d;
 }
 
-struct kafka_cleanup kafka_topic_cleanup(const struct topo_topic *t)
-{
-    struct slice policy = topo_topic_config(t, "cleanup.policy");
-
-    return (struct kafka_cleanup){list_has(policy, "compact"), policy.data == NULL || list_has(policy, "delete")};
-}
-
 bool kafka_topic_is_log_append_time(const struct topo_topic *t)
 {
     return slice_eq(topo_topic_config(t, "message.timestamp.type"), SLICE_LIT("LogAppendTime"));

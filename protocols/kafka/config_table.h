@@ -43,10 +43,6 @@ void kafka_config_change_list(struct buf *out, struct slice was, struct slice wo
 struct slice kafka_topic_inherited(const struct config *cfg, const struct topo_topic *t,
                                    const struct kafka_config_row *row);
 
-struct kafka_cleanup {
-    bool compact, drop; /* the words of cleanup.policy: compact and delete */
-};
-struct kafka_cleanup kafka_topic_cleanup(const struct topo_topic *t);
 double kafka_topic_fraction(const struct topo_topic *t, const char *name); /* a setting of type DOUBLE */
 
 /* A topic's set of settings (struct topo_topic's form: pairs, sorted by name): a copy with one set, or with

@@ -8,6 +8,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/cleanup.h"
 
 /* Timestamps of ListOffsets that are places (KIP-79, KIP-734, KIP-405, KIP-1005, KIP-1023). */
 enum {
@@ -189,7 +190,8 @@ static int gather(struct kafka_session *s, const struct kafka_request *rq, struc
         int16_t code;
         struct stream *st = kafka_walked_stream(s, operation, &g->walk, &g->open, &code);
 
-        if (code == 0 && st != NULL && operation == MAY_DELETE && kafka_topic_cleanup(g->walk.topic).compact && !kafka_topic_cleanup(g->walk.topic).drop)
+        if (code == 0 && st != NULL && operation == MAY_DELETE && topo_topic_is_compacted(g->walk.topic) &&
+            !topo_topic_drops_old_records(g->walk.topic))
             code = KAFKA_ERR_POLICY_VIOLATION;
         add_stream(g->j, st, code);
         if (kafka_turn_is_over(&g->turns))

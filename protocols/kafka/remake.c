@@ -133,7 +133,7 @@ static void choose(const struct kafka_session *s, const struct topo_topic *t, in
     unsigned codec;
 
     choose_codec(s->front->options.config, t, ret);
-    ret->keyed = kafka_topic_cleanup(t).compact;
+    ret->keyed = topo_topic_is_compacted(t);
     ret->old = is_message_set(version, records);
     if (ret->old)
         return;

@@ -6,6 +6,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/cleanup.h"
 #include "protocols/kafka/config_table.h"
 
 #define RETENTION_EVERY 12                    /* upkeeps: a minute */
@@ -49,7 +50,7 @@ static bool keep_topic(const struct topo_topic *t, void *arg)
 {
     struct kept_topics *all = arg;
 
-    if (!kafka_topic_cleanup(t).drop)
+    if (!topo_topic_drops_old_records(t))
         return true;
     if (all->count == all->cap) {
         all->cap = all->cap == 0 ? 64 : all->cap * 2;
@@ -68,18 +69,17 @@ static bool look_up_retention(struct kafka_front *f, const struct kept_topic *k,
                               uint64_t *ret_segment_bytes)
 {
     const struct config *cfg = f->options.config;
-    const struct topo_topic *t;
+    struct topo_pinned now;
     bool drops;
 
-    if (!partitions_lease_ok(f->options.partitions))
-        return false; /* the view may lack a change of settings that was answered (rule 17, metadata) */
-    t = topo_topic_find(topology_pin(f->options.topology), slice_str(k->name));
-    drops = t != NULL && t->id == k->id && kafka_topic_cleanup(t).drop;
+    if (!topo_topic_pin_current(f->options.topology, f->options.partitions, slice_str(k->name), k->id, &now))
+        return false;
+    drops = topo_topic_drops_old_records(now.topic);
     if (drops) {
-        *ret_segment_bytes = kafka_segment_bytes(f, t);
-        *ret = (struct stream_retention){.max_age_ms = kafka_topic_number(cfg, t, "retention.ms"),
-                                         .max_bytes = kafka_topic_number(cfg, t, "retention.bytes"),
-                                         .segment_ms = kafka_topic_number(cfg, t, "segment.ms")};
+        *ret_segment_bytes = kafka_segment_bytes(f, now.topic);
+        *ret = (struct stream_retention){.max_age_ms = kafka_topic_number(cfg, now.topic, "retention.ms"),
+                                         .max_bytes = kafka_topic_number(cfg, now.topic, "retention.bytes"),
+                                         .segment_ms = kafka_topic_number(cfg, now.topic, "segment.ms")};
     }
     topology_unpin(f->options.topology);
     return drops && (ret->max_age_ms >= 0 || ret->max_bytes >= 0);
