@@ -3,7 +3,6 @@
  * cleans its own log (src/log/clean.h). */
 #include "protocols/kafka/cleaner.h"
 
-#include <signal.h>
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
@@ -12,6 +11,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "cluster/topology/cleanup.h"
 #include "log/clean.h"
 #include "protocols/kafka/config_table.h"
@@ -185,16 +185,11 @@ static void *cleaner_main(void *arg)
 struct kafka_cleaner *kafka_cleaner_start(struct kafka_front *f)
 {
     struct kafka_cleaner *c = mem_zalloc(sizeof(*c));
-    sigset_t all, old;
 
     c->front = f;
     mutex_init(&c->mu);
     cond_init_monotonic(&c->wake);
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    CHECK(pthread_create(&c->thread, NULL, cleaner_main, c) == 0);
-    pthread_setname_np(c->thread, "cleaner");
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    CHECK(thread_start(&c->thread, "cleaner", cleaner_main, c) == 0);
     return c;
 }
 

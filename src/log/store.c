@@ -13,7 +13,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
@@ -28,6 +27,7 @@
 #include "base/fileio.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "log/effect.h"
 #include "log/private.h"
 
@@ -436,19 +436,10 @@ static void init_queues(struct log_store *s)
 
 static void start_threads(struct log_store *s)
 {
-    sigset_t all, old;
-
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    CHECK(pthread_create(&s->sync_thread, NULL, sync_thread_main, s) == 0);
-    pthread_setname_np(s->sync_thread, "sync");
-    CHECK(pthread_create(&s->prefault_thread, NULL, hot_thread_main, s) == 0);
-    pthread_setname_np(s->prefault_thread, "prefault");
-    CHECK(pthread_create(&s->janitor_thread, NULL, store_janitor_main, s) == 0);
-    pthread_setname_np(s->janitor_thread, "janitor");
-    CHECK(pthread_create(&s->scrub_thread, NULL, store_scrub_main, s) == 0);
-    pthread_setname_np(s->scrub_thread, "scrub");
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    CHECK(thread_start(&s->sync_thread, "sync", sync_thread_main, s) == 0);
+    CHECK(thread_start(&s->prefault_thread, "prefault", hot_thread_main, s) == 0);
+    CHECK(thread_start(&s->janitor_thread, "janitor", store_janitor_main, s) == 0);
+    CHECK(thread_start(&s->scrub_thread, "scrub", store_scrub_main, s) == 0);
     s->threads = true;
 }
 

@@ -3,12 +3,12 @@
  *
  * It looks every 20 ms while a timer of a queue is about to end, a client's time to come or a command is parked, else every 100 ms: a look touches every partition, and fifty a second were most of
  * what an idle node did. A queue's timer that would end before the next look ends that rest. */
-#include <signal.h>
 #include <time.h>
 
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/thread.h"
 #include "partition/private.h"
 
 #define TICK_MS 20
@@ -184,14 +184,8 @@ static void *maintenance_main(void *arg)
 
 void maintenance_start(struct partitions *ps)
 {
-    sigset_t all, old;
-
     cond_init_monotonic(&ps->maintenance_wake);
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    CHECK(pthread_create(&ps->maintenance, NULL, maintenance_main, ps) == 0);
-    pthread_setname_np(ps->maintenance, "partitions");
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    CHECK(thread_start(&ps->maintenance, "partitions", maintenance_main, ps) == 0);
     mutex_lock(&ps->mutex);
     ps->maintenance_started = true;
     mutex_unlock(&ps->mutex);
