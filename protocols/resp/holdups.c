@@ -1,6 +1,6 @@
 #include "protocols/resp/holdups.h"
 
-#include "base/clock.h"
+#include "protocols/resp/pause.h"
 #include "protocols/resp/session.h"
 
 bool resp_is_out_of_memory(const struct resp_front *f)
@@ -10,5 +10,5 @@ bool resp_is_out_of_memory(const struct resp_front *f)
 
 bool resp_is_paused(const struct resp_front *f)
 {
-    return clock_mono_us() < __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED);
+    return pause_is_ordered(f);
 }

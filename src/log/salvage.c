@@ -17,6 +17,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "log/keep.h"
 #include "log/private.h"
 
 #define DEPTH_MAX 4
@@ -133,16 +134,6 @@ int salvage_logs(struct log_store *s)
     return syncfs(s->dirfd) < 0 ? err_from_errno(errno) : 0;
 }
 
-static bool is_known(struct log_store *s, const char *dir)
-{
-    bool known;
-
-    mutex_lock(&s->table_mutex);
-    known = log_table_find(s, dir) != NULL;
-    mutex_unlock(&s->table_mutex);
-    return known;
-}
-
 int log_store_id_on_disk(struct log_store *s, const char *dir, uint64_t *ret)
 {
     return identity_read(s, dir, ret);
@@ -158,7 +149,7 @@ int log_store_each_unlisted(struct log_store *s, const char *parent, void (*fn)(
     for (struct dirent *e; d != NULL && (errno = 0, e = readdir(d)) != NULL;) {
         char *dir = mem_printf("%s/%s", parent, e->d_name);
 
-        if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 && !is_known(s, dir))
+        if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 && !log_is_known(s, dir))
             fn(arg, dir);
         mem_free(dir);
     }

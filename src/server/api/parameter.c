@@ -2,12 +2,8 @@
  * topology (cluster/topology/parameter.h), and each has its own form in JSON. */
 #include "cluster/topology/parameter.h"
 
+#include "cluster/topology/policy.h"
 #include "server/api/listing.h"
-
-static bool is_policy(struct slice component)
-{
-    return slice_eq(component, PARAMETER_POLICY) || slice_eq(component, PARAMETER_OPERATOR_POLICY);
-}
 
 json_t *api_parameter_json(const struct topo_parameter *p, bool in_own_form)
 {
@@ -18,7 +14,7 @@ json_t *api_parameter_json(const struct topo_parameter *p, bool in_own_form)
                          api_text(p->component), "name", api_text(p->name));
     if (slice_eq(p->component, PARAMETER_GLOBAL))
         return json_pack("{s:o, s:o}", "name", api_text(p->name), "value", value);
-    if (!is_policy(p->component))
+    if (!policy_is_component(p->component))
         return json_pack("{s:o, s:o}", slice_eq(p->component, PARAMETER_USER_LIMITS) ? "user" : "vhost",
                          api_text(p->scope), "value", value);
     object = json_pack("{s:o, s:o}", "vhost", api_text(p->scope), "name", api_text(p->name));
@@ -137,7 +133,7 @@ static bool put(struct api_request *r)
 {
     const struct api_path *p = &r->path;
 
-    if (p->in_own_form && is_policy(p->component))
+    if (p->in_own_form && policy_is_component(p->component))
         return api_put_policy(r, p->component, p->vhost, p->name, r->body);
     return api_require(r, r->body, "value") &&
            api_put_parameter(r, p->component, scope_of(r), p->name, json_object_get(r->body, "value"));
