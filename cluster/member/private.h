@@ -56,7 +56,6 @@ struct peer {
     bool heard;             /* since the last change of epoch or state, in this term */
     uint64_t heard_us;
     bool refused;           /* the bus's last attempt */
-    bool connected;
     unsigned refuse_count;
     uint32_t refuses[REFUSED_MAX];
     struct member_condition condition;

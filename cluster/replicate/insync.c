@@ -284,7 +284,6 @@ void insync_note_record(struct rpart *part)
     }
     if (part->insync_known != rec->insync) {
         part->insync_known = rec->insync;
-        part->insync_changes++;
         metrics_add(METRIC_REPLICA_INSYNC_CHANGES, 1);
     }
     if ((rec->last_known | rec->eligible) != 0)

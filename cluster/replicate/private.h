@@ -113,7 +113,6 @@ struct rpart {
     int32_t carried_epoch;   /* following: the leader of that epoch carried its queues in memory here; -1: nobody did */
     int64_t carried_at;      /* ... and how far its main log was here then */
     uint32_t insync_known;
-    uint64_t insync_changes;
     bool held;              /* a watermark waits for hold_until_us, or for insync_vouch */
     bool recent;            /* a watermark took who is not in the set into account (R16) */
     /* following */

@@ -200,18 +200,13 @@ static void method_frame_end(struct buf *out, size_t start)
 #undef SERVER
 #undef BOTH
 
-#define ROW(class, class_id, method, method_id, sync, client, server)                                        \
-    {(class_id) << 16 | (method_id), #class "." #method, sync, client, server},
 #define CLIENT(class, class_id, method, method_id, sync, fields)                                             \
-    ROW(class, class_id, method, method_id, sync, true, false)
-#define SERVER(class, class_id, method, method_id, sync, fields)                                             \
-    ROW(class, class_id, method, method_id, sync, false, true)
-#define BOTH(class, class_id, method, method_id, sync, fields)                                               \
-    ROW(class, class_id, method, method_id, sync, true, true)
+    {(class_id) << 16 | (method_id), #class "." #method, sync},
+#define SERVER CLIENT
+#define BOTH CLIENT
 const struct amqp_method_info amqp_methods[] = {
 #include "protocols/amqp/methods.def"
 };
-#undef ROW
 #undef CLIENT
 #undef SERVER
 #undef BOTH

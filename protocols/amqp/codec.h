@@ -102,7 +102,6 @@ struct amqp_method_info {
     uint32_t id;      /* class << 16 | method */
     const char *name; /* "queue.declare_ok" */
     bool synchronous;
-    bool from_client, from_server;
 };
 const struct amqp_method_info *amqp_method_find(uint32_t id); /* NULL: unknown */
 extern const struct amqp_method_info amqp_methods[];

@@ -48,7 +48,6 @@ enum forward_status {
     FORWARD_EXPECTED,     /* PUBLISH: another number is next */
     FORWARD_FENCED,       /* PUBLISH: a later incarnation has written */
     FORWARD_REFUSED,      /* for a reason of the queue's own; nothing was done */
-    FORWARD_STATUSES,
 };
 
 enum forward_control { FORWARD_COUNTS, FORWARD_TOUCH /* counts, as a declaration asks for */, FORWARD_PURGE, FORWARD_PEEK /* of a history, so from level 3 on */ };

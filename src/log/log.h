@@ -123,7 +123,6 @@ uint32_t log_store_suspects(const struct log_store *s);
 
 struct log_store_stats {
     uint64_t logs, hot_logs, open_files, sync_rounds, sync_last_us, sync_max_us, unprefaulted, disk_free;
-    uint64_t sync_running_us; /* age of the round that is running, 0: none (rule 25) */
     uint64_t scrub_bytes, scrub_passes, suspects;
 };
 void log_store_stats(struct log_store *s, struct log_store_stats *ret); /* any thread */

@@ -673,8 +673,6 @@ uint64_t log_store_appended(struct log_store *s)
 
 void log_store_stats(struct log_store *s, struct log_store_stats *ret)
 {
-    uint64_t began = ALOAD(&s->round_began_us);
-
     memset(ret, 0, sizeof(*ret));
     mutex_lock(&s->table_mutex);
     ret->logs = s->table_count;
@@ -684,7 +682,6 @@ void log_store_stats(struct log_store *s, struct log_store_stats *ret)
     ret->sync_rounds = ALOADX(&s->sync_rounds);
     ret->sync_last_us = ALOADX(&s->sync_last_us);
     ret->sync_max_us = ALOADX(&s->sync_max_us);
-    ret->sync_running_us = began == 0 ? 0 : clock_mono_us() - began;
     ret->unprefaulted = ALOADX(&s->unprefaulted);
     ret->disk_free = ALOADX(&s->disk_free);
     ret->scrub_bytes = ALOADX(&s->scrub_bytes);
