@@ -230,7 +230,7 @@ cluster:
   replace_after: 30s
   # A replica behind for longer leaves the in-sync set. In a cluster, the same on all nodes
   replica_lag_max: 2s
-  # Share of leaderships above the mean (and at least two) that starts a rebalance. In a cluster
+  # Share by which a node's replicas may be off the mean before some move. In a cluster
   rebalance_threshold: 0.1
   # Silence of the controller after which another is elected. In a cluster
   raft_election_timeout: 300ms
