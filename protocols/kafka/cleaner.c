@@ -3,7 +3,6 @@
  * cleans its own log (src/log/clean.h). */
 #include "protocols/kafka/cleaner.h"
 
-#include <signal.h>
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
@@ -12,6 +11,8 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
+#include "cluster/topology/cleanup.h"
 #include "log/clean.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/session.h"
@@ -72,15 +73,14 @@ static struct log_clean_rules rules_of(const struct config *cfg, const struct to
 static bool look_up_rules(const struct compacted *t, struct log_clean_rules *ret)
 {
     struct kafka_front *f = t->cleaner->front;
-    const struct topo_topic *now;
+    struct topo_pinned now;
     bool still;
 
-    if (!partitions_lease_ok(f->options.partitions))
-        return false; /* the view may lack a change of settings that was answered (rule 17, metadata) */
-    now = topo_topic_find(topology_pin(f->options.topology), slice_str(t->name));
-    still = now != NULL && now->id == t->id && kafka_topic_cleanup(now).compact;
+    if (!topo_topic_pin_current(f->options.topology, f->options.partitions, slice_str(t->name), t->id, &now))
+        return false;
+    still = topo_topic_is_compacted(now.topic);
     if (still)
-        *ret = rules_of(f->options.config, now);
+        *ret = rules_of(f->options.config, now.topic);
     topology_unpin(f->options.topology);
     return still;
 }
@@ -109,7 +109,7 @@ static bool gather(const struct topo_topic *t, void *arg)
     struct gathering *g = arg;
     struct compacted row = {.cleaner = g->cleaner, .id = t->id, .partitions = t->partitions};
 
-    if (!kafka_topic_cleanup(t).compact)
+    if (!topo_topic_is_compacted(t))
         return true;
     row.name = mem_strdup_slice(t->name);
     buf_put(&g->topics, &row, sizeof(row));
@@ -185,16 +185,11 @@ static void *cleaner_main(void *arg)
 struct kafka_cleaner *kafka_cleaner_start(struct kafka_front *f)
 {
     struct kafka_cleaner *c = mem_zalloc(sizeof(*c));
-    sigset_t all, old;
 
     c->front = f;
     mutex_init(&c->mu);
     cond_init_monotonic(&c->wake);
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    CHECK(pthread_create(&c->thread, NULL, cleaner_main, c) == 0);
-    pthread_setname_np(c->thread, "cleaner");
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    CHECK(thread_start(&c->thread, "cleaner", cleaner_main, c) == 0);
     return c;
 }
 
