@@ -184,7 +184,7 @@ def publish_and_get(target):
         properties = {"delivery_mode": 2, "timestamp": 5, "headers": {"a": [1, 2.5, "x"], "b": {"c": True}}}
         assert api.publish(v, "amq.default", "q", "hello", **properties)
         assert not api.publish(v, "amq.direct", "nobody", "lost")
-        binary = {"routing_key": "q", "properties": {}, "payload": "/w==", "payload_encoding": "base64"}
+        binary = {"routing_key": "q", "properties": {}, "payload": "/w\r\n==\n", "payload_encoding": "base64"}
         api("POST", f"/exchanges/{v}//publish", binary)
         same(api("POST", f"/exchanges/{v}/no/publish", binary, 404)["reason"], "exchange_not_found")
         api("POST", f"/exchanges/{v}//publish", {**binary, "properties": {"user_id": "another"}}, 400)

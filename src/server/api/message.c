@@ -1,4 +1,6 @@
 /* Publishing one message and getting some, as a client with confirms and acknowledgements does. */
+#include <ctype.h>
+
 #include "sasl/base64.h"
 #include "server/api/request.h"
 
@@ -83,6 +85,21 @@ static json_t *properties_json(struct slice raw)
 
 /* ---- publish ---- */
 
+/* base64(1) and MIME break lines; RabbitMQ passes over white space. */
+static bool read_base64(struct buf *out, struct slice text)
+{
+    struct buf dense = {0};
+    bool good;
+
+    buf_reserve(&dense, text.len + 1);
+    for (size_t i = 0; i < text.len; i++)
+        if (!isspace(text.data[i]))
+            buf_put_u8(&dense, text.data[i]);
+    good = base64_read(out, buf_slice(&dense), BASE64_PADDED);
+    buf_fini(&dense);
+    return good;
+}
+
 static bool read_payload(struct api_request *r, struct buf *space, struct slice *ret)
 {
     struct slice encoding = api_slice(json_object_get(r->body, "payload_encoding"));
@@ -93,7 +110,7 @@ static bool read_payload(struct api_request *r, struct buf *space, struct slice 
         return true;
     if (!slice_eq(encoding, SLICE_LIT("base64")))
         return api_bad(r, "payload_encoding must be string or base64");
-    if (!base64_read(space, *ret, BASE64_PADDED))
+    if (!read_base64(space, *ret))
         return api_bad(r, "the payload is not base64");
     *ret = buf_slice(space);
     return true;
