@@ -25,6 +25,7 @@ struct server_policies {
     bool runs GUARDED_BY(lock);
     bool stop; /* atomic */
     pthread_t thread;
+    uint64_t applied; /* the thread's: the index of the view with which its last pass began */
 };
 
 static bool is_stopped(const struct server_policies *p)
@@ -75,8 +76,12 @@ static bool apply_next(struct server *s, uint64_t *id, struct buf *again)
 static void apply_all(struct server_policies *p)
 {
     struct buf again = {0};
-    uint64_t id = 0;
+    uint64_t id = 0, index = topology_pin(p->server->topology)->index;
 
+    topology_unpin(p->server->topology);
+    if (index == p->applied) /* an import's many policies come in one view, and are told one by one */
+        return;
+    p->applied = index;
     while (!is_stopped(p) && apply_next(p->server, &id, &again))
         continue;
     while (again.len != 0 && !is_stopped(p)) {
