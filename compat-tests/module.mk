@@ -27,7 +27,7 @@ TESTS += %D%/check
 EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/node.py %D%/lib/packages.py %D%/lib/suites.py \
 	%D%/resp/clients.py %D%/resp/redis_cli.py %D%/resp/redis_py.py %D%/resp/side_by_side %D%/resp/from_table.py %D%/resp/in_step.py %D%/resp/suite %D%/resp/KNOWN.md %D%/resp/newer.py %D%/resp/field_times.py %D%/resp/streams.py %D%/resp/wire.py \
 	%D%/resp/own_server.py \
-	%D%/amqp/administered.py %D%/amqp/corners.py \
+	%D%/amqp/administered.py %D%/amqp/corners.py %D%/amqp/fine_print.py \
 	%D%/amqp/pika_client.py %D%/amqp/dead_letters.py %D%/amqp/errors.py %D%/amqp/extensions.py %D%/amqp/tools.py \
 	%D%/amqp/plugins.py %D%/amqp/suite %D%/amqp/pom.xml %D%/amqp/rabbitmqctl.py %D%/amqp/KNOWN.md \
 	%D%/kafka/kcat.py %D%/kafka/wire.py %D%/kafka/librdkafka_suite %D%/cross/one_node.py %D%/cross/cluster.py \
