@@ -16,6 +16,7 @@
  * RabbitMQ, which calls it a partial tx completion, too. */
 #include <stdlib.h>
 
+#include "base/budget.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
@@ -50,11 +51,20 @@ static int compare_needs(const void *a, const void *b)
     return x->queue_id < y->queue_id ? -1 : x->queue_id > y->queue_id;
 }
 
+/* A commit is one batch, whose arrays grow by doubling. Nothing is claimed: a commit that has waited asks again. */
+static bool batch_fits(uint64_t messages, uint64_t copies)
+{
+    uint64_t bytes = 2 * (messages * sizeof(struct amqp_publish) + copies * sizeof(struct amqp_op));
+
+    return bytes < BUDGET_LARGE || budget_limit() == 0 || budget_used() + bytes <= budget_limit();
+}
+
 /* Sorted by queue, in *ret, a buf of struct tx_need; *ret_far: some may go elsewhere. False: a message is
  * wrong, and the channel was failed. */
 static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_far)
 {
     struct amqp_tx *tx = ch->tx;
+    uint64_t copies = 0;
 
     for (uint32_t i = 0; i < tx->publish_count; i++) {
         struct amqp_route *temporary;
@@ -73,7 +83,13 @@ static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_fa
             else
                 buf_put(ret, &need, sizeof(need));
         }
+        copies += route->count;
         amqp_route_free(temporary);
+        if (!batch_fits(i + 1, copies)) {
+            ch->session->method = AMQP_ID_tx_commit;
+            amqp_fail(ch, AMQP_PRECONDITION_FAILED, "there is no memory for the transaction");
+            return false;
+        }
     }
     if (ret->len != 0)
         qsort(ret->data, ret->len / sizeof(struct tx_need), sizeof(struct tx_need), compare_needs);

@@ -1,4 +1,5 @@
 /* What a transactional channel keeps until its commit; see commit.c. */
+#include "base/budget.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/content.h"
@@ -20,6 +21,11 @@ int amqp_tx_publish(struct amqp_channel *ch)
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "a transaction of more than %llu octets",
                          (unsigned long long)s->front->o.max_content_bytes);
     if (tx->publish_count == tx->publish_cap) {
+        /* Short messages take far more than their bytes: a place here, and as much for a buffer. */
+        size_t more = 2 * sizeof(*tx->publishes) * tx->publish_cap;
+
+        if (more >= BUDGET_LARGE && !budget_claim(more))
+            return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "there is no memory for the transaction");
         tx->publish_cap = tx->publish_cap == 0 ? 8 : tx->publish_cap * 2;
         tx->publishes = mem_realloc(tx->publishes, tx->publish_cap * sizeof(*tx->publishes));
     }
