@@ -2,6 +2,8 @@
  *
  * A pattern is followed word by word with the set of positions in the routing key it may have reached (a nondeterministic automaton), so each trie node is visited
  * once however many `#` a hostile pattern strings together: the work is bounded by (nodes reached) x (words of the key). */
+#include "cluster/topology/match.h"
+
 #include "base/check.h"
 #include "cluster/topology/state.h"
 
@@ -16,6 +18,7 @@ struct walk {
     const struct slice *words;
     unsigned count;
     struct buf prefix;
+    int64_t *steps_left;
     bool (*fn)(const struct topo_binding *, void *);
     void *arg;
 };
@@ -58,6 +61,9 @@ static bool walk_word(struct walk *w, const struct pmap *node, struct slice word
 
     if (is_none(at))
         return true;
+    *w->steps_left -= TOPO_LOOKUP_STEPS + w->count;
+    if (*w->steps_left < 0)
+        return false;
     if (escape)
         topo_key_word(&w->prefix, word);
     else
@@ -108,12 +114,12 @@ static bool walk_node(struct walk *w, const struct pmap *node, const struct posi
     return walk_word(w, node, SLICE_LIT("*"), false, &star) && walk_word(w, node, SLICE_LIT("#"), false, &hash);
 }
 
-void topo_match_topic(const struct topology *v, uint64_t exchange_id, struct slice routing_key,
-                      bool (*fn)(const struct topo_binding *, void *), void *arg)
+void topo_match_topic_within(const struct topology *v, uint64_t exchange_id, struct slice routing_key,
+                             int64_t *steps_left, bool (*fn)(const struct topo_binding *, void *), void *arg)
 {
     struct slice words[WORDS_MAX];
     uint8_t space[PREFIX_MAX];
-    struct walk w = {.words = words, .prefix = {space, 0, sizeof(space)}, .fn = fn, .arg = arg};
+    struct walk w = {.words = words, .prefix = {space, 0, sizeof(space)}, .steps_left = steps_left, .fn = fn, .arg = arg};
     struct pmap root;
     struct positions at = {{0}};
     size_t start = 0;
@@ -137,4 +143,10 @@ void topo_match_topic(const struct topology *v, uint64_t exchange_id, struct sli
         w.prefix.len--;
     }
     walk_node(&w, &root, &at);
+}
+
+void topo_match_topic(const struct topology *v, uint64_t exchange_id, struct slice routing_key,
+                      bool (*fn)(const struct topo_binding *, void *), void *arg)
+{
+    topo_match_topic_within(v, exchange_id, routing_key, &(int64_t){INT64_MAX}, fn, arg);
 }

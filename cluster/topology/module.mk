@@ -1,7 +1,7 @@
 noinst_LIBRARIES += libtopology.a
 libtopology_a_SOURCES = \
 	%D%/parameter.c %D%/parameter.h %D%/parameter_check.c %D%/pattern.c %D%/pattern.h %D%/policy.c \
-	%D%/policy.h %D%/policy_keys.def %D%/rule_regex.c %D%/state_parameter.c \
+	%D%/match.h %D%/policy.h %D%/policy_keys.def %D%/rule_regex.c %D%/state_parameter.c \
 	%D%/access.c %D%/access.h %D%/audit.c %D%/audit.h %D%/audit_change.c %D%/resources.def %D%/rule.c %D%/rule.h %D%/rule_text.c %D%/state_rule.c \
 	%D%/defaults.c %D%/defaults.h %D%/delays.c %D%/exchange_types.c %D%/exchange_types.def %D%/guard.c %D%/guard.h %D%/terms.c \
 	%D%/events.def %D%/events.h %D%/events_diff.c %D%/events_place.c %D%/events_ring.c \

@@ -15,6 +15,7 @@ struct sorting {
     bool needs_route;           /* at-least-once */
     uint32_t node;
     int64_t now_ms;
+    uint64_t last_step; /* of amqp_route_steps, for this hold of the partition */
     struct buf headers, properties, targets;
 };
 
@@ -109,6 +110,7 @@ static bool route_one(struct queue_routing *r, const struct queue_message_view *
                                                       .inside = true},
                                 &route) == 0 &&
              !route->unroutable;
+    r->enough = amqp_route_steps > s->last_step;
     if (!routed && s->needs_route)
         DIAG_EVERY(DIAG_WARN, "amqp: dead letters wait for a route",
                    "vhost=\"%.*s\" queue=\"%.*s\" exchange=\"%.*s\"", SLICE_FMT(s->vhost),
@@ -127,7 +129,8 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
     struct sorting s = {.routing = *r,
                         .view = topology_view(f->o.topology),
                         .node = topology_node_id(f->o.topology),
-                        .now_ms = worker_wall_ms(w)};
+                        .now_ms = worker_wall_ms(w),
+                        .last_step = amqp_route_steps + AMQP_TURN_STEPS};
     const struct topo_queue *declared = topo_queue_by_id(s.view, queue_id(q));
     const struct topo_exchange *x = declared == NULL ? NULL : topo_delaying_exchange(s.view, declared);
     struct buf space = {0};

@@ -302,6 +302,9 @@ static int route(struct sending *s)
     if (err != 0)
         return refuse(s->d, err, "no exchange '%.*s' in vhost '%.*s'", NAME_FMT(m->exchange),
                       NAME_FMT(m->vhost));
+    if (s->route->too_costly)
+        return refuse(s->d, ERR_TOO_LARGE, "routing from exchange '%.*s' takes too many steps",
+                      NAME_FMT(m->exchange));
     s->d->answer = s->route->unroutable ? 0 : s->route->count;
     return 0;
 }

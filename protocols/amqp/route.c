@@ -3,7 +3,9 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/diag.h"
 #include "base/mem.h"
+#include "cluster/topology/match.h"
 #include "cluster/topology/policy.h"
 #include "protocols/amqp/death.h"
 #include "protocols/amqp/event_exchange.h"
@@ -11,6 +13,10 @@
 #include "protocols/amqp/selector.h"
 
 #define VISITS_ON_STACK 8
+#define ARGUMENT_BYTES_A_STEP 4
+#define HEADER_BYTES_A_STEP 64
+
+_Thread_local uint64_t amqp_route_steps;
 
 /* An exchange that the message reaches, and through which x-message-deduplication exchange (0: none). */
 struct visit {
@@ -36,7 +42,31 @@ struct routing {
     uint64_t filter; /* of the exchange being walked */
     bool passed_on;  /* that one led to a queue or to another exchange */
     bool match_headers, by_headers, by_chance, by_key, routed;
+    size_t header_count; /* known once an exchange looks at headers */
+    int64_t steps_left;
 };
+
+static bool headers_match(struct routing *r, struct slice binding_args);
+
+/* False: the message has run out of steps. */
+static bool spend(struct routing *r, size_t steps)
+{
+    r->steps_left -= (int64_t)steps;
+    return r->steps_left >= 0;
+}
+
+static void spend_on_headers(struct routing *r)
+{
+    struct amqp_table_iter it;
+    struct amqp_value v;
+    struct slice name;
+
+    if (r->header_count == 0) {
+        for (amqp_table_iter_init(&it, r->headers); amqp_table_next(&it, &name, &v);)
+            r->header_count++;
+    }
+    (void)spend(r, r->header_count * TOPO_LOOKUP_STEPS + r->headers.len / HEADER_BYTES_A_STEP);
+}
 
 static uint32_t *slot_of(const struct visits *s, struct visit v)
 {
@@ -114,7 +144,9 @@ static bool on_binding(const struct topo_binding *b, void *arg)
 {
     struct routing *r = arg;
 
-    if (r->match_headers && !amqp_headers_match(b->args, r->headers))
+    if (!spend(r, TOPO_LOOKUP_STEPS))
+        return false;
+    if (r->match_headers && !headers_match(r, b->args))
         return true;
     if (b->kind == TOPO_TO_QUEUE) {
         const struct topo_queue *q = topo_queue_by_id(r->view, b->destination_id);
@@ -134,9 +166,9 @@ static bool on_selector(const struct topo_binding *b, void *arg)
     struct amqp_value selector;
 
     if (amqp_table_find(b->args, AMQP_SELECTOR_ARG, &selector) &&
-        amqp_selector_matches(selector.bytes, r->headers))
+        amqp_selector_matches(selector.bytes, r->headers, &r->steps_left))
         on_binding(b, r);
-    return true;
+    return spend(r, b->args.len / ARGUMENT_BYTES_A_STEP);
 }
 
 /* The alternate exchange takes what its exchange routes nowhere. */
@@ -159,7 +191,7 @@ static void match_key(struct routing *r, const struct topo_exchange *x, struct s
     const struct topo_queue *q;
 
     if (x->type == TOPO_TOPIC)
-        topo_match_topic(r->view, x->id, key, on_binding, r);
+        topo_match_topic_within(r->view, x->id, key, &r->steps_left, on_binding, r);
     else if (x->name.len != 0)
         topo_match_direct(r->view, x->id, key, on_binding, r);
     else if ((q = topo_queue_find(r->view, r->vhost, key)) != NULL)
@@ -176,7 +208,7 @@ static void match_keys(struct routing *r, const struct topo_exchange *x)
         struct slice none;
 
         amqp_array_iter_init(&it, r->copies[i]);
-        while (amqp_table_next(&it, &none, &key)) {
+        while (amqp_table_next(&it, &none, &key) && spend(r, TOPO_LOOKUP_STEPS + key.bytes.len)) {
             if (key.type == 'S')
                 match_key(r, x, key.bytes);
         }
@@ -225,6 +257,9 @@ static void walk(struct routing *r, const struct topo_exchange *x)
 
     r->passed_on = false;
     r->match_headers = false;
+    (void)spend(r, TOPO_LOOKUP_STEPS + x->args.len / ARGUMENT_BYTES_A_STEP);
+    if (x->type != TOPO_DIRECT && x->type != TOPO_TOPIC && x->type != TOPO_FANOUT)
+        spend_on_headers(r);
     if (x->type == TOPO_DELAYED) {
         if (delay(r, x, &inner))
             return;
@@ -300,7 +335,7 @@ static void walk_from(struct routing *r, const struct topo_exchange *x)
 {
     visits_clear(&r->seen);
     add_exchange(r, x->id);
-    for (uint32_t i = 0; i < r->seen.count; i++) {
+    for (uint32_t i = 0; i < r->seen.count && r->steps_left >= 0; i++) {
         const struct topo_exchange *at = i == 0 ? x : topo_exchange_by_id(r->view, r->seen.all[i].id);
 
         r->filter = r->seen.all[i].filter;
@@ -320,11 +355,22 @@ static struct slice copies_in(struct routing *r, const char *name)
     return v.bytes;
 }
 
+/* The queues that were found so far would be an arbitrary part of the route. */
+static void give_up(struct routing *r)
+{
+    DIAG_EVERY(DIAG_WARN, "amqp: a message has no route: it takes too many steps", "vhost=\"%.*s\" exchange=\"%.*s\"",
+               (int)r->vhost.len, (const char *)r->vhost.data, (int)r->message->exchange.len,
+               (const char *)r->message->exchange.data);
+    r->count = 0;
+    r->routed = false;
+    r->by_headers = true;
+}
+
 int amqp_route_message(const struct topology *v, const struct amqp_routed *m, struct amqp_route **ret)
 {
     struct slice exchange = m->exchange, routing_key = m->routing_key, headers = m->properties->headers;
     const struct topo_exchange *x = topo_exchange_find(v, m->vhost, exchange);
-    struct routing r = {.view = v, .message = m, .vhost = m->vhost, .headers = headers};
+    struct routing r = {.view = v, .message = m, .vhost = m->vhost, .headers = headers, .steps_left = AMQP_ROUTE_STEPS_MAX};
     struct amqp_route *route;
     uint8_t *text;
 
@@ -335,6 +381,9 @@ int amqp_route_message(const struct topology *v, const struct amqp_routed *m, st
     r.copies[0] = copies_in(&r, "CC");
     r.copies[1] = copies_in(&r, "BCC");
     walk_from(&r, x);
+    amqp_route_steps += (uint64_t)(AMQP_ROUTE_STEPS_MAX - r.steps_left);
+    if (r.steps_left < 0)
+        give_up(&r);
     unique(&r);
     route = mem_zalloc(sizeof(*route) + exchange.len + routing_key.len);
     text = (uint8_t *)(route + 1);
@@ -351,6 +400,7 @@ int amqp_route_message(const struct topology *v, const struct amqp_routed *m, st
     route->traced = topo_is_traced(v, m->vhost);
     route->any_key = !r.by_key && !route->traced; /* the firehose tells the route's key */
     route->unroutable = !r.routed;
+    route->too_costly = r.steps_left < 0;
     route->targets = r.targets;
     route->count = r.count;
     for (uint32_t i = 0; i < r.count; i++)
@@ -408,13 +458,14 @@ static bool starts_x(struct slice name)
     return name.len >= 2 && name.data[0] == 'x' && name.data[1] == '-';
 }
 
-bool amqp_headers_match(struct slice binding_args, struct slice headers)
+static bool headers_match(struct routing *r, struct slice binding_args)
 {
     struct amqp_table_iter it;
     struct amqp_value want, have, mode;
     struct slice name;
     bool any = false, with_x = false;
 
+    (void)spend(r, binding_args.len / ARGUMENT_BYTES_A_STEP);
     if (amqp_table_find(binding_args, "x-match", &mode) && mode.type == 'S') {
         any = mode.bytes.len >= 3 && memcmp(mode.bytes.data, "any", 3) == 0;
         with_x = mode.bytes.len > 3;
@@ -425,12 +476,19 @@ bool amqp_headers_match(struct slice binding_args, struct slice headers)
 
         if (slice_eq(name, SLICE_LIT("x-match")) || (!with_x && starts_x(name)))
             continue;
+        if (!spend(r, r->header_count))
+            return false;
         hit =
-            amqp_table_find_slice(headers, name, &have) && (want.type == 'V' || amqp_value_matches(&want, &have));
+            amqp_table_find_slice(r->headers, name, &have) && (want.type == 'V' || amqp_value_matches(&want, &have));
         if (hit && any)
             return true;
         if (!hit && !any)
             return false;
     }
     return !any;
+}
+
+bool amqp_headers_match(struct slice binding_args, struct slice headers)
+{
+    return headers_match(&(struct routing){.headers = headers, .steps_left = INT64_MAX}, binding_args);
 }

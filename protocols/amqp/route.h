@@ -9,6 +9,12 @@
 #include "cluster/topology/topology.h"
 #include "protocols/amqp/codec.h"
 
+/* Keys, headers, bindings and exchanges multiply, so their work is counted in steps of a few nanoseconds. */
+#define AMQP_ROUTE_STEPS_MAX 10000000 /* for one message */
+#define AMQP_TURN_STEPS 1000000       /* a caller with many messages lets others run after these */
+
+extern _Thread_local uint64_t amqp_route_steps; /* all that this thread has taken */
+
 struct amqp_target {
     uint64_t queue_id;
     uint32_t partition;
@@ -32,6 +38,7 @@ struct amqp_route {
     bool by_chance;                     /* the same message may go elsewhere next time */
     bool traced;                        /* the firehose of its virtual host is on */
     bool unroutable;                    /* to no queue but the history of an exchange */
+    bool too_costly;                    /* it ran out of steps: unroutable, and without targets */
     bool durable;                       /* some target is durable */
     uint32_t count;
     struct amqp_target *targets;

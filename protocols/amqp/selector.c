@@ -10,6 +10,7 @@
 
 #define NO_ESCAPE (-1)
 #define BYTES_PER_STEP 64 /* of strings that are compared */
+#define STEPS_PER_BYTE 4  /* of the selector's own text */
 
 /* Values of different kinds compare in this order, as in RabbitMQ. */
 enum kind { UNKNOWN, NUMBER, BOOLEAN, STRING };
@@ -500,7 +501,11 @@ bool amqp_selector_check(struct slice selector, struct buf *why)
     return p.mistake == NULL;
 }
 
-bool amqp_selector_matches(struct slice selector, struct slice headers)
+bool amqp_selector_matches(struct slice selector, struct slice headers, int64_t *steps_left)
 {
-    return evaluate(&(struct pass){.text = selector, .headers = headers});
+    struct pass p = {.text = selector, .headers = headers};
+    bool truth = evaluate(&p);
+
+    *steps_left -= (int64_t)(p.steps + selector.len * STEPS_PER_BYTE);
+    return truth;
 }

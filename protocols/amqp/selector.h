@@ -18,7 +18,7 @@
 /* False: what is wrong, and where, was appended to `why`. */
 bool amqp_selector_check(struct slice selector, struct buf *why);
 /* `headers` is a checked table. False also when the selector is malformed, its value is unknown,
- * or it runs out of steps. */
-bool amqp_selector_matches(struct slice selector, struct slice headers);
+ * or it runs out of steps. Those, and some for reading its text, are taken off *steps_left. */
+bool amqp_selector_matches(struct slice selector, struct slice headers, int64_t *steps_left);
 
 #endif

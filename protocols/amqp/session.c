@@ -303,7 +303,7 @@ static bool pause_unread(struct amqp_session *s, size_t pending)
 ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
 {
     struct amqp_session *s = c->session;
-    uint64_t began = clock_ticks();
+    uint64_t began = clock_ticks(), last_step = amqp_route_steps + AMQP_TURN_STEPS;
     size_t at = 0, out = conn_output_pending(c), pending;
 
     MAGIC_CHECK(s, AMQP_SESSION_MAGIC);
@@ -330,7 +330,7 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
         pending = conn_output_pending(c); /* none when the connection was ended meanwhile */
         amqp_stats_frame(&s->aw->tally, &f, (size_t)n, pending > out ? pending - out : 0);
         out = pending;
-        if (pause_unread(s, pending))
+        if (pause_unread(s, pending) || GM_UNLIKELY(amqp_route_steps > last_step))
             break;
     }
     if (s->broken || s->state == AMQP_CLOSED)
@@ -341,6 +341,8 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
         list_push_back(amqp_remote_full_list(s->aw), &s->remote_full);
         amqp_session_park(s);
     }
+    if (GM_UNLIKELY(amqp_route_steps > last_step) && !s->parked && s->conn != NULL)
+        amqp_session_rest(s);
     amqp_stats_flush(&s->aw->tally, began, s->aw->events[AMQP_EVENT_PUBLISH]);
     if (s->borrowing != NULL)
         amqp_content_own(s->borrowing);

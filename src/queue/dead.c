@@ -258,7 +258,7 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
         within -= queue_ring_at(dead, run++)->size;
     queue_reader_init(&reader);
     while (r->count < ROUTE_COUNT && bytes < ROUTE_BYTES && read < READ_MAX && run < dead->count &&
-           x->dead_waiting < QUEUE_WAITING_MAX) {
+           x->dead_waiting < QUEUE_WAITING_MAX && !r->enough) {
         const struct queue_entry *e = queue_ring_at(dead, run);
         int64_t offset = queue_entry_offset(e) + within;
         struct queue_message_view m;
@@ -311,7 +311,7 @@ int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms)
     struct buf routed = {0};
     int err, logged = 0;
 
-    r->put_off = false;
+    r->put_off = r->enough = false;
     r->count = 0;
     queue_see_time(q->table, now_ms);
     if (x->routes != r->version)

@@ -32,6 +32,7 @@ struct queue_routing {
     struct log_span cold; /* with ERR_AGAIN, as there */
     uint32_t count;       /* result: how many were routed */
     bool put_off;         /* result: only letters that wait are left, or too many of them */
+    bool enough;          /* set by `route`: the next message is left to the next call */
     struct buf intents;   /* grows with queue_routing_add */
 };
 /* `filter`: the id of a struct queue_filter on the way to these targets; 0: none. */

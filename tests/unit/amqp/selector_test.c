@@ -50,7 +50,7 @@ TestSuite(amqp_selector, .init = set_up);
 static bool matches(void)
 {
     void *copy = memcpy(mem_alloc(MAX_OF(text.len, 1)), text.data, text.len);
-    bool matched = amqp_selector_matches(slice_of(copy, text.len), buf_slice(&headers));
+    bool matched = amqp_selector_matches(slice_of(copy, text.len), buf_slice(&headers), &(int64_t){0});
 
     buf_clear(&why);
     cr_assert(amqp_selector_check(slice_of(copy, text.len), &why) || !matched);

@@ -1,0 +1,125 @@
+"""The work of one message and the memory of one transaction are bounded, and a costly pipeline gives way."""
+
+import struct
+
+from amqp_routing_test import exchange, table
+from node import SHORT, Node, eventually, run_tests
+from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
+
+TEXT = "a" * 2000
+# True, after some 900,000 steps.
+SLOW = '{not_like,{ident,<<"a">>},<<"%' + "a_" * 350 + 'b">>,no_escape}.'
+
+
+def bind(c, source, keys, arguments=b"", queue="q"):
+    for key in keys:
+        c.method(1, 50, 20, b"\0\0" + shortstr(queue) + shortstr(source) + shortstr(key) + b"\0" + longstr(arguments))
+        c.expect(50, 21)
+
+
+def selectors(c, name, count):
+    exchange(c, name, "x-jms-topic")
+    bind(c, name, map(str, range(count)), shortstr("rjms_erlang_selector") + b"S" + longstr(SLOW))
+
+
+def message(c, source, headers, key=""):
+    method = struct.pack(">HHH", 60, 40, 0) + shortstr(source) + shortstr(key) + b"\1"
+    return c.frame(1, 1, method) + c.frame(2, 1, struct.pack(">HHQH", 60, 0, 0, 0x2000) + longstr(headers))
+
+
+def copies(key, count):
+    return shortstr("CC") + b"A" + longstr((b"S" + longstr(key)) * count)
+
+
+def names(count):
+    return b"".join(shortstr(str(i)) + b"V" for i in range(count))
+
+
+def count(c, queue="q"):
+    return c.declare(queue, passive=True)[1]
+
+
+def refusal(c, klass, method):
+    try:
+        c.expect(klass, method)
+    except AmqpClosed as e:
+        c.open_channel(1)
+        return e.text
+    raise AssertionError("it was taken")
+
+
+def a_message_that_takes_too_many_steps_reaches_no_queue():
+    with Node().start() as node:
+        c = Amqp(node.ports["amqp"])
+        c.declare("q")
+        selectors(c, "jms", 15)
+        bind(c, "amq.match", [""], names(4000) + table(x_match="all"))
+        bind(c, "amq.match", [""])
+        bind(c, "amq.topic", ["#." * 100 + "#"])
+        for i in range(40):
+            bind(c, "amq.direct", [""], table(n=str(i)))
+        words = ".".join(map(str, range(80)))
+        for source, cheap, costly in (
+            ("jms", table(a="a"), table(a=TEXT)),
+            ("amq.match", names(1000), names(4000)),
+            ("amq.topic", copies(words, 1), copies(words, 20)),
+            ("amq.direct", copies("", 1000), copies("", 20000)),
+        ):
+            c.send(message(c, source, costly))
+            assert count(c) == 0 and c.returns.pop() == (312, b""), source
+            c.send(message(c, source, cheap))
+            assert c.get("q", no_ack=True), source
+        [answer] = Resp(node.ports["resp"]).pipeline([["GOMSG", "PUBLISH", "jms", "", "m", "HEADER", "a", TEXT]])
+        assert isinstance(answer, RespError) and "too many steps" in str(answer), answer
+
+
+def costly_messages_take_a_turn_each():
+    with Node().start() as node:
+        c = Amqp(node.ports["amqp"])
+        c.declare("q")
+        selectors(c, "jms", 2)
+        c.confirm_select()
+        c.send(message(c, "jms", table(a=TEXT)) * 6)
+        assert count(c) == 6
+        assert len(c.confirms) > 1, c.confirms  # those of a turn are joined
+        c.declare("dying", arguments=table(x_dead_letter_exchange="jms") + shortstr("x-message-ttl") + b"b\0")
+        c.send(message(c, "", table(a=TEXT), "dying") * 6)
+        eventually(lambda: count(c) == 12)
+        leaving = Amqp(node.ports["amqp"])
+        leaving.send(message(c, "jms", table(a=TEXT)) * 3)
+        leaving.close()
+        eventually(lambda: count(c) == 15)
+        t = Amqp(node.ports["amqp"])
+        t.method(1, 90, 10)
+        t.expect(90, 11)
+        t.send(message(t, "jms", table(a=TEXT)) * 2)
+        t.method(1, 90, 20)
+        t.expect(90, 21)
+        assert count(t) == 17
+
+
+def a_transaction_is_refused_before_it_outgrows_the_memory():
+    if SHORT:  # a sanitizer keeps what is freed
+        return
+    for queues, messages in ((0, 600_000), (50, 30_000)):
+        with Node("--node.memory_limit=96MiB").start() as node:
+            c = Amqp(node.ports["amqp"])
+            for i in range(queues):
+                bind(c, "amq.fanout", [""], queue=c.declare(str(i))[0])
+            c.method(1, 90, 10)
+            c.expect(90, 11)
+            c.send(c.publish_bytes("", b"", "amq.fanout") * messages)
+            end = 20 if queues else 30  # commit, or roll back
+            c.method(1, 90, end)
+            assert "no memory for the transaction" in refusal(c, 90, end + 1)
+            assert queues == 0 or count(c, "0") == 0
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            a_message_that_takes_too_many_steps_reaches_no_queue,
+            costly_messages_take_a_turn_each,
+            a_transaction_is_refused_before_it_outgrows_the_memory,
+        ]
+    )
