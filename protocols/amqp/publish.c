@@ -77,6 +77,12 @@ static const struct amqp_route *route_find(struct amqp_channel *ch, const struct
                   amqp_rs(text, AMQP_EXCHANGE, c->exchange, ch->session->vhost));
         return NULL;
     }
+    if (route->too_costly) {
+        amqp_route_free(route);
+        amqp_fail(ch, AMQP_PRECONDITION_FAILED, "routing from %s takes too many steps",
+                  amqp_rs(text, AMQP_EXCHANGE, c->exchange, ch->session->vhost));
+        return NULL;
+    }
     if (v->had_streams && !amqp_streams_permitted(ch, route)) {
         amqp_route_free(route);
         return NULL;

@@ -370,7 +370,8 @@ int amqp_route_message(const struct topology *v, const struct amqp_routed *m, st
 {
     struct slice exchange = m->exchange, routing_key = m->routing_key, headers = m->properties->headers;
     const struct topo_exchange *x = topo_exchange_find(v, m->vhost, exchange);
-    struct routing r = {.view = v, .message = m, .vhost = m->vhost, .headers = headers, .steps_left = AMQP_ROUTE_STEPS_MAX};
+    const int64_t steps = m->inside ? INT64_MAX : AMQP_ROUTE_STEPS_MAX; /* a dead letter cannot be refused */
+    struct routing r = {.view = v, .message = m, .vhost = m->vhost, .headers = headers, .steps_left = steps};
     struct amqp_route *route;
     uint8_t *text;
 
@@ -381,7 +382,7 @@ int amqp_route_message(const struct topology *v, const struct amqp_routed *m, st
     r.copies[0] = copies_in(&r, "CC");
     r.copies[1] = copies_in(&r, "BCC");
     walk_from(&r, x);
-    amqp_route_steps += (uint64_t)(AMQP_ROUTE_STEPS_MAX - r.steps_left);
+    amqp_route_steps += (uint64_t)(steps - r.steps_left);
     if (r.steps_left < 0)
         give_up(&r);
     unique(&r);

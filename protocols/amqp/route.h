@@ -10,7 +10,7 @@
 #include "protocols/amqp/codec.h"
 
 /* Keys, headers, bindings and exchanges multiply, so their work is counted in steps of a few nanoseconds. */
-#define AMQP_ROUTE_STEPS_MAX 10000000 /* for one message */
+#define AMQP_ROUTE_STEPS_MAX 10000000 /* for one message of a client */
 #define AMQP_TURN_STEPS 1000000       /* a caller with many messages lets others run after these */
 
 extern _Thread_local uint64_t amqp_route_steps; /* all that this thread has taken */

@@ -66,11 +66,14 @@ def a_message_that_takes_too_many_steps_reaches_no_queue():
             ("amq.direct", copies("", 1000), copies("", 20000)),
         ):
             c.send(message(c, source, costly))
-            assert count(c) == 0 and c.returns.pop() == (312, b""), source
+            assert "too many steps" in refusal(c, 60, 50) and count(c) == 0, source
             c.send(message(c, source, cheap))
             assert c.get("q", no_ack=True), source
         [answer] = Resp(node.ports["resp"]).pipeline([["GOMSG", "PUBLISH", "jms", "", "m", "HEADER", "a", TEXT]])
         assert isinstance(answer, RespError) and "too many steps" in str(answer), answer
+        c.declare("dying", arguments=table(x_dead_letter_exchange="jms") + shortstr("x-message-ttl") + b"b\0")
+        c.send(message(c, "", table(a=TEXT), "dying"))
+        eventually(lambda: count(c) == 1)  # it was taken before, and must not be lost
 
 
 def costly_messages_take_a_turn_each():
