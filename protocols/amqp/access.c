@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/stream_queue.h"
+#include "protocols/amqp/consumer.h"
 #include "protocols/amqp/plugins.h"
 #include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
@@ -127,7 +128,19 @@ bool amqp_letters_permitted(struct amqp_worker *aw, const struct topo_queue *tar
            access_decide(access_cache_get(&aw->rights, v, SLICE_LIT("amq.letters")), v, &q).allowed;
 }
 
-/* A consumer that merely lost its permission goes on, as in RabbitMQ. */
+bool amqp_consumer_permitted(const struct amqp_consumer *c)
+{
+    struct amqp_session *s = c->channel->session;
+    const struct topo_queue *queue = topo_queue_by_id(amqp_session_view(s), c->channel->sources[c->source].queue_id);
+    struct access_question q;
+
+    if (queue == NULL)
+        return true;
+    q = question(s, AMQP_READ, AMQP_QUEUE, queue->name);
+    return ask(s, &q);
+}
+
+/* A consumer that merely lost its permission goes on until connection.update-secret, as in RabbitMQ. */
 static void end_if_denied(struct amqp_channel *ch, uint64_t queue_id)
 {
     const struct topo_queue *queue = topo_queue_by_id(amqp_session_view(ch->session), queue_id);

@@ -305,8 +305,9 @@ int64_t amqp_expiration_of(const struct amqp_properties *p)
 {
     int64_t ms = 0;
 
-    for (size_t i = 0; i < p->expiration.len && i < 18; i++)
-        ms = ms * 10 + (p->expiration.data[i] - '0');
+    for (size_t i = 0; i < p->expiration.len && ms < INT64_MAX / 10; i++)
+        if (p->expiration.data[i] >= '0' && p->expiration.data[i] <= '9') /* else the sign of +1 or -0 */
+            ms = ms * 10 + (p->expiration.data[i] - '0');
     return p->flags & AMQP_HAS_expiration ? ms : -1;
 }
 

@@ -2,6 +2,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
+#include "protocols/amqp/consumer.h"
 #include "protocols/amqp/ending.h"
 #include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
@@ -272,7 +273,8 @@ int amqp_on_connection_close_ok(struct amqp_session *s, const struct amqp_connec
 }
 
 /* RabbitMQ's renewal of a credential: a token takes the place of the one that expires. A password does not
- * expire, so behind one any secret will do, as there. Access to the vhost is asked again. */
+ * expire, so behind one any secret will do, as there. Access to the vhost is asked again, and so is each
+ * consumer's to its queue. */
 int amqp_on_connection_update_secret(struct amqp_session *s, const struct amqp_connection_update_secret *m)
 {
     enum login_verdict verdict = LOGIN_OK;
@@ -287,6 +289,9 @@ int amqp_on_connection_update_secret(struct amqp_session *s, const struct amqp_c
         return amqp_connection_fail(s, AMQP_NOT_ALLOWED, "New secret was refused by one of the backends");
     if (!vhost_allowed(s, s->vhost))
         return 0;
-    amqp_put_connection_update_secret_ok(conn_out(s->conn), 0, &(struct amqp_connection_update_secret_ok){});
+    if (amqp_cancel_unpermitted(s) == AMQP_AGAIN)
+        return AMQP_AGAIN;
+    if (s->state == AMQP_RUNNING)
+        amqp_put_connection_update_secret_ok(conn_out(s->conn), 0, &(struct amqp_connection_update_secret_ok){});
     return 0;
 }

@@ -235,6 +235,40 @@ int amqp_on_basic_cancel(struct amqp_channel *ch, const struct amqp_basic_cancel
     return 0;
 }
 
+static int cancel_and_tell(struct amqp_consumer *c)
+{
+    struct amqp_channel *ch = c->channel;
+    uint8_t tag[UINT8_MAX];
+    struct amqp_basic_cancel m = {slice_of(memcpy(tag, c->tag.data, c->tag.len), c->tag.len), true};
+
+    if (c->remote != NULL)
+        amqp_remote_consumer_end(c);
+    else if (amqp_on_basic_cancel(ch, &m) == AMQP_AGAIN)
+        return AMQP_AGAIN;
+    if (ch->session->state == AMQP_RUNNING && ch->session->capabilities & AMQP_CAP_CANCEL_NOTIFY)
+        amqp_put_basic_cancel(conn_out(ch->session->conn), ch->number, &m);
+    return 0;
+}
+
+int amqp_cancel_unpermitted(struct amqp_session *s)
+{
+    if (amqp_batch_flush(s) == ERR_PARKED)
+        return AMQP_AGAIN;
+    for (uint32_t i = 0; i < s->channel_count; i++) {
+        struct amqp_channel *ch = s->channels[i];
+
+        for (uint32_t k = 0; s->state == AMQP_RUNNING && ch->state == AMQP_CHANNEL_OPEN && k < ch->source_cap; k++) {
+            struct amqp_consumer *c = ch->sources[k].used ? ch->sources[k].consumer : NULL;
+
+            if (c != NULL && !amqp_consumer_permitted(c) && cancel_and_tell(c) == AMQP_AGAIN) {
+                amqp_session_park(s);
+                return AMQP_AGAIN;
+            }
+        }
+    }
+    return 0;
+}
+
 /* A client's answer to our cancel; we sent it with nowait, but some answer all the same. */
 int amqp_on_basic_cancel_ok(struct amqp_channel *ch, const struct amqp_basic_cancel_ok *m)
 {

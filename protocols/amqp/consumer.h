@@ -20,6 +20,9 @@ void amqp_channel_wake(struct amqp_channel *ch);
 uint32_t amqp_consumer_share(const struct amqp_consumer *c);
 void amqp_consumer_served(struct amqp_consumer *c); /* it got some: the others go first next time */
 
+bool amqp_consumer_permitted(const struct amqp_consumer *c); /* its user may still read its queue */
+int amqp_cancel_unpermitted(struct amqp_session *s);         /* 0, or AMQP_AGAIN: it was parked */
+
 void amqp_consumer_news(struct queue_consumer *qc);
 void amqp_consumer_ready(struct amqp_consumer *c); /* serve it at the turn's end */
 void amqp_consumer_unpin(struct amqp_consumer *c);

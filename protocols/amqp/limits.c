@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
 #include "cluster/topology/parameter.h"
+#include "io/places.h"
 
 enum { ANSWER_WAIT_MS = 1000 };
 enum counted { VHOST_CONNECTIONS, USER_CONNECTIONS, USER_CHANNELS, COUNTED };
@@ -20,7 +21,8 @@ struct question {
 };
 
 struct amqp_admission {
-    struct slice vhost; /* owned */
+    struct listener *place; /* counted; may be NULL */
+    struct slice vhost;     /* owned */
     int64_t held[COUNTED];
     int64_t total[COUNTED];     /* with the newcomer, as far as it is known */
     struct question *questions; /* owned; not NULL: a newcomer waits */
@@ -205,7 +207,16 @@ static int admit(struct amqp_session *s, enum counted first, enum counted last)
 int amqp_limits_admit_connection(struct amqp_session *s, struct slice vhost)
 {
     if (s->admission == NULL) {
+        struct listener *l = conn_listener(s->conn);
+
+        if (l != NULL && !listener_take_place(l)) {
+            (void)amqp_connection_fail(s, AMQP_NOT_ALLOWED,
+                                       "connection refused: node connection limit (%u) is reached",
+                                       listener_places(l));
+            return ERR_LIMIT;
+        }
         s->admission = mem_zalloc(sizeof(*s->admission));
+        s->admission->place = l;
         s->admission->vhost = slice_of(mem_strdup_slice(vhost), vhost.len);
     }
     return admit(s, VHOST_CONNECTIONS, USER_CONNECTIONS);
@@ -232,6 +243,8 @@ bool amqp_limits_leave(struct amqp_session *s)
         return false;
     for (enum counted what = VHOST_CONNECTIONS; what < COUNTED; what++)
         hold(s, what, -a->held[what]);
+    if (a->place != NULL)
+        listener_leave_place(a->place);
     mem_free(a->questions);
     mem_free((void *)a->vhost.data);
     mem_free(a);

@@ -103,23 +103,26 @@ static const struct amqp_route *route_find(struct amqp_channel *ch, const struct
 /* RabbitMQ's rabbit_basic:parse_expiration: decimal milliseconds. False: the channel was failed. */
 static bool read_expiration(struct amqp_channel *ch, struct slice text, int64_t *ret)
 {
+    const int64_t max = 315360000000;
+    bool negative = text.len > 0 && text.data[0] == '-';
+    size_t sign = negative || (text.len > 0 && text.data[0] == '+'), first = sign, i;
     int64_t v = 0;
-    size_t i = 0;
-    bool negative = text.len > 1 && text.data[0] == '-';
     const char *why = NULL;
     char value[64];
 
-    for (i = negative; i < text.len && text.data[i] >= '0' && text.data[i] <= '9' && i < 18; i++)
-        v = v * 10 + (text.data[i] - '0');
-    if (i == (size_t)negative) {
+    for (i = sign; i < text.len && text.data[i] >= '0' && text.data[i] <= '9'; i++) {
+        v = MIN_OF(v * 10 + (text.data[i] - '0'), max + 1);
+        first += v == 0;
+    }
+    if (i == sign) {
         why = "no_integer";
     } else if (i < text.len) {
         snprintf(value, sizeof(value), "{leftover_string,\"%.*s\"}", (int)MIN_OF(text.len - i, 32),
                  (const char *)text.data + i);
         why = value;
-    } else if (negative || v > 315360000000) {
-        snprintf(value, sizeof(value), "{%s,%s%lld}", negative ? "value_negative" : "value_too_large",
-                 negative ? "-" : "", (long long)v);
+    } else if (v > (negative ? 0 : max)) {
+        snprintf(value, sizeof(value), "{%s%.*s}", negative ? "value_negative,-" : "value_too_large,",
+                 (int)MIN_OF(i - first, 40), (const char *)text.data + first);
         why = value;
     }
     if (why != NULL) {

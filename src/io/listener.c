@@ -22,6 +22,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "io/internal.h"
+#include "io/places.h"
 
 enum { ACCEPTS_A_TURN = 64, BACKLOG = 4096, EMFILE_PAUSE_MS = 100, PEER_SOCKETS_MIN = 8 };
 
@@ -39,7 +40,7 @@ struct listener {
     struct io_timer pause;
     int spare; /* a descriptor that is given up to refuse a connection when there is no other; -1: none */
     _Atomic bool closed;
-    _Atomic uint32_t connections;
+    _Atomic uint32_t connections, places_taken;
     _Atomic uint64_t refused;
     _Atomic uint32_t refs; /* one for who opened it, one a connection */
 };
@@ -123,11 +124,17 @@ static void hand_out(struct listener *l, int fd, const struct sockaddr_storage *
     }
 }
 
+static void count_refusal(struct listener *l, const char *why, uint32_t max)
+{
+    atomic_fetch_add_explicit(&l->refused, 1, memory_order_relaxed);
+    DIAG_EVERY(DIAG_WARN, "connection refused", "listener=%s why=\"%s\" max=%u", l->text, why, max);
+}
+
 static void refuse(struct listener *l, int fd, const char *why, uint32_t max)
 {
     char rest[1024];
 
-    atomic_fetch_add_explicit(&l->refused, 1, memory_order_relaxed);
+    count_refusal(l, why, max);
     if (l->options.refuse != NULL && l->options.tls == NULL) {
         if (send(fd, l->options.refuse, strlen(l->options.refuse), MSG_NOSIGNAL | MSG_DONTWAIT) > 0) {
             shutdown(fd, SHUT_WR);
@@ -137,7 +144,6 @@ static void refuse(struct listener *l, int fd, const char *why, uint32_t max)
         }
     }
     close(fd);
-    DIAG_EVERY(DIAG_WARN, "connection refused", "listener=%s why=\"%s\" max=%u", l->text, why, max);
 }
 
 /* True: there are as many connections as may be, and this one was refused. */
@@ -147,9 +153,10 @@ static bool refuse_surplus(struct listener *l, int fd)
     enum conn_protocol protocol = l->options.ops->protocol;
     /* The last sockets are for other nodes. Anybody can connect to their port, so that has its bound, too. */
     uint32_t kept = protocol == CONN_BUS ? 0 : MAX_OF(ws->sockets_max / 32, (uint32_t)PEER_SOCKETS_MIN);
+    uint32_t surplus = protocol == CONN_AMQP ? LISTENER_SURPLUS_MAX : 0;
 
     if (l->options.max_connections != 0 &&
-        atomic_load_explicit(&l->connections, memory_order_relaxed) >= l->options.max_connections)
+        atomic_load_explicit(&l->connections, memory_order_relaxed) >= l->options.max_connections + surplus)
         refuse(l, fd, "as many as the listener takes", l->options.max_connections);
     else if (ws->sockets_max != 0 && protocol != CONN_CTL &&
              atomic_load_explicit(&ws->sockets, memory_order_relaxed) + kept >= ws->sockets_max)
@@ -453,4 +460,41 @@ uint32_t listener_connections(const struct listener *l)
 uint64_t listener_refused(const struct listener *l)
 {
     return atomic_load_explicit(&l->refused, memory_order_relaxed);
+}
+
+/* ---- places ---- */
+
+struct listener *conn_listener(struct conn *c)
+{
+    return conn_impl(c)->listener;
+}
+
+bool listener_take_place(struct listener *l)
+{
+    uint32_t max = listener_places(l), taken = listener_places_taken(l);
+
+    while (max == 0 || taken < max) {
+        if (atomic_compare_exchange_weak(&l->places_taken, &taken, taken + 1)) {
+            listener_ref(l);
+            return true;
+        }
+    }
+    count_refusal(l, "as many as the listener takes", max);
+    return false;
+}
+
+void listener_leave_place(struct listener *l)
+{
+    atomic_fetch_sub(&l->places_taken, 1);
+    listener_unref(l);
+}
+
+uint32_t listener_places(const struct listener *l)
+{
+    return l->options.max_connections;
+}
+
+uint32_t listener_places_taken(const struct listener *l)
+{
+    return atomic_load(&l->places_taken);
 }

@@ -5,10 +5,10 @@ import signal
 import struct
 import sys
 
-from amqp_cluster import confirmed_to, formed, roles
-from dead_letter_test import ctl, exchange, into, publish, table
+from amqp_cluster import amqp, confirmed_to, formed, queue_led_by, roles
+from dead_letter_test import bind, count, ctl, exchange, into, publish, table
 from node import Node, eventually, run_tests
-from wire import Amqp, AmqpClosed, Notified, longstr, shortstr
+from wire import Amqp, AmqpClosed, Notified, Stream, longstr, shortstr
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat-tests", "lib"))
 from management import Api
@@ -185,6 +185,97 @@ def a_full_disk_blocks_publishers():
         assert c.expect(10, 60) == shortstr("low on disk")
 
 
+def closing_text(call):
+    try:
+        call()
+    except AmqpClosed as e:
+        return str(e)
+    return None
+
+
+def a_client_beyond_the_nodes_limit_is_told():
+    with Node("--amqp.max_connections=2") as node:
+        port, check = node.start().ports["amqp"], "/health/checks/below-node-connection-limit"
+        api, first, second = Api(node.ports["http"], "guest", "guest"), Amqp(port), Amqp(port)
+        text = closing_text(lambda: Amqp(port))
+        assert text == "530 NOT_ALLOWED - connection refused: node connection limit (2) is reached", text
+        assert api.get(check, 503)["connections"] == 2
+        api.get("/aliveness-test/%2F")  # needs no place
+        second.close()
+        eventually(lambda: api.ask("GET", check) == (200, {"status": "ok", "limit": 2, "connections": 1}))
+        third, silent = Amqp(port), [Stream(port) for _ in range(32)]
+        eventually(lambda: is_turned_away(port, silent))
+        first.sync()
+        third.sync()
+
+
+def is_turned_away(port, kept):
+    kept.append(Stream(port))
+    try:
+        kept[-1].send(b"AMQP\0\0\x09\x01")
+        kept[-1].fill()
+    except (EOFError, ConnectionError):
+        return True
+    assert len(kept) < 40
+    return False
+
+
+def an_expiration_may_have_a_sign_and_zeros():
+    def send(c, text, source=""):
+        c.method(1, 60, 40, b"\0\0" + shortstr(source) + shortstr("q") + b"\0")
+        c.send(c.frame(2, 1, struct.pack(">HHQH", 60, 0, 0, 0x2100) + longstr(table(x_delay=1)) + shortstr(text)))
+        c.sync()
+
+    with Node() as node:
+        c = Amqp(node.start().ports["amqp"])
+        c.declare("dead")
+        c.declare("q", arguments=into("dead"))
+        exchange(c, "later", "x-delayed-message", table(x_delayed_type="fanout"))  # reads it a second time
+        bind(c, "q", "later")
+        for text in ("+900000", "0" * 200 + "900000", "315360000000", "+5", "0" * 200 + "5", "-0"):
+            send(c, text)
+            send(c, text, "later")
+        eventually(lambda: (count(c, "q"), count(c, "dead")) == (6, 6))
+        for text, why in (
+            ("+", "no_integer"),
+            ("+-1", "no_integer"),
+            ("-010", "{value_negative,-10}"),
+            ("+0315360000001", "{value_too_large,315360000001}"),
+            ("9" * 30, "{value_too_large," + "9" * 30 + "}"),
+        ):
+            assert closing_text(lambda text=text: send(c, text)).endswith(f"'{text}': {why}")
+            c.open_channel(1)
+
+
+def a_new_secret_cancels_the_consumers_that_lost_access():
+    told = shortstr("capabilities") + b"F" + longstr(shortstr("consumer_cancel_notify") + b"t\1")
+    with formed() as cluster:
+        far, _, (node, _) = roles(cluster)
+        near, root = queue_led_by(cluster, node), amqp(node)
+        node.ctl("user", "add", "ada", "s3cret")
+        c, probe = (Amqp(node.ports["amqp"], "ada", "s3cret", properties=told, host=node.host) for _ in range(2))
+        for queue in (far, near, "kept", "empty"):
+            c.declare(queue)
+        c.declare("stream", arguments=table(x_queue_type="stream"))
+        c.qos(5)
+        lost = {shortstr(c.consume(queue)) + b"\1" for queue in (far, near, "stream")}
+        c.consume("kept")
+        node.ctl("permission", "set", "ada", "/", ".*", ".*", "^kept$")
+        eventually(lambda: closing_text(lambda: probe.get("empty")))
+        for queue in (far, near):
+            root.publish(queue, b"before")
+            assert c.delivery()[2] == b"before"
+        c.method(0, 10, 70, longstr("s3cret") + shortstr(""))
+        assert {c.expect(60, 30) for _ in lost} == lost
+        c.expect(10, 71)
+        c.ack(2, multiple=True)
+        eventually(lambda: all(root.declare(queue)[1:] == (0, 0) for queue in (far, near)))
+        for queue in (far, near, "stream", "kept"):
+            root.publish(queue, queue.encode())
+        assert c.delivery()[2] == b"kept"
+        eventually(lambda: count(root, far) == count(root, near) == 1)
+
+
 if __name__ == "__main__":
     run_tests(
         [
@@ -195,5 +286,8 @@ if __name__ == "__main__":
             anonymous_is_guest_until_that_has_another_password,
             the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes,
             a_full_disk_blocks_publishers,
+            a_client_beyond_the_nodes_limit_is_told,
+            an_expiration_may_have_a_sign_and_zeros,
+            a_new_secret_cancels_the_consumers_that_lost_access,
         ]
     )

@@ -1,5 +1,6 @@
 /* /api/health/checks and /api/aliveness-test: 200 with {"status":"ok"}, or 503 with the reason. */
 #include "base/clock.h"
+#include "io/places.h"
 #include "io/tls.h"
 #include "server/vitals.h"
 
@@ -238,4 +239,30 @@ void api_check_quorum_critical(struct api_request *r)
         verdict(r, "There are partitions that would lose their quorum if the target node is shut down",
                 json_pack("{s:O}", "partitions", critical));
     json_decref(critical);
+}
+
+/* ---- could a client come in? ---- */
+
+/* Each AMQP listener has the limit to itself, so the fullest one decides. */
+void api_check_connection_limit(struct api_request *r)
+{
+    const struct server *s = r->server;
+    unsigned count = __atomic_load_n(&s->listener_count, __ATOMIC_ACQUIRE);
+    json_int_t limit = s->config->amqp_max_connections, most = 0;
+
+    for (unsigned i = 0; i < count; i++) {
+        json_int_t taken = listener_places_taken(s->listeners[i].listener);
+
+        most = MAX_OF(most, taken);
+    }
+    verdict(r, most < limit ? NULL : "node connection limit is reached",
+            json_pack("{s:I, s:I}", "limit", limit, "connections", most));
+}
+
+void api_check_has_vhost(struct api_request *r)
+{
+    bool empty = api_pin(r)->vhosts.count == 0;
+
+    api_unpin(r);
+    verdict(r, empty ? "the metadata store has no virtual host" : why_not_serving(r), NULL);
 }
