@@ -1,4 +1,4 @@
-/* Topic routing for a caller that bounds its work. Any thread. */
+/* Searches among bindings for a caller that bounds its work. Any thread. */
 #ifndef GM_TOPOLOGY_MATCH_H
 #define GM_TOPOLOGY_MATCH_H
 
@@ -10,5 +10,8 @@
 void topo_match_topic_within(const struct topology *v, uint64_t exchange_id, struct slice routing_key,
                              int64_t *steps_left, bool (*fn)(const struct topo_binding *, void *arg),
                              void *arg);
+/* Those with the ends and the routing key of `like`, whatever their arguments. */
+void topo_match_like(const struct topology *v, const struct topo_binding *like,
+                     bool (*fn)(const struct topo_binding *, void *arg), void *arg);
 
 #endif

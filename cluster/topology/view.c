@@ -1,6 +1,7 @@
 /* Reading the topology: finders and listings over one immutable version. Pure. */
 #include <stdio.h>
 
+#include "cluster/topology/match.h"
 #include "cluster/topology/state.h"
 
 static void *find_scoped(const struct pmap *m, struct slice vhost, struct slice name)
@@ -353,4 +354,14 @@ void topo_match_direct(const struct topology *v, uint64_t exchange_id, struct sl
     buf_put_be64(&b, exchange_id);
     topo_key_routing(&b, routing_key);
     EACH(&v->bindings, buf_slice(&b));
+}
+
+void topo_match_like(const struct topology *v, const struct topo_binding *like,
+                     bool (*fn)(const struct topo_binding *, void *), void *arg)
+{
+    struct buf b = {0};
+
+    topo_key_binding(&b, like);
+    EACH(&v->bindings, slice_of(b.data, b.len - sizeof(uint64_t))); /* without the hash of the arguments */
+    buf_fini(&b);
 }

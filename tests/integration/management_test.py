@@ -345,6 +345,46 @@ def definitions_move_by_gomsgctl_and_counts_outlive_a_kill():
         assert len(json.loads(copy)["bindings"]) == 200 and json.loads(copy)["original_cluster_name"] == "old"
 
 
+def bound_by(arguments, queue="q"):
+    return {"source": "amq.match", "destination": queue, "destination_type": "queue", "arguments": arguments}
+
+
+def a_failed_import_names_its_item():
+    with Node() as node:
+        api = user(node.start(), "root", "administrator")
+        permissions = [{"vhost": "/", "user": name, **ALL} for name in ("root", "nobody", "guest")]
+        assert api("POST", "/definitions", {"permissions": permissions}, 400) == {
+            "error": "bad_request",
+            "reason": "vhost_or_user_not_found (permissions[1], vhost '/', user 'nobody')",
+        }
+        for bad in (3, 70, 99):  # many are under way when it is heard of
+            bindings = [bound_by({"n": i}, "none" if i == bad else "q") for i in range(100)]
+            said = api("POST", "/definitions/%2F", {"queues": [{"name": "q"}], "bindings": bindings}, 400)
+            assert said["reason"].endswith(f"(bindings[{bad}], source 'amq.match', destination 'none')"), said
+        said = ctl(node, "definitions", "import", "-", stdin='{"users": [{"password": "s3cret"}]}', code=1)
+        assert "(users[0])" in said and "s3cret" not in said, said
+
+
+def imported_arguments_bind_once_however_they_are_spelled():
+    with Node() as node:
+        api, c = user(node.start(), "root", "administrator"), Amqp(node.ports["amqp"])
+        c.declare("q")
+        c.method(1, 50, 20, b"\0\0\1q" + shortstr("amq.match") + b"\0\0" + longstr(b"\1bb\1\1ab\7"))
+        c.expect(50, 21)
+        bindings = [bound_by(both) for i in range(300) for both in ({"a": i, "b": 1}, {"b": 1, "a": i})]
+        for listed in (bindings, bindings[::-1]):
+            api("POST", "/definitions/%2F", {"bindings": listed})
+            assert len(api.get("/bindings/%2F/e/amq.match/q/q")) == 300
+
+
+def the_metadata_store_has_data_while_there_is_a_vhost():
+    with Node() as node:
+        api = user(node.start(), "root", "administrator")
+        api.get("/health/checks/metadata-store/initialized/with-data")
+        api("DELETE", "/vhosts/%2F")
+        api.get("/health/checks/metadata-store/initialized/with-data", 503)
+
+
 def hashes_of_each_algorithm_of_rabbitmq_log_in_and_are_exported():
     def hashed(name, algorithm):
         salted = base64.b64encode(b"salt" + hashlib.new(algorithm, b"saltword").digest()).decode()
@@ -742,6 +782,9 @@ if __name__ == "__main__":
             a_slow_reader_holds_nobody_up,
             a_node_stops_while_requests_are_served_and_wait,
             definitions_move_by_gomsgctl_and_counts_outlive_a_kill,
+            a_failed_import_names_its_item,
+            imported_arguments_bind_once_however_they_are_spelled,
+            the_metadata_store_has_data_while_there_is_a_vhost,
             hashes_of_each_algorithm_of_rabbitmq_log_in_and_are_exported,
             streams_delays_and_the_firehose_are_shown,
             a_list_says_what_its_queues_say_while_policies_change,

@@ -3,6 +3,7 @@
 #include <ctype.h>
 
 #include "base/hash.h"
+#include "cluster/topology/match.h"
 #include "server/api/listing.h"
 
 static void put_escaped(struct buf *out, struct slice text)
@@ -247,44 +248,94 @@ void api_binding_delete(struct api_request *r)
     json_decref(k.object);
 }
 
-struct by_meaning {
-    struct slice routing_key;
-    const json_t *given;
-    struct buf *arguments;
-};
+static int put_piece(const char *piece, size_t len, void *out)
+{
+    buf_put(out, piece, len);
+    return 0;
+}
+
+/* The first bytes that `known` was given with this meaning. */
+static struct slice first_spelling(json_t *known, struct slice arguments)
+{
+    json_t *table = api_table_json(arguments), *bytes;
+    struct buf meaning = {0};
+
+    json_dump_callback(table, put_piece, &meaning, JSON_COMPACT | JSON_SORT_KEYS);
+    bytes = json_object_getn(known, (const char *)meaning.data, meaning.len);
+    if (bytes == NULL) {
+        bytes = json_stringn_nocheck((const char *)arguments.data, arguments.len);
+        json_object_setn_new_nocheck(known, (const char *)meaning.data, meaning.len, bytes);
+    }
+    json_decref(table);
+    buf_fini(&meaning);
+    return api_slice(bytes);
+}
+
+static bool note_spelling(const struct topo_binding *b, void *known)
+{
+    if (b->args.len != 0)
+        (void)first_spelling(known, b->args);
+    return true;
+}
+
+/* Of the bindings that differ from `like` in their arguments alone. A request reads them once. */
+static json_t *spellings_of(struct api_request *r, const struct topology *v, const struct topo_binding *like)
+{
+    struct buf key = {0};
+    json_t *known;
+
+    if (r->meanings == NULL)
+        r->meanings = json_object();
+    buf_printf(&key, "%llu %d %llu ", (unsigned long long)like->source_id, (int)like->kind,
+               (unsigned long long)like->destination_id);
+    put_escaped(&key, like->routing_key);
+    known = json_object_getn(r->meanings, (const char *)key.data, key.len);
+    if (known == NULL) {
+        known = json_object();
+        json_object_setn_new_nocheck(r->meanings, (const char *)key.data, key.len, known);
+        topo_match_like(v, like, note_spelling, known);
+    }
+    buf_fini(&key);
+    return known;
+}
 
 /* The same arguments have other bytes when a client wrote them; they must not bind a second time. */
-static void match_meaning(const struct topo_binding *b, bool stored, void *arg)
+static struct slice as_bound(struct api_request *r, const struct api_path *ends, struct slice routing_key,
+                             struct slice arguments)
 {
-    const struct by_meaning *m = arg;
-    json_t *has = slice_eq(b->routing_key, m->routing_key) ? api_table_json(b->args) : NULL;
+    const struct topology *v = api_pin(r);
+    bool to_queue = ends->queue.data != NULL;
+    const struct topo_exchange *source = topo_exchange_find(v, ends->vhost, ends->exchange);
+    const struct topo_exchange *x = to_queue ? NULL : topo_exchange_find(v, ends->vhost, ends->destination);
+    const struct topo_queue *q = to_queue ? topo_queue_find(v, ends->vhost, ends->queue) : NULL;
 
-    (void)stored;
-    if (json_equal(has, m->given)) {
-        buf_clear(m->arguments);
-        buf_put_slice(m->arguments, b->args);
+    if (arguments.len != 0 && source != NULL && (q != NULL || x != NULL)) {
+        struct topo_binding like = {source->id, to_queue ? TOPO_TO_QUEUE : TOPO_TO_EXCHANGE,
+                                    q != NULL ? q->id : x->id, routing_key, SLICE_NONE};
+
+        arguments = first_spelling(spellings_of(r, v, &like), arguments);
     }
-    json_decref(has);
+    api_unpin(r);
+    return arguments;
 }
 
 bool api_binding_method(struct api_request *r, const struct api_path *ends, const json_t *definition,
                         struct buf *out, struct buf *ret_key)
 {
     struct buf arguments = {0};
-    struct by_meaning m = {.given = json_object_get(definition, "arguments"), .arguments = &arguments};
-    bool good =
-        api_is_name(r, ends->exchange) && api_is_name(r, ends->queue) && api_is_name(r, ends->destination) &&
-        api_member_name(r, definition, "routing_key", &m.routing_key) && api_table_of(r, m.given, &arguments);
+    struct slice routing_key = SLICE_NONE;
+    bool good = api_is_name(r, ends->exchange) && api_is_name(r, ends->queue) &&
+                api_is_name(r, ends->destination) &&
+                api_member_name(r, definition, "routing_key", &routing_key) &&
+                api_table_of(r, json_object_get(definition, "arguments"), &arguments);
 
-    if (good && arguments.len != 0) {
-        search_vhost(ends->vhost,
-                     &(struct search){.view = api_pin(r), .path = ends, .fn = match_meaning, .arg = &m});
-        api_unpin(r);
+    if (good) {
+        struct slice bytes = as_bound(r, ends, routing_key, buf_slice(&arguments));
+
+        put_method(out, true, ends, routing_key, bytes);
+        if (ret_key != NULL)
+            put_key(ret_key, routing_key, bytes);
     }
-    if (good)
-        put_method(out, true, ends, m.routing_key, buf_slice(&arguments));
-    if (good && ret_key != NULL)
-        put_key(ret_key, m.routing_key, buf_slice(&arguments));
     buf_fini(&arguments);
     return good;
 }

@@ -13,6 +13,7 @@ struct api_changes {
     struct change {
         struct topology_proposal proposal;
         sem_t *answers;
+        const json_t *item;         /* the request's, when it was proposed */
         struct api_guarded guarded; /* all zero: it has no guard */
     } all[TOGETHER_MAX];
 };
@@ -86,8 +87,10 @@ static bool await_all(struct api_request *r)
     for (unsigned i = 0; i < c->count; i++)
         while (sem_wait(&c->answers) < 0)
             continue;
-    for (unsigned i = 0; i < c->count; i++)
+    for (unsigned i = 0; i < c->count; i++) {
+        r->item = c->all[i].item;
         (void)conclude(r, &c->all[i]);
+    }
     c->count = 0;
     return !api_has_failed(r);
 }
@@ -98,6 +101,7 @@ static bool propose(struct api_request *r, struct buf *command, struct api_guard
 
     prepare(r, command, c);
     c->guarded = g;
+    c->item = r->item;
     if (r->changes == NULL) {
         c->proposal.err = topology_propose_wait(r->server->topology, &c->proposal);
         return conclude(r, c);

@@ -319,6 +319,7 @@ static void request_fini(struct api_request *r)
 {
     access_rights_free(r->rights);
     json_decref(r->body);
+    json_decref(r->meanings);
     buf_fini(&r->reason);
 }
 

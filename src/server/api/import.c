@@ -172,15 +172,19 @@ static const struct kind {
 static void propose_all(struct api_request *r, const struct kind *kind, const json_t *items)
 {
     api_changes_begin(r);
-    for (size_t i = 0; i < json_array_size(items) && goes_on(r); i++)
-        (void)kind->propose(r, json_array_get(items, i));
+    for (size_t i = 0; i < json_array_size(items) && goes_on(r); i++) {
+        r->item = json_array_get(items, i);
+        (void)kind->propose(r, r->item);
+    }
     (void)api_changes_end(r);
+    r->item = NULL;
 }
 
-static void await_answer(struct api_request *r, struct amqp_visit *v)
+static void await_answer(struct api_request *r, struct amqp_visit *v, const json_t *item)
 {
     if (amqp_visit_hear(v))
         return;
+    r->item = item;
     if (v->code == AMQP_INTERNAL_ERROR || v->code == AMQP_RESOURCE_ERROR)
         api_visit_failed(r, v);
     else
@@ -191,6 +195,7 @@ static void declare_in(struct api_request *r, const struct kind *kind, struct sl
                        const json_t *items)
 {
     struct amqp_visit *visits = mem_calloc(VISITS, sizeof(*visits));
+    const json_t *asked[VISITS] = {0};
     struct buf method = {0};
     size_t sent = 0;
 
@@ -198,19 +203,22 @@ static void declare_in(struct api_request *r, const struct kind *kind, struct sl
         struct amqp_visit *v = &visits[sent % VISITS];
 
         buf_clear(&method);
-        if (!kind->declare(r, vhost, json_array_get(items, i), &method) || method.len == 0)
+        r->item = json_array_get(items, i);
+        if (!kind->declare(r, vhost, r->item, &method) || method.len == 0)
             continue;
         if (sent++ < VISITS)
             api_visit(r, vhost, true, v);
         else
-            await_answer(r, v);
+            await_answer(r, v, asked[v - visits]);
+        asked[v - visits] = json_array_get(items, i);
         buf_put_slice(&v->out, buf_slice(&method));
         amqp_visit_send(v);
     }
     for (size_t i = 0; i < MIN_OF(sent, (size_t)VISITS); i++) {
-        await_answer(r, &visits[i]);
+        await_answer(r, &visits[i], asked[i]);
         amqp_visit_end(&visits[i]);
     }
+    r->item = NULL;
     buf_fini(&method);
     mem_free(visits);
 }

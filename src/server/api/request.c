@@ -86,6 +86,31 @@ bool api_has_failed(const struct api_request *r)
     return r->call->status >= 400;
 }
 
+/* Only the members that tell it from others: an item may hold a password. */
+static void name_item(struct api_request *r)
+{
+    static const char *const members[] = {"vhost", "name", "user", "exchange", "source", "destination"};
+
+    for (void *at = json_object_iter(r->body); at != NULL; at = json_object_iter_next(r->body, at)) {
+        const json_t *list = json_object_iter_value(at);
+        size_t i = 0;
+
+        while (i < json_array_size(list) && json_array_get(list, i) != r->item)
+            i++;
+        if (i == json_array_size(list))
+            continue;
+        buf_printf(&r->reason, " (%.32s[%zu]", json_object_iter_key(at), i);
+        for (size_t k = 0; k < ARRAY_LEN(members); k++) {
+            struct slice text = api_slice(json_object_get(r->item, members[k]));
+
+            if (text.data != NULL)
+                buf_printf(&r->reason, ", %s '%.*s'", members[k], SHOWN(text));
+        }
+        buf_put_u8(&r->reason, ')');
+        return;
+    }
+}
+
 bool api_fail(struct api_request *r, unsigned status, const char *error, const char *fmt, ...)
 {
     char text[2048];
@@ -97,8 +122,10 @@ bool api_fail(struct api_request *r, unsigned status, const char *error, const c
     vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
     buf_put_str(&r->reason, text);
+    if (r->item != NULL)
+        name_item(r);
     http_call_take_back(r->call);
-    api_answer(r, status, json_pack("{s:s, s:o}", "error", error, "reason", api_text(slice_str(text))));
+    api_answer(r, status, json_pack("{s:s, s:o}", "error", error, "reason", api_text(buf_slice(&r->reason))));
     return false;
 }
 

@@ -42,6 +42,8 @@ struct api_request {
     json_t *body;                /* owned; an object */
     struct buf reason;           /* of its failure */
     struct api_changes *changes; /* owned; NULL: each is waited for */
+    const json_t *item;          /* borrowed from a list in the body: a failure names it; may be NULL */
+    json_t *meanings;            /* owned; binding.c's index of the arguments of bindings, or NULL */
 };
 
 #define ROUTE(method, path, who, handler) void api_##handler(struct api_request *r);
