@@ -286,6 +286,30 @@ void follower_cut(struct rlog *l, int32_t epoch, int64_t end)
     cut(l, cut_point(l->log, epoch, end));
 }
 
+/* R13: after an accepted loss the leader may have other records where this log has trimmed its own.
+ * No cut reaches them, and a snapshot or checkpoint here stands for what was lost. */
+static bool parts_below_start(const struct rlog *l, const struct fetch_log *a)
+{
+    int64_t start = log_start(l->log);
+
+    if (a->start >= start)
+        return false;
+    if (a->status == FETCH_DIVERGED || a->status == FETCH_RANGE)
+        return a->end < start;
+    /* An empty log has no epoch to show it. One that lacks committed records is not in sync, and may
+     * go in doubt. A main log is like that behind each snapshot that it installs. */
+    return l->key.kind != LOG_MAIN && log_end(l->log) == start && a->hw > start;
+}
+
+static void copy_again(struct rlog *l)
+{
+    diag_info("a follower's log may part from its leader's below its start; it is copied again",
+              "log=\"%s\" start=%lld", log_dir(l->log), (long long)log_start(l->log));
+    metrics_add(METRIC_REPLICA_CUTS, 1);
+    pieces_cancel(l);
+    work_cut(l, 0);
+}
+
 static void out_of_range(struct rlog *l, const struct fetch_log *a)
 {
     int64_t end = log_end(l->log);
@@ -551,6 +575,10 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
             l->retry_us = replication_now_us() + RETRY_APPEND_US;
             part->retry_appends = true;
         }
+        return;
+    }
+    if (parts_below_start(l, a)) {
+        copy_again(l);
         return;
     }
     switch (a->status) {

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "cluster/replicate/private.h"
 #include "log/clean.h"
+#include "log/discard.h"
 #include "queue/queue.h"
 #include "stream/stream.h"
 
@@ -29,8 +30,17 @@ static int prepare_topic_cut(struct rlog *l)
     if (l->restart)
         return 0;
     if (l->cut_to < log_cleaned(l->log))
-        l->cut_to = log_start(l->log);
+        l->cut_to = MIN_OF(l->cut_to, log_start(l->log));
     return l->cut_to > log_start(l->log) ? 0 : stream_table_forget(l->part->r->o.streams, l->part->index, l->log);
+}
+
+static int cut_log(struct rlog *l)
+{
+    if (l->restart)
+        return log_restart_at(l->log, l->cut_to);
+    if (l->cut_to == 0 && log_start(l->log) > 0)
+        return log_discard(l->log); /* truncating ends at the first segment that is left */
+    return log_truncate(l->log, l->cut_to);
 }
 
 /* `start` lies within that batch. The leader has told it, and does not again. */
@@ -86,7 +96,7 @@ static void run(struct bg_job *job)
         else
             part->work_err = prepare_topic_cut(l);
         if (part->work_err == 0)
-            part->work_err = l->restart ? log_restart_at(l->log, l->cut_to) : log_truncate(l->log, l->cut_to);
+            part->work_err = cut_log(l);
         if (part->work_err == 0)
             part->work_err = append_first(l, start);
         if (part->work_err == 0 && l->key.kind == LOG_MAIN)

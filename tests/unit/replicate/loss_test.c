@@ -1,0 +1,161 @@
+/* A replica returns after its loss was accepted. Node 1 has trimmed its log beyond the end of node
+ * 2, which has led without it since: no cut reaches the place where they part (R13). */
+#include <criterion/criterion.h>
+#include <pthread.h>
+
+#include "cluster/topology/partition.h"
+#include "data.h"
+#include "queue/queue.h"
+
+enum { COMMON = 2, TRIMMED = 10 };
+
+static uint64_t queue; /* 0: the topic is meant */
+
+static void begin(void)
+{
+    sim_init(&s, 2, 1);
+    s.lag_max_ms = 60000;
+    sim_begin(&s, 2);
+}
+
+static void fail(uint32_t node)
+{
+    sim_stop(&s, node);
+    sim_fence(&s, node, false);
+}
+
+static void go_on_without_node_1(void)
+{
+    struct topo_partition_change c;
+    struct buf b = {0};
+
+    fail(1);
+    sim_start(&s, 2);
+    pthread_mutex_lock(&s.mutex);
+    topo_change_of(&c, topo_partition_at(&s.state.v, 0));
+    pthread_mutex_unlock(&s.mutex);
+    c.unclean = true;
+    c.leader = 2;
+    c.eligible.count = c.last_known.count = 0;
+    topo_set_add(&c.insync, 2);
+    topo_cmd_partition_change(&b, 0, &c, 1);
+    cr_assert_eq(sim_apply(&s, &b), 0);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, 2, 0)) == PARTITION_LEADER));
+}
+
+static struct log *open_data(uint32_t node)
+{
+    return queue != 0 ? open_queue(node, queue) : open_topic(node, "t", 0);
+}
+
+static void commit_up_to(uint32_t node, int64_t end)
+{
+    struct log *l = open_data(node);
+
+    append(l, (int)(end - log_end(l)), 10);
+    cr_assert(SIM_WAIT(log_hw(l) == end));
+    log_close(l);
+}
+
+static void node_1_has_all_up_to(int64_t end)
+{
+    struct log *l = open_data(1);
+
+    cr_assert(SIM_WAIT(log_end(l) == end && sim_is_insync(&s, 0, 1)));
+    cr_assert_eq(log_start(l), 0);
+    cr_assert_eq(queue_checkpoint_covers(s.node[1].dir, 0, queue), -1);
+    log_close(l);
+}
+
+static void data_returns(enum log_kind kind, int64_t own_end, int64_t leaders_end)
+{
+    struct log *l;
+
+    begin();
+    if (kind == LOG_QUEUE)
+        queue = declare_queue("q");
+    else
+        create_topic("t", 1, NULL);
+    commit_up_to(1, COMMON);
+    fail(2);
+    commit_up_to(1, own_end);
+    if (kind == LOG_QUEUE)
+        write_checkpoint(1, queue, TRIMMED);
+    l = open_data(1);
+    cr_assert_eq(log_advance_start(l, TRIMMED), 0);
+    log_close(l);
+    go_on_without_node_1();
+    commit_up_to(2, leaders_end);
+    sim_start(&s, 1);
+    node_1_has_all_up_to(leaders_end);
+    fail(1);
+    sim_start(&s, 1);
+    node_1_has_all_up_to(leaders_end);
+    sim_end(&s);
+}
+
+Test(loss, a_topic_that_starts_beyond_its_leaders_end_is_copied_again)
+{
+    data_returns(LOG_TOPIC, TRIMMED, COMMON);
+    data_returns(LOG_TOPIC, TRIMMED + 1, COMMON + 1);
+}
+
+Test(loss, a_queue_that_starts_beyond_its_leaders_end_is_copied_again)
+{
+    data_returns(LOG_QUEUE, TRIMMED, COMMON);
+    data_returns(LOG_QUEUE, TRIMMED + 1, COMMON + 1);
+}
+
+Test(loss, a_topic_gets_what_was_committed_below_its_start)
+{
+    data_returns(LOG_TOPIC, TRIMMED, TRIMMED + 5);
+    data_returns(LOG_TOPIC, TRIMMED + 1, TRIMMED);
+}
+
+Test(loss, a_queue_gets_what_was_committed_below_its_start)
+{
+    data_returns(LOG_QUEUE, TRIMMED, TRIMMED + 5);
+    data_returns(LOG_QUEUE, TRIMMED + 1, TRIMMED);
+}
+
+static int64_t set(uint32_t node, const char *key, int times)
+{
+    int64_t end = 0;
+
+    for (int i = 0; i < times; i++)
+        cr_assert_eq(sim_set(&s, node, key, "v", &end), 0);
+    cr_assert(SIM_WAIT(log_hw(partition_main_log(sim_partition(&s, node, 0))) == end));
+    return end;
+}
+
+static void keys_return(int later_writes)
+{
+    int64_t end;
+
+    begin();
+    set(1, "common", COMMON);
+    fail(2);
+    end = set(1, "lost", TRIMMED);
+    cr_assert(sim_snapshot(&s, 1));
+    cr_assert_eq(log_advance_start(partition_main_log(sim_partition(&s, 1, 0)), end), 0);
+    set(1, "lost", 1);
+    go_on_without_node_1();
+    set(2, "later", later_writes);
+    for (int starts = 0; starts < 2; starts++) {
+        sim_start(&s, 1);
+        cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 1)));
+        cr_assert(SIM_WAIT(sim_equal(&s)));
+        fail(1);
+    }
+    sim_end(&s);
+}
+
+Test(loss, a_snapshot_beyond_the_leaders_end_goes)
+{
+    keys_return(1);
+}
+
+Test(loss, a_snapshot_of_lost_keys_is_not_continued)
+{
+    keys_return(2 * TRIMMED);
+}
