@@ -90,6 +90,17 @@ Test(lease, it_ends_when_the_controller_knows_a_newer_start_or_says_no, .init = 
     cr_assert_eq(around.lease_until_us, 0);
 }
 
+Test(lease, a_grant_that_waits_is_void_when_the_start_is_outdated, .init = follower, .fini = end)
+{
+    beat();
+    answer_beat(0, true, world.s.v.index + 1);
+    beat();
+    answer_beat(ERR_FENCED, false, 0);
+    world.s.v.index++;
+    member_topology_changed(m);
+    cr_assert_eq(around.lease_until_us, 0);
+}
+
 static struct member_timing timing;
 
 static void tell_timing(void *arg, struct member_timing *ret)
@@ -207,6 +218,27 @@ Test(lease, a_heartbeat_tells_whether_memory_is_built_and_the_disk_has_room, .in
     cr_assert_not(fact_of(2).building, "a moment of load");
 }
 
+Test(lease, the_controllers_own_needs_a_majority_too, .init = controller, .fini = end)
+{
+    fire(m, &m->beat_timer);
+    end_round(ERR_NOT_LEADER);
+    cr_assert_eq(around.lease_until_us, 0);
+    fire(m, &m->beat_timer);
+    end_round(0);
+    cr_assert_neq(around.lease_until_us, 0);
+}
+
+/* Another controller may have given a lease in between. */
+Test(lease, silence_does_not_count_from_a_former_term, .init = controller, .fini = end)
+{
+    hear(2, 1);
+    end_round(0);
+    cr_assert(fact_of(2).heard);
+    member_leading(m, false, 6);
+    member_leading(m, true, 7);
+    cr_assert_not(fact_of(2).heard);
+}
+
 Test(lease, a_round_of_a_former_term_gives_none, .init = controller, .fini = end)
 {
     struct topology_read *r;
@@ -234,6 +266,7 @@ Test(lease, who_is_being_fenced_or_is_not_that_node_gets_none, .init = controlle
     hear(3, 1);
     end_round(0);
     expect_answer(ERR_FENCED, false);
+    cr_assert_not(fact_of(3).heard, "an earlier start is no sign of life");
     hear(3, 2); /* fenced by its start, until it is taken in */
     end_round(0);
     expect_answer(0, false);
@@ -252,6 +285,7 @@ static struct topology_proposal *fence(void)
         if (CONTAINER_OF(around.proposals[i], struct order, proposal)->node_id == 2)
             p = around.proposals[i];
     cr_assert_not_null(p);
+    cr_assert_eq(p->only_term, m->term, "a later controller would give leases meanwhile");
     cr_assert(controller_peer(m, 2)->fencing);
     around.proposal_count = 0;
     return p;

@@ -397,6 +397,51 @@ CORE(a_read_waits_for_a_round_that_began_after_it)
     cr_assert_eq(g.s[1].reads[0].index, raft_commit(g.s[1].r));
 }
 
+CORE(a_read_does_not_share_the_round_that_is_under_way)
+{
+    cr_assert_eq(read_index(1, 77), 0);
+    deliver_type(&g, RAFT_MSG_APPEND);
+    cr_assert_eq(read_index(1, 78), 0);
+    deliver_type(&g, RAFT_MSG_APPEND_RESP);
+    cr_assert_eq(g.s[1].read_n, 1);
+    deliver(&g);
+    cr_assert_eq(g.s[1].read_n, 2);
+}
+
+static void transfer(uint32_t from, uint32_t to)
+{
+    cr_assert_eq(step(&g, from, (struct raft_event){.type = RAFT_TRANSFER, .target = to}), 0);
+    deliver(&g);
+    cr_assert_eq(raft_role(g.s[to].r), RAFT_LEADER);
+}
+
+/* Each term numbers its rounds from 1. */
+CORE(a_read_is_not_confirmed_by_a_round_of_a_former_term)
+{
+    cr_assert_eq(read_index(1, 77), 0);
+    deliver(&g);
+    transfer(1, 2);
+    transfer(2, 1);
+    tick(&g, 1, HEARTBEAT);
+    deliver_type(&g, RAFT_MSG_APPEND);
+    cr_assert_eq(read_index(1, 78), 0);
+    cr_assert_eq(deliver_type(&g, RAFT_MSG_APPEND_RESP), 2);
+    cr_assert_eq(g.s[1].read_n, 1);
+    deliver(&g);
+    cr_assert_eq(g.s[1].read_n, 2);
+}
+
+CORE(a_follower_answers_in_a_term_only_when_its_disk_has_it)
+{
+    struct raft_message m = message(&g, RAFT_MSG_APPEND, 2, 3, 9);
+
+    g.s[3].slow = true;
+    cr_assert_eq(give(&g, &m), 0);
+    cr_assert_eq(count(&g, RAFT_MSG_APPEND_RESP, 2), 0);
+    persist(&g, 3);
+    cr_assert_eq(count(&g, RAFT_MSG_APPEND_RESP, 2), 1);
+}
+
 CORE(reads_on_a_cut_off_leader_fail_and_followers_refuse_them)
 {
     cr_assert_eq(read_index(2, 1), ERR_NOT_LEADER);
