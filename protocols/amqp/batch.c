@@ -86,7 +86,7 @@ static inline struct amqp_batch_part *part_of(struct amqp_batch *b, uint32_t par
     return part_seek(b, partition);
 }
 
-static inline struct amqp_op *add_op(struct amqp_batch *b, struct amqp_batch_part *part)
+static inline struct amqp_op *add_op(struct amqp_batch *b, struct amqp_batch_part *part, uint64_t queue_id)
 {
     uint32_t index;
 
@@ -97,13 +97,17 @@ static inline struct amqp_op *add_op(struct amqp_batch *b, struct amqp_batch_par
         b->ops = mem_realloc(b->ops, b->op_cap * sizeof(*b->ops));
     }
     index = b->op_count++;
-    if (part->first == 0)
+    if (part->first == 0) {
         part->first = index;
-    else
+    } else {
         b->ops[part->last].next = index;
+        if (b->ops[part->last].queue_id != queue_id)
+            part->mixed = true;
+    }
     part->last = index;
     b->ops[index].next = 0;
     b->ops[index].err = 0;
+    b->ops[index].queue_id = queue_id;
     return &b->ops[index];
 }
 
@@ -147,12 +151,11 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
             continue;
         }
         part = part_of(b, t->partition);
-        op = add_op(b, part);
+        op = add_op(b, part, t->queue_id);
         part->commit |= (p->confirm != 0 || b->transaction) && p->persistent && route->targets[i].durable;
         op->kind = remote ? AMQP_OP_FORWARD : AMQP_OP_PUBLISH;
         op->is_long = !remote && p->body.len >= AMQP_LONG_BODY;
         b->has_long |= op->is_long;
-        op->queue_id = route->targets[i].queue_id;
         op->filter = t->filter;
         op->item = item;
         op->channel = p->channel;
@@ -183,12 +186,11 @@ static struct amqp_op *add_settle(struct amqp_channel *ch, enum queue_settle how
     b->handles[b->handle_count++] = *h;
     if (op == NULL || op->kind != AMQP_OP_SETTLE || op->how != how || op->channel != ch ||
         op->source != h->consumer || op->item + op->count != b->handle_count - 1) {
-        op = add_op(b, part);
+        op = add_op(b, part, source->queue_id);
         op->kind = AMQP_OP_SETTLE;
         op->is_long = false;
         op->how = how;
         op->source = h->consumer;
-        op->queue_id = source->queue_id;
         op->item = b->handle_count - 1;
         op->count = 0;
         op->channel = ch;
@@ -510,6 +512,8 @@ static int await_queues(struct amqp_session *s, const struct amqp_batch *b, cons
         last_id = op->queue_id;
         if (GM_UNLIKELY(amqp_session_await_opening(s, last_id, g) != 0))
             return ERR_PARKED;
+        if (!part->mixed)
+            break;
     }
     return 0;
 }
@@ -598,7 +602,7 @@ static void cut_stretch(struct amqp_batch *b, struct amqp_batch_part *part)
 
     part->cut = true;
     part->rest = 0;
-    if (GM_LIKELY(b->op_count <= STRETCH_QUEUES && !b->has_long) || b->whole != 0)
+    if (GM_LIKELY((!part->mixed || b->op_count <= STRETCH_QUEUES) && !b->has_long) || b->whole != 0)
         return;
     for (uint32_t i = part->first, next; (next = b->ops[i].next) != 0; i = next) {
         if (GM_LIKELY(b->ops[next].is_long == b->ops[i].is_long)) {

@@ -63,6 +63,7 @@ struct amqp_batch_part {
     uint32_t first, last; /* ops */
     uint32_t rest;        /* those behind the stretch in hand; 0: none */
     bool cut;             /* [first, rest) is in hand */
+    bool mixed;           /* has ops of several queues */
     bool grouped;         /* the ops of each queue stand together */
     bool commit;          /* has a publish whose confirm waits for the disk */
 };

@@ -264,7 +264,7 @@ static void gather(struct amqp_channel *ch, struct amqp_publish *p, const struct
 }
 
 /* Returns the number of its confirm, or 0. */
-static inline uint64_t count_message(struct amqp_channel *ch, const struct amqp_route *route, size_t body_size)
+static inline __attribute__((always_inline)) uint64_t count_message(struct amqp_channel *ch, const struct amqp_route *route, size_t body_size)
 {
     amqp_count_event(ch, AMQP_EVENT_PUBLISH, 1);
     amqp_usage_publish(body_size, route->unroutable ? 0 : route->count);

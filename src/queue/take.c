@@ -39,6 +39,18 @@ static void deliver_to(struct queue *q, struct queue_consumer *c, bool no_ack, i
     }
 }
 
+/* The key of a message's effect tells nothing but its kind. */
+static inline int read_message(const struct record *record, struct queue_message_view *ret)
+{
+    struct effect e;
+    int err;
+
+    if (GM_LIKELY(record->key.len >= 2 && record->key.data[0] == EFFECT_QUEUE_MESSAGE))
+        return queue_message_decode(record->value, ret);
+    err = effect_read(record, &e);
+    return err != 0 ? err : ERR_CORRUPT;
+}
+
 static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uint32_t max,
                      struct queue_take *take, int64_t now_ms)
 {
@@ -59,7 +71,6 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
         struct queue_next n = queue_next_ready(q, queue_visible_end(q));
         int64_t offset = queue_entry_offset(&n.entry);
         struct record record;
-        struct effect e;
         struct queue_message_view m;
         struct queue_delivery d;
         uint32_t before = (uint32_t)(n.entry.offset_flags & QUEUE_HANDLE_COUNT) >> 8;
@@ -107,12 +118,11 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
             }
             break;
         }
-        if (err != 0 || (err = effect_read(&record, &e)) != 0 ||
-            (err = e.kind == EFFECT_QUEUE_MESSAGE ? queue_message_decode(e.value, &m) : ERR_CORRUPT) != 0) {
+        if (err != 0 || (err = read_message(&record, &m)) != 0) {
             q->failed = err;
             break;
         }
-        if (queue_expiry_of(q, &n.entry, &record, &m) <= now_ms) {
+        if ((m.expire_at_ms >= 0 || q->spec.message_ttl_ms >= 0) && queue_expiry_of(q, &n.entry, &record, &m) <= now_ms) {
             queue_next_take(q, &n);
             q->ready_bytes -= MIN_OF(q->ready_bytes, m.body.len);
             queue_expired(q, offset);
