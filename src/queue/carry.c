@@ -164,13 +164,13 @@ bool queue_carry(struct queue_table *t, bool first, bool last, size_t max, struc
 {
     bool all = true;
 
-    for (uint32_t i = 0; i < t->bucket_count && all; i++)
-        for (struct queue *q = t->buckets[i]; q != NULL && all; q = q->hash_next) {
+    for (uint32_t i = 0; i < t->bucket_count && (all || first); i++)
+        for (struct queue *q = t->buckets[i]; q != NULL; q = q->hash_next) {
             if (q->on_disk || q->spec.exclusive || q->failed != 0)
                 continue;
             if (first)
                 q->carry_from = 0;
-            all = put_queue(q, max, last, out);
+            all = all && put_queue(q, max, last, out);
         }
     mutex_lock(&t->shelf_mutex);
     LIST_FOREACH (n, &t->shelf) {

@@ -243,3 +243,14 @@ Test(carry, a_handover_that_was_given_up_leaves_nothing_out_of_the_next)
     cr_assert_eq(queue_ready(fixture_queue(&next, 7, false)), 10u);
     cr_assert_eq(queue_ready(fixture_queue(&next, 8, false)), 11u);
 }
+
+Test(carry, the_next_handover_begins_again_also_behind_a_queue_that_fills_its_first_piece)
+{
+    for (uint64_t id = 7; id < 10; id++)
+        cr_assert_eq(publish(&f, fixture_queue(&f, id, false), 0, 2000), 0);
+    carry(true, true);
+    queue_shelf_clear(next.table, 0);
+    carry(true, true);
+    for (uint64_t id = 7; id < 10; id++)
+        cr_assert_eq(queue_ready(fixture_queue(&next, id, false)), 1u);
+}
