@@ -115,7 +115,7 @@ void queue_drop_head(struct queue *q)
 
     if (n.source == QUEUE_FROM_NOWHERE)
         return;
-    if (n.source == QUEUE_FROM_LOG) {
+    if (n.source == QUEUE_FROM_LOG || (n.source == QUEUE_FROM_HEAP && n.entry.size == 0)) { /* a claim may have passed it unread */
         if (q->spec.max_length_bytes >= 0) { /* its size is in the log alone */
             struct queue_reader r;
             struct log_span cold;
@@ -124,7 +124,8 @@ void queue_drop_head(struct queue *q)
             struct queue_message_view m;
 
             queue_reader_init(&r);
-            if (queue_flush(q) == 0 && queue_reader_find(&r, q, q->head, 1, true, &record, &cold) == 0 &&
+            if ((n.source == QUEUE_FROM_HEAP || queue_flush(q) == 0) &&
+                queue_reader_find(&r, q, queue_entry_offset(&n.entry), 1, true, &record, &cold) == 0 &&
                 effect_read(&record, &e) == 0 && queue_message_decode(e.value, &m) == 0)
                 lose_bytes(q, m.body.len);
             else
@@ -137,7 +138,6 @@ void queue_drop_head(struct queue *q)
         }
     } else {
         lose_bytes(q, n.entry.size);
-        q->bytes_inexact |= n.source == QUEUE_FROM_HEAP && n.entry.size == 0; /* a claim may have passed it unread */
     }
     queue_next_take(q, &n);
     q->dropped++;

@@ -526,3 +526,21 @@ Test(forward, the_active_consumer_is_the_one_that_holds_something)
     queue_consumer_remove(&second.c, f.now_ms);
     queue_consumer_remove(&first.c, f.now_ms);
 }
+
+Test(forward, what_a_claim_has_passed_makes_room_by_its_size)
+{
+    static struct taster before;
+    struct queue_handle held[5];
+    struct queue_spec spec;
+    struct queue *q;
+
+    (void)taken_over(&before, held, 5);
+    queue_table_close(f.table);
+    queue_spec_init(&spec, 7);
+    spec.durable = true;
+    spec.max_length_bytes = 10 * held[0].size;
+    q = open_with(&spec);
+    cr_assert(queue_claim(q, NULL, &held[4]));
+    publish_n(&f, q, 10, 2);
+    cr_assert_eq(queue_ready(q), 10u);
+}
