@@ -324,6 +324,7 @@ static void send_attach(struct amqp_remote *q, struct amqp_attachment *a, uint32
     if (!is_owed(a))
         drop_held(a); /* the leader takes back what is not claimed */
     a->generation++;
+    a->changed = false;
     a->as_holder = a->consumer == NULL;
     flags = (a->consumer == NULL ? FORWARD_HOLD : 0) | (a->no_ack ? FORWARD_NO_ACK : 0) | (a->exclusive ? FORWARD_EXCLUSIVE : 0);
     if (knows_claims(q))
@@ -338,6 +339,14 @@ static void send_attach(struct amqp_remote *q, struct amqp_attachment *a, uint32
     buf_put_slice(text, buf_slice(&claims));
     buf_fini(&claims);
     call_leader(q, node, epoch, a, BUS_QUEUE_ATTACH, attach_done);
+}
+
+/* The answer to an attachment that is under way does not stand for this. */
+static void tell_change(struct amqp_attachment *a)
+{
+    a->changed = true;
+    a->attached = false;
+    remote_mark_dirty(a->remote);
 }
 
 static void detach_all(struct amqp_remote *q)
@@ -408,7 +417,7 @@ static void attach_answered(struct amqp_remote *q, struct amqp_attachment *a, in
     struct amqp_session *asker = a->asker;
 
     /* A consumer that ended meanwhile is attached anew, as a holder. With an error it is not attached, and not asked again. */
-    a->attached = err != 0 || a->as_holder == (a->consumer == NULL);
+    a->attached = err != 0 || (a->as_holder == (a->consumer == NULL) && !a->changed);
     a->asker = NULL;
     if (asker != NULL)
         tell_asker(asker, err, SLICE_NONE);
@@ -708,8 +717,7 @@ void amqp_remote_prefetch_changed(struct amqp_consumer *c)
     if (a->prefetch == prefetch)
         return;
     a->prefetch = prefetch;
-    a->attached = false;
-    remote_mark_dirty(a->remote);
+    tell_change(a);
 }
 
 int amqp_remote_consumer_stop(struct amqp_consumer *c)
@@ -785,8 +793,7 @@ static void keep_or_lend(struct amqp_attachment *a, uint64_t now_us)
     if (a->full_us == 0 || a->lent || now_us - a->full_us < REMOTE_HOLD_US || list_empty(&a->held) || !knows_claims(a->remote))
         return;
     a->lent = true;
-    a->attached = false;
-    remote_mark_dirty(a->remote);
+    tell_change(a);
 }
 
 static void room_again(struct amqp_consumer *c)
@@ -796,8 +803,8 @@ static void room_again(struct amqp_consumer *c)
     a->full_us = 0;
     if (!a->lent)
         return;
-    a->lent = a->attached = false;
-    remote_mark_dirty(a->remote);
+    a->lent = false;
+    tell_change(a);
 }
 
 /* Writes what the connection takes, `*share` at most. True: all of it. */

@@ -97,6 +97,7 @@ struct amqp_attachment {
     uint64_t deadline_us;
     bool attached; /* where the remote's attachments are */
     bool as_holder; /* it was asked for that way last */
+    bool changed;   /* its prefetch or `lent`, since it was asked for last */
     bool announced;
     bool no_ack, exclusive;
     uint32_t prefetch;
