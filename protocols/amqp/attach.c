@@ -97,6 +97,7 @@ static void attachment_free(struct amqp_attachment *a)
     drop_held(a);
     list_remove(&a->node);
     list_remove(&a->hash);
+    buf_fini(&a->left);
     mem_free(a);
 }
 
@@ -265,7 +266,7 @@ static uint32_t put_settled(const struct amqp_channel *ch, uint16_t source, stru
     return n;
 }
 
-static uint64_t put_claims(struct buf *out, const struct amqp_attachment *a)
+static uint64_t put_unsettled(struct buf *out, const struct amqp_attachment *a)
 {
     const struct amqp_unacked *u = a->channel == NULL ? NULL : &a->channel->unacked;
     const struct queue_handle *h;
@@ -296,6 +297,14 @@ static uint64_t put_claims(struct buf *out, const struct amqp_attachment *a)
     /* Settled by a batch that waits for the partition, which is handed over meanwhile. */
     if (u != NULL)
         n += put_settled(a->channel, a->source, out);
+    return n;
+}
+
+static uint64_t put_claims(struct buf *out, const struct amqp_attachment *a)
+{
+    uint64_t n = put_unsettled(out, a) + a->left.len / FORWARD_HANDLE_SIZE;
+
+    buf_put_slice(out, buf_slice(&a->left));
     LIST_FOREACH (i, &a->remote->ops) {
         const struct remote_op *op = LIST_ENTRY(i, struct remote_op, node);
 
@@ -319,6 +328,8 @@ static void send_attach(struct amqp_remote *q, struct amqp_attachment *a, uint32
     struct amqp_worker *aw = q->aw;
     struct buf *text = &aw->scratch, claims = {0};
     uint64_t n = put_claims(&claims, a);
+    /* It stays the single active consumer until its detachment gives all back, or the next one would begin behind that. */
+    bool keeps_place = a->left.len != 0 && !a->as_holder && knows_claims(q);
     int flags;
 
     if (!is_owed(a))
@@ -326,7 +337,7 @@ static void send_attach(struct amqp_remote *q, struct amqp_attachment *a, uint32
     a->generation++;
     a->changed = false;
     a->as_holder = a->consumer == NULL;
-    flags = (a->consumer == NULL ? FORWARD_HOLD : 0) | (a->no_ack ? FORWARD_NO_ACK : 0) | (a->exclusive ? FORWARD_EXCLUSIVE : 0);
+    flags = (keeps_place ? FORWARD_PAUSED : a->consumer == NULL ? FORWARD_HOLD : 0) | (a->no_ack ? FORWARD_NO_ACK : 0) | (a->exclusive ? FORWARD_EXCLUSIVE : 0);
     if (knows_claims(q))
         flags |= (is_new(a) ? FORWARD_NEW : 0) | (a->lent && a->consumer != NULL ? FORWARD_PAUSED : 0);
     buf_clear(text);
@@ -779,6 +790,9 @@ void amqp_remote_source_end(struct amqp_channel *ch, uint16_t source)
 {
     struct amqp_attachment *a = ch->sources[source].attachment;
 
+    /* The leader takes what is not claimed for lost on the way, which counts towards no delivery limit. */
+    if (ch->sources[source].outstanding != 0 && remote_spec(a->remote).counts_returns)
+        (void)put_unsettled(&a->left, a);
     ch->sources[source].attachment = NULL;
     a->channel = NULL;
     a->consumer = NULL;
@@ -1005,6 +1019,7 @@ void attach_fini(struct amqp_remote *q)
         while ((k = list_pop_front(&a->held)) != NULL)
             mem_free(LIST_ENTRY(k, struct remote_delivery, node));
         list_remove(&a->hash);
+        buf_fini(&a->left);
         mem_free(a);
     }
 }

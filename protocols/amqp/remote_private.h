@@ -102,6 +102,7 @@ struct amqp_attachment {
     bool no_ack, exclusive;
     uint32_t prefetch;
     int32_t priority;
+    struct buf left;  /* owned: the claims that its channel had at its end, if the queue counts returns */
     struct list held; /* deliveries that the client's connection has no room for */
     uint64_t full_us; /* since when the channel's shared prefetch keeps them here; 0: it does not */
     bool lent;        /* they were given back, and the leader sends no more until there is room */
@@ -165,6 +166,7 @@ void remote_mark_dirty(struct amqp_remote *q);
 void remote_put_head(const struct amqp_remote *q, struct buf *out, int32_t epoch, uint8_t flags);
 void remote_retry_later(struct amqp_remote *q, int err);
 bool remote_exists(const struct amqp_remote *q); /* in the topology */
+struct queue_spec remote_spec(const struct amqp_remote *q); /* with its policies; zeros when it is gone */
 void remote_round_step(struct amqp_round *r); /* one less to wait for */
 /* remote.c */
 /* One more publish is in the batch: who is to hear of it. */

@@ -1,5 +1,6 @@
 /* A queue that another node leads, as a worker knows it: which node that is, its entry, and what waits for
  * it. */
+#include "protocols/amqp/policy.h"
 #include "protocols/amqp/remote_private.h"
 
 struct amqp_remote *remote_find(struct amqp_worker *aw, uint64_t queue_id)
@@ -52,6 +53,22 @@ uint32_t remote_target(const struct amqp_remote *q, int32_t *ret_epoch)
 bool remote_exists(const struct amqp_remote *q)
 {
     return topo_queue_by_id(topology_view(q->aw->front->o.topology), q->queue_id) != NULL;
+}
+
+struct queue_spec remote_spec(const struct amqp_remote *q)
+{
+    const struct topology *v = topology_view(q->aw->front->o.topology);
+    const struct topo_queue *declared = topo_queue_by_id(v, q->queue_id);
+    struct queue_spec spec = {0};
+    struct topo_queue effective;
+    struct buf space = {0};
+
+    if (declared == NULL)
+        return spec;
+    effective = amqp_queue_effective(v, declared, &space);
+    amqp_queue_spec(&effective, &spec);
+    buf_fini(&space);
+    return spec;
 }
 
 void remote_put_head(const struct amqp_remote *q, struct buf *out, int32_t epoch, uint8_t flags)
