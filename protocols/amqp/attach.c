@@ -227,6 +227,8 @@ static void send_op(struct amqp_remote *q, struct remote_op *op, uint32_t node, 
     struct amqp_worker *aw = q->aw;
     struct buf *text = &aw->scratch;
 
+    if (!list_empty(&q->batches) && LIST_ENTRY(q->batches.next, struct remote_batch, node)->seq <= op->after)
+        return;
     buf_clear(text);
     remote_put_head(q, text, epoch, op->flags);
     switch (op->type) {
@@ -599,6 +601,16 @@ void attach_queue_is_gone(struct amqp_remote *q)
 
 /* ---- what sessions do ---------------------------------------------------------------------------------- */
 
+/* When the leadership has just left, a session forwards its publishes before the settlements in front of them. */
+static void hold_publishes_for(struct amqp_remote *q, const struct remote_op *op)
+{
+    struct remote_batch *last = list_empty(&q->batches) ? NULL : LIST_ENTRY(q->batches.prev, struct remote_batch, node);
+
+    q->frees_keys = op->seq;
+    if (last != NULL && !last->closed)
+        last->after = op->seq;
+}
+
 void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_settle how, const struct queue_handle *h)
 {
     struct amqp_attachment *a = ch->sources[source].attachment;
@@ -612,6 +624,8 @@ void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_set
         op->settles = mem_realloc(op->settles, op->settle_cap * sizeof(op->settles[0]));
     }
     op->settles[op->settle_count++] = (struct remote_settle){a->id, *h, how};
+    if (q->deduplicates)
+        hold_publishes_for(q, op);
     amqp_source_settled(ch, source, 1, true);
 }
 
@@ -653,15 +667,34 @@ static int ask(struct amqp_session *s, struct remote_op *op)
     return AMQP_AGAIN;
 }
 
+/* The answer is to know of what the connection has published. Its last batch takes no more,
+ * since a later message might make that wait for this operation in turn. */
+static int ask_behind_publishes(struct amqp_session *s, struct amqp_remote *q, struct remote_op *op)
+{
+    for (struct list *n = q->batches.prev; n != &q->batches && op->after == 0; n = n->prev) {
+        struct remote_batch *b = LIST_ENTRY(n, struct remote_batch, node);
+
+        LIST_FOREACH (k, &b->parts) {
+            if (LIST_ENTRY(k, struct remote_part, node)->conn_id == s->conn_id) {
+                op->after = b->seq;
+                b->closed = true;
+            }
+        }
+    }
+    return ask(s, op);
+}
+
 int amqp_remote_control(struct amqp_session *s, const struct topo_queue *q, uint8_t what, int *ret_err, struct reader *ret_answer)
 {
+    struct amqp_remote *remote;
     struct remote_op *op;
 
     if (s->wait != NULL && s->wait->asked)
         return answer_of(s, ret_err, ret_answer);
-    op = op_new(remote_get(s->aw, q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive), BUS_QUEUE_CONTROL, 0, NULL);
+    remote = remote_get(s->aw, q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive);
+    op = op_new(remote, BUS_QUEUE_CONTROL, 0, NULL);
     op->what = what;
-    return ask(s, op);
+    return ask_behind_publishes(s, remote, op);
 }
 
 int amqp_remote_get(struct amqp_channel *ch, const struct topo_queue *tq, bool no_ack, uint16_t *ret_source, int *ret_err, struct reader *ret_answer)
@@ -677,7 +710,7 @@ int amqp_remote_get(struct amqp_channel *ch, const struct topo_queue *tq, bool n
     a = ch->sources[*ret_source].attachment;
     if (a == NULL)
         a = attachment_new(q, ch, *ret_source, NULL);
-    return ask(s, op_new(q, BUS_QUEUE_GET, no_ack ? FORWARD_NO_ACK : 0, a));
+    return ask_behind_publishes(s, q, op_new(q, BUS_QUEUE_GET, no_ack ? FORWARD_NO_ACK : 0, a));
 }
 
 void amqp_remote_forget(struct amqp_session *s)

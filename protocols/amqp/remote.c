@@ -48,6 +48,7 @@ static struct remote_batch *open_batch(struct amqp_remote *q)
     if (b != NULL)
         b->closed = true;
     b = mem_zalloc(sizeof(*b));
+    b->seq = ++q->batched;
     list_init(&b->parts);
     list_push_back(&q->batches, &b->node);
     return b;
@@ -93,6 +94,7 @@ void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, c
 
     remote_batch_note(b, s, p, round);
     forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms, t->filter, p->blind_keys});
+    b->after = q->frees_keys;
     b->commit |= round != NULL && p->persistent && t->durable;
     s->aw->remotes->bytes += b->messages.len - before;
     remote_mark_dirty(q);
@@ -114,6 +116,8 @@ static void send_batch(struct amqp_remote *q)
         return;
     b = LIST_ENTRY(q->batches.next, struct remote_batch, node);
     b->closed = true;
+    if (!list_empty(&q->ops) && LIST_ENTRY(q->ops.next, struct remote_op, node)->seq <= b->after)
+        return;
     buf_clear(text);
     remote_put_head(q, text, epoch, b->commit ? FORWARD_COMMIT : 0);
     buf_put_be64(text, (uint64_t)AMQP_PRODUCER_ID(topology_node_id(topology), worker_index(aw->worker), topology_node_epoch(topology)));

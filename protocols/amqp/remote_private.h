@@ -32,6 +32,8 @@ struct remote_part {
 
 struct remote_batch {
     struct list node;
+    uint64_t seq;
+    uint64_t after; /* it waits for the operations up to this one */
     struct buf messages;
     uint32_t count;
     bool commit;
@@ -53,6 +55,7 @@ struct remote_op {
     enum bus_type type;
     uint8_t flags;
     uint64_t seq;
+    uint64_t after;             /* it waits for the batches up to this one */
     struct amqp_session *asker; /* NULL: nobody waits */
     uint64_t deadline_us;
     struct amqp_attachment *attachment; /* of DETACH and GET */
@@ -116,12 +119,14 @@ struct amqp_remote {
     uint64_t queue_id;
     uint32_t partition, home;
     bool durable;
+    bool deduplicates;
     uint64_t retry_us; /* not before */
     uint64_t used_us;
     /* publishes */
     int16_t incarnation;
     int32_t number; /* of the first kept batch */
     struct list batches;
+    uint64_t batched; /* the last one's seq */
     bool publishing;
     uint32_t publish_node; /* who was asked, as leader of that epoch */
     int32_t publish_epoch;
@@ -134,6 +139,7 @@ struct amqp_remote {
     int32_t op_epoch;
     struct bus_call op_call;
     uint64_t issued;
+    uint64_t frees_keys; /* the last settlement, if it deduplicates: a publish that overtook it could be dropped */
     struct list waits;
     struct list attachments;
     uint32_t at_node; /* where they are attached */

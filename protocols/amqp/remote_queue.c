@@ -30,9 +30,9 @@ bool amqp_is_remote_slow(const struct amqp_worker *aw, uint32_t partition, uint3
         return false;
     if (p->leader != me)
         return true;
-    /* It came to us; what was published before goes before. */
+    /* It came to us; what was published before goes before, and so do settlements that free keys. */
     q = remote_find((struct amqp_worker *)(uintptr_t)aw, queue_id);
-    return q != NULL && !list_empty(&q->batches);
+    return q != NULL && (!list_empty(&q->batches) || (q->deduplicates && !list_empty(&q->attachments)));
 }
 
 uint32_t remote_target(const struct amqp_remote *q, int32_t *ret_epoch)
@@ -108,6 +108,7 @@ struct amqp_remote *remote_get(struct amqp_worker *aw, uint64_t queue_id, uint32
         q->partition = partition;
         q->home = home;
         q->durable = durable;
+        q->deduplicates = remote_spec(q).key_of != NULL;
         list_init(&q->batches);
         list_init(&q->ops);
         list_init(&q->waits);
