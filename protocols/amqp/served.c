@@ -168,14 +168,18 @@ void served_detach(struct served *c, int64_t now_ms)
     served_take_off(c, now_ms);
 }
 
+/* In one go, so that a length limit drops the oldest. */
 void served_requeue_all(struct queue *q, struct served *c)
 {
     struct holding *h = &c->holding;
+    uint32_t n = 0;
 
     for (uint32_t i = 0; h->slots != NULL && i <= h->mask; i++) {
         if (h->slots[i].offset_flags != UINT64_MAX)
-            queue_settle(q, c->attached ? &c->qc : NULL, QUEUE_REQUEUE, &h->slots[i], 1);
+            h->slots[n++] = h->slots[i];
     }
+    if (n != 0)
+        queue_settle(q, c->attached ? &c->qc : NULL, QUEUE_REQUEUE, h->slots, n);
     holding_clear(h);
 }
 
