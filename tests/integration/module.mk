@@ -27,6 +27,7 @@ integration_tests = \
 	%D%/cluster_kafka_test.py \
 	%D%/cluster_txn_test.py \
 	%D%/cluster_amqp_test.py \
+	%D%/cluster_gateway_test.py \
 	%D%/cluster_settle_test.py \
 	%D%/cluster_handover_test.py \
 	%D%/cluster_backlog_test.py \
