@@ -227,5 +227,64 @@ def server_properties_are_those_that_clients_parse(t):
         same(properties["capabilities"][name], True, name)
 
 
+@test
+def empty_headers_are_not_missing_ones(t):
+    with Opened(t) as ch:
+        q = queue_of(ch)
+        ch.confirm_delivery()
+        for headers in {}, None:
+            ch.basic_publish("", q, b"m", pika.BasicProperties(headers=headers))
+            same(ch.basic_get(q, auto_ack=True)[1].headers, headers)
+
+
+@test
+def a_binding_is_known_by_its_arguments_in_any_order(t):
+    with Opened(t) as ch:
+        q = queue_of(ch)
+        ch.confirm_delivery()
+        ch.queue_bind(q, "amq.headers", "", {"a": 1, "b": q})
+        ch.queue_bind(q, "amq.headers", "", {"b": q, "a": 1})
+        for arguments, routed in ({}, [b"m"]), ({"a": q, "b": 1}, [b"m"]), ({"b": q, "a": 1}, []):
+            ch.queue_unbind(q, "amq.headers", "", arguments)
+            ch.basic_publish("amq.headers", "", b"m", pika.BasicProperties(headers={"a": 1, "b": q}))
+            same(drain(ch, q), routed)
+
+
+@test
+def auto_delete_exchanges_go_in_a_chain(t):
+    with Opened(t) as ch:
+        q, first, second = queue_of(ch), unique("x"), unique("x")
+        for name in first, second:
+            ch.exchange_declare(name, auto_delete=True)
+        ch.exchange_bind(second, first)
+        ch.queue_bind(q, second)
+        ch.queue_delete(q)
+        same(raises(exceptions.ChannelClosedByBroker, None, ch.exchange_declare, first, passive=True).reply_code, 404)
+
+
+@test
+def recover_returns_what_a_cancelled_consumer_holds(t):
+    with Opened(t) as ch:
+        q, got = queue_of(ch), []
+        ch.basic_publish("", q, b"m")
+        tag = ch.basic_consume(q, lambda *delivery: got.append(delivery))
+        until("the delivery", lambda: got or ch.connection.process_data_events(0.1))
+        ch.basic_cancel(tag)
+        same(get(ch, q), None)
+        ch.basic_recover(requeue=True)
+        same(until("its return", lambda: get(ch, q)), b"m")
+
+
+@test
+def a_malformed_death_of_the_publishers_does_not_stop_a_letter(t):
+    with Opened(t) as ch:
+        dead = queue_of(ch)
+        q = queue_of(ch, arguments=args(x_dead_letter_exchange="", x_dead_letter_routing_key=dead))
+        for death in "text", [{"queue": q, "reason": "rejected", "count": 1, "time": "noon"}]:
+            ch.basic_publish("", q, b"m", pika.BasicProperties(headers={"x-death": death}))
+            ch.basic_reject(until("the message", lambda: ch.basic_get(q)[0]).delivery_tag, requeue=False)
+            same(until("the letter", lambda: ch.basic_get(dead, auto_ack=True)[1]).headers["x-death"][0]["queue"], q)
+
+
 if __name__ == "__main__":
     main()

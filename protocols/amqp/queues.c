@@ -1,5 +1,6 @@
 /* What the methods on queues and exchanges share. */
 #include "base/budget.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/event_exchange.h"
@@ -113,6 +114,54 @@ static bool refuse_new_binding(struct amqp_channel *ch, const struct topology *v
     return !s.found && amqp_refuse_new(ch, "binding");
 }
 
+/* The topology knows a binding by the bytes of its arguments. To RabbitMQ their order does not count, and
+ * Go's client writes them in another each time. A twin is the same binding in another order. */
+#define TWIN_SEARCH_MAX 1024 /* bindings of the destination, so that binding many is not quadratic */
+
+struct twin_search {
+    const struct topo_binding *wanted, *found; /* borrowed */
+    uint64_t hash;
+    unsigned seen;
+};
+
+static uint64_t hash_in_any_order(struct slice table)
+{
+    struct amqp_table_iter it;
+    struct amqp_value value;
+    struct slice name;
+    uint64_t sum = 0;
+
+    amqp_table_iter_init(&it, table);
+    for (size_t left = table.len; amqp_table_next(&it, &name, &value); left = reader_left(&it.r))
+        sum += hash_bytes(table.data + table.len - left, left - reader_left(&it.r));
+    return sum;
+}
+
+static bool compare_twin(const struct topo_binding *b, void *arg)
+{
+    struct twin_search *s = arg;
+
+    if (b->source_id == s->wanted->source_id && b->args.len == s->wanted->args.len &&
+        slice_eq(b->routing_key, s->wanted->routing_key) && !slice_eq(b->args, s->wanted->args) &&
+        hash_in_any_order(b->args) == s->hash)
+        s->found = b;
+    return s->found == NULL && ++s->seen < TWIN_SEARCH_MAX;
+}
+
+/* Gives the binding the arguments of a twin, borrowed from the view. False: it has none. */
+static bool become_twin(const struct topology *v, struct topo_binding *b)
+{
+    struct twin_search s = {.wanted = b};
+
+    if (b->args.len == 0)
+        return false;
+    s.hash = hash_in_any_order(b->args);
+    topo_bindings_to(v, b->kind, b->destination_id, compare_twin, &s);
+    if (s.found != NULL)
+        b->args = s.found->args;
+    return s.found != NULL;
+}
+
 /* What queue.bind, queue.unbind, exchange.bind and exchange.unbind have in common. */
 int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct slice destination,
               struct slice source, struct slice routing_key, struct slice args, bool *ret_done)
@@ -130,6 +179,7 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     enum topo_binding_kind to = kind == AMQP_QUEUE ? TOPO_TO_QUEUE : TOPO_TO_EXCHANGE;
     struct topo_binding binding;
     struct buf why = {0};
+    bool unbinds_twins = false; /* one after the other: clients that bind at once may each have left one */
 
     *ret_done = false;
     destination = amqp_clean_name(s, kind, destination, clean[0]);
@@ -144,12 +194,14 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
             amqp_history_replay(ch, source, kind, destination) == AMQP_AGAIN)
             return AMQP_AGAIN;
         w->answered = w->proposed = false;
-        *ret_done = err == 0 && ch->state == AMQP_CHANNEL_OPEN;
-        if (err == 0)
+        unbinds_twins = err == 0 && !add && args.len != 0 && ch->state == AMQP_CHANNEL_OPEN;
+        if (err == 0 && !unbinds_twins) {
+            *ret_done = ch->state == AMQP_CHANNEL_OPEN;
             return 0;
-        if (err != ERR_NOT_FOUND)
+        }
+        if (err != 0 && err != ERR_NOT_FOUND)
             return amqp_proposal_failed(ch, err);
-        /* Something went away meanwhile: look again, and say what. */
+        /* Look again: for a twin, or to say what went away meanwhile. */
     }
     if (kind == AMQP_QUEUE && amqp_reply_is_name(destination))
         return amqp_fail(ch, AMQP_ACCESS_REFUSED,
@@ -212,6 +264,12 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
         return 0;
     }
     binding = (struct topo_binding){x->id, to, q != NULL ? q->id : dx->id, routing_key, args};
+    if (add) {
+        (void)become_twin(v, &binding);
+    } else if (unbinds_twins && !become_twin(v, &binding)) {
+        *ret_done = true;
+        return 0;
+    }
     if (add && !amqp_binding_check(x, &binding, &why))
         return amqp_refuse(ch, &why);
     if (add && refuse_new_binding(ch, v, &binding))
