@@ -94,6 +94,17 @@ void kafka_admin_fail(struct kafka_admin_item *item, int16_t code, const char *f
     va_end(ap);
 }
 
+struct slice kafka_admin_read_value(struct kin *in)
+{
+    struct slice value = kin_string(in, "Value");
+
+    while (value.len > 0 && value.data[0] <= ' ')
+        value = slice_of(value.data + 1, value.len - 1);
+    while (value.len > 0 && value.data[value.len - 1] <= ' ')
+        value.len--;
+    return value;
+}
+
 bool kafka_admin_refused(struct kafka_admin_item *item, int16_t code)
 {
     if (code != 0)

@@ -43,6 +43,8 @@ struct kafka_admin *kafka_admin_begin(struct kafka_session *s, const struct kafk
 struct kafka_admin *kafka_admin_read(struct kafka_session *s, const struct kafka_request *rq,
                                      const char *entries, kafka_admin_fn *finish, struct kin *in,
                                      bool *ret_validate_only);
+/* A setting's Value without the white space around it, which Kafka ignores (ConfigDef.parseType). */
+struct slice kafka_admin_read_value(struct kin *in);
 /* item->proposal.command is filled in. */
 void kafka_admin_propose(struct kafka_admin *a, struct kafka_admin_item *item);
 __attribute__((format(printf, 3, 4))) void kafka_admin_fail(struct kafka_admin_item *item, int16_t code,

@@ -304,7 +304,7 @@ void kafka_broker_configs_alter(const struct kafka_session *s, uint32_t node, st
         struct slice name = kin_string(in, "Name");
         int8_t op = incremental ? kin_i8(in, "ConfigOperation", KAFKA_OP_SET) : (int8_t)KAFKA_OP_SET;
 
-        apply(&e, name, op, kin_string(in, "Value"));
+        apply(&e, name, op, kafka_admin_read_value(in));
     }
     if (!incremental)
         unset_the_rest(&e);

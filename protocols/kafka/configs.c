@@ -307,7 +307,7 @@ static void alter_one(struct kafka_session *s, struct kafka_admin_item *item, st
         int8_t op = incremental ? kin_i8(&in, "ConfigOperation", KAFKA_OP_SET) : (int8_t)KAFKA_OP_SET;
 
         if (item->code == 0)
-            apply_one(s->front->options.config, v->level, t, item, &pairs, key, op, kin_string(&in, "Value"));
+            apply_one(s->front->options.config, v->level, t, item, &pairs, key, op, kafka_admin_read_value(&in));
     }
     if (item->code == 0) {
         struct topo_topic next = {.partitions = t->partitions, .configs = buf_slice(&pairs)};

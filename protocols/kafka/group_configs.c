@@ -226,7 +226,7 @@ void kafka_group_configs_alter(const struct kafka_session *s, struct slice group
         int8_t op = incremental ? kin_i8(in, "ConfigOperation", KAFKA_OP_SET) : (int8_t)KAFKA_OP_SET;
 
         if (item->code == 0)
-            apply(item, &pairs, key, op, kin_string(in, "Value"));
+            apply(item, &pairs, key, op, kafka_admin_read_value(in));
     }
     if (item->code == 0 && incremental && kafka_view(s)->level >= TOPO_CONFIGS_EDIT_LEVEL)
         kafka_put_edit(topo_cmd_config_edit, &item->proposal.command, slice_str(name), named,

@@ -107,7 +107,7 @@ static void read_configs(uint32_t level, struct kin *in, struct kafka_admin_item
 {
     (void)kin_array(in, "Configs");
     while (kin_item(in)) {
-        struct slice name = kin_string(in, "Name"), value = kin_string(in, "Value");
+        struct slice name = kin_string(in, "Name"), value = kafka_admin_read_value(in);
         char why[KAFKA_ADMIN_WHY];
 
         if (item->code != 0)

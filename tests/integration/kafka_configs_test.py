@@ -18,7 +18,7 @@ from kafka_log_test import EARLIEST
 from node import Node, eventually, run_tests
 from wire import Amqp, Resp, RespError, batch
 
-TOPIC, BROKER, ALL = 2, 4, ""
+TOPIC, BROKER, GROUP, ALL = 2, 4, 32, ""
 SET, DELETE, APPEND, SUBTRACT = range(4)
 OF_TOPIC, OF_BROKER, OF_CLUSTER, STATIC, BY_DEFAULT = range(1, 6)
 TOO_LARGE, INVALID_CONFIG, INVALID_REQUEST = 10, 40, 42
@@ -317,11 +317,39 @@ def retention_follows_the_latest_default_after_a_start():
         assert {start_of(topic) for topic in [*others, "fresh"]} == {0}
 
 
+def white_space_around_a_value_does_not_count():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        create(k, "t", {"compression.type": "gzip "})
+        assert stored_codec(k, "t") == GZIP
+        configure(k, "t", {"retention.ms": " 1000\r\n"}, TOPIC)
+        configure(k, ALL, {RETENTION: "\t2000"})
+        configure(k, "g", {"share.delivery.count.limit": "7 "}, GROUP)
+        assert describe(k, TOPIC, "t")["retention.ms"][:2] == [("1000", OF_TOPIC), ("2000", OF_CLUSTER)]
+        for value in " ", "1 0":
+            assert alter(k, "t", ("retention.ms", SET, value), kind=TOPIC)[0] == INVALID_CONFIG
+
+
+def described_settings_can_be_given_back_and_are_then_the_topics_own():
+    with Node(*SMALL).start() as node:
+        k = Client(node)
+        create(k, "t", {})
+        assert describe(k, TOPIC, "t")["cleanup.policy"] == [("delete", BY_DEFAULT)]
+        rows = k.ask(32, 1, ["i", ["hsbs", ["ssbbb", ["ssb"]]]], [(i8(TOPIC), "t", -1)], i8(0))[1][0][4]
+        settings = {name: value for name, value, *_ in rows}
+        configure(k, "t", settings, TOPIC)
+        create(k, "copy", settings)
+        assert describe(k, TOPIC, "copy") == describe(k, TOPIC, "t")
+        assert describe(k, TOPIC, "t")["cleanup.policy"][0] == ("delete", OF_TOPIC)
+
+
 if __name__ == "__main__":
     run_tests([
         the_nearest_value_wins_also_after_a_kill,
         lists_are_changed_from_what_is_in_force,
         a_refusal_says_why_and_changes_nothing,
+        white_space_around_a_value_does_not_count,
+        described_settings_can_be_given_back_and_are_then_the_topics_own,
         defaults_hold_at_once_for_every_protocol,
         compaction_by_default_takes_nothing_from_other_protocols,
         an_open_log_follows_the_size_of_segments,

@@ -448,6 +448,17 @@ def retention_takes_what_is_old_and_nothing_else():
         assert starts() == wanted, {t: (s, wanted[t]) for t, s in starts().items() if s != wanted[t]}
 
 
+def a_search_by_time_finds_nothing_in_an_empty_partition_or_behind_the_end():
+    with started() as node:
+        k, t = Client(node), now()
+        create(k, "t", {})
+        assert listed(k, "t", 0) == listed(k, "t", MAX_TIME) == (-1, -1)
+        put(k, "t", timed(t, t + 2, t + 4))
+        assert [listed(k, "t", t + n)[1] for n in range(6)] == [0, 1, 1, 2, 2, -1]
+        delete_before(k, "t", -1)
+        assert listed(k, "t", 0) == (-1, -1)
+
+
 if __name__ == "__main__":
     LONG = [an_offset_does_not_expire_under_an_open_transaction, retention_takes_what_is_old_and_nothing_else]
     run_tests([
@@ -458,6 +469,7 @@ if __name__ == "__main__":
         a_compressed_batch_that_no_consumer_could_read_is_refused,
         a_silent_connection_is_closed_unless_it_waits,
         a_search_by_time_finds_no_deleted_record,
+        a_search_by_time_finds_nothing_in_an_empty_partition_or_behind_the_end,
         the_newest_record_is_found_when_a_newer_one_was_deleted,
         a_search_by_time_stops_at_an_open_transaction,
         a_consumer_that_is_behind_does_not_wait_for_min_bytes,
