@@ -87,6 +87,29 @@ static struct members *grow(struct kv *kv, struct kv_entry *e)
     return m;
 }
 
+/* An integer has one spelling, so its sign, length and digits order it. */
+static int compare_integers(struct slice a, struct slice b)
+{
+    int sign = a.data[0] == '-' ? -1 : 1;
+
+    if ((a.data[0] == '-') != (b.data[0] == '-') || a.len > b.len)
+        return sign;
+    return a.len < b.len ? -sign : sign * memcmp(a.data, b.data, a.len);
+}
+
+/* A small set of integers ascends as Redis' intset does: programs rely on that, though Redis does not
+ * promise it. *ret_at is where the number is, or belongs. */
+static bool find_integer(const struct compact *c, struct slice number, uint32_t *ret_at)
+{
+    for (uint32_t next = 0; (*ret_at = next) < c->len;) {
+        int order = compare_integers(compact_next(c, &next), number);
+
+        if (order >= 0)
+            return order == 0;
+    }
+    return false;
+}
+
 bool elements_put(struct kv_ref *r, enum kv_type type, struct slice name, struct slice value)
 {
     unsigned parts = elements_parts(type);
@@ -94,7 +117,7 @@ bool elements_put(struct kv_ref *r, enum kv_type type, struct slice name, struct
     struct compact *c;
     uint32_t at;
     size_t before;
-    bool found;
+    bool found, integers;
 
     if (r->e == NULL)
         make_entry(r, type);
@@ -103,7 +126,8 @@ bool elements_put(struct kv_ref *r, enum kv_type type, struct slice name, struct
     if (entry_encoding(r->e) == ENC_TABLE)
         return members_put(kv, entry_object(r->e), name, value);
     c = entry_object(r->e);
-    found = compact_find(c, name, parts, &at);
+    integers = type == KV_SET && !c->other && is_integer(name);
+    found = integers ? find_integer(c, name, &at) : compact_find(c, name, parts, &at);
     if (found && parts == 1)
         return false;
     if (found ? type == KV_HASH && value.len > FORM(kv, hash_listpack_max_value)
@@ -117,12 +141,14 @@ bool elements_put(struct kv_ref *r, enum kv_type type, struct slice name, struct
     } else if (found) {
         compact_next(c, &at);
         c = compact_replace(c, at, value);
+    } else if (integers) {
+        c = compact_insert(c, at, name);
     } else {
         c = compact_append(c, name);
         if (parts == 2)
             c = compact_append(c, value);
         else
-            c->other |= !is_integer(name);
+            c->other = true;
     }
     entry_object_set(r->e, c);
     *kv->bytes += size_class(compact_bytes(c)) - before;
