@@ -150,17 +150,52 @@ static void protect(lua_State *L)
     lua_remove(L, -2);
 }
 
+/* Of the first argument; raises an error if that is no table. */
+static bool is_protected(lua_State *L)
+{
+    bool is;
+
+    luaL_checktype(L, 1, LUA_TTABLE);
+    if (!luaL_getmetafield(L, 1, "__newindex"))
+        return false;
+    is = lua_tocfunction(L, -1) == is_readonly;
+    lua_pop(L, 1);
+    return is;
+}
+
 /* Raises an error if the first argument is no table, or a protected one. */
 static void check_writable(lua_State *L)
 {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    if (luaL_getmetafield(L, 1, "__newindex")) {
-        if (lua_tocfunction(L, -1) == is_readonly) {
-            lua_pushliteral(L, "Attempt to modify a readonly table");
-            lua_error(L);
-        }
-        lua_pop(L, 1);
+    if (is_protected(L)) {
+        lua_pushliteral(L, "Attempt to modify a readonly table");
+        lua_error(L);
     }
+}
+
+/* Replaces a protected first argument by the table that it reads from, which no script may get. */
+static void look_behind(lua_State *L)
+{
+    if (is_protected(L) && luaL_getmetafield(L, 1, "__index"))
+        lua_replace(L, 1);
+}
+
+static int safe_rawget(lua_State *L)
+{
+    look_behind(L);
+    luaL_checkany(L, 2);
+    lua_settop(L, 2);
+    lua_rawget(L, 1);
+    return 1;
+}
+
+static int safe_next(lua_State *L)
+{
+    look_behind(L);
+    lua_settop(L, 2);
+    if (lua_next(L, 1))
+        return 2;
+    lua_pushnil(L);
+    return 1;
 }
 
 static int safe_setmetatable(lua_State *L)
@@ -365,6 +400,16 @@ static int safe_unpack(lua_State *L)
     return call_guarded(L);
 }
 
+static int safe_pairs(lua_State *L)
+{
+    if (!is_protected(L))
+        return call_guarded(L);
+    lua_pushcfunction(L, safe_next);
+    lua_pushvalue(L, 1);
+    lua_pushnil(L);
+    return 3;
+}
+
 /* It writes past __newindex, as rawset does. */
 static int safe_insert(lua_State *L)
 {
@@ -469,6 +514,7 @@ static void guard_libraries(lua_State *L)
 
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     guard(L, "unpack", safe_unpack);
+    guard(L, "pairs", safe_pairs);
     lua_getglobal(L, "string");
     guard(L, "find", safe_find);
     for (size_t i = 0; i < ARRAY_LEN(matchers); i++)
@@ -571,6 +617,8 @@ static void open_all(lua_State *L)
         lua_pushnil(L);
         lua_setglobal(L, gone[i]);
     }
+    lua_register(L, "next", safe_next);
+    lua_register(L, "rawget", safe_rawget);
     lua_register(L, "rawset", safe_rawset);
     lua_register(L, "setmetatable", safe_setmetatable);
     lua_register(L, "loadstring", safe_loadstring);
