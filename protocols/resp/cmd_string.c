@@ -123,10 +123,10 @@ static inline void put_value(struct exec *x, struct kv_ctx *kv, struct slice key
     kv_string_set(kv, key, value, expire_at);
     notify(x->w->front, kv, NOTIFY_STRING, "set", key);
     /* A time in the past (EXAT) leaves no key, as in Redis. */
+    if (expire_at > 0)
+        notify(x->w->front, kv, NOTIFY_GENERIC, "expire", key);
     if (expire_at > 0 && expire_at <= kv->now_ms)
         kv_key_del(kv, key);
-    if (expire_at > 0)
-        notify_expire(x->w->front, kv, key);
 }
 
 /* What SET does once everything is parsed. */

@@ -424,6 +424,58 @@ def info_follows_what_clients_do() -> None:
         assert b"used_memory_dataset:%d\r" % dataset in c.call("INFO", "memory")
 
 
+def a_small_set_of_integers_ascends() -> None:
+    numbers = [5, -10, 100, 0, 2**63 - 1, -9, 20, -(2**63), 19, -11]
+    wanted = [b"%d" % n for n in sorted(numbers)]
+    with serving() as (node, c):
+        assert c.call("SADD", "s", *map(str, numbers * 2)) == len(numbers)
+        assert run(c, "SMEMBERS s; SSCAN s 0; SINTER s s") == [wanted, [b"0", wanted], wanted]
+        assert run(c, "SADD mixed 5 -0 05 1; SREM mixed -0 05; SADD mixed 1 5") == [4, 2, 0]
+        assert client(node.restart()).call("SMEMBERS", "s") == wanted
+
+
+def a_script_reads_protected_tables_raw_and_walks_them() -> None:
+    with serving() as (_, c):
+        c.call("SET", "k", "v")
+        for script in (
+            "return rawget(_G, 'redis').call('get', rawget(_G, 'ARGV')[1])",
+            "return rawget(redis, 'call')('get', 'k')",
+            "local copy = {} for name, f in pairs(redis) do copy[name] = f end return copy.call('get', 'k')",
+            "return next(math) and not next({}) and not next(getmetatable(_G)) and (rawget(_G, 'none') or 'v')",
+            "local t = setmetatable({}, {__index = {1}, __newindex = type}) return rawget(t, 1) or next(t) or 'v'",
+        ):
+            assert c.call("EVAL", script, "1", "other", "k") == b"v", script
+        for table in "select(2, pairs(redis))", "rawget(_G, '_G')", "rawget(_G, 'math')":
+            c.send(c.encode("EVAL", f"local t = {table} t.x = 1", "0"))
+            assert "readonly" in str(c.reply())
+
+
+def a_key_that_is_set_with_a_past_time_ends_once() -> None:
+    with serving() as (node, c):
+        listener = client(node)
+        listener.call("SUBSCRIBE", "__keyspace@0__:k")
+        run(c, "CONFIG SET notify-keyspace-events KA; SET k v PXAT 1; GET k; RPUSH k v")
+        assert [listener.reply()[2] for _ in range(4)] == [b"set", b"expire", b"expired", b"rpush"]
+
+
+def numbers_of_scripts_are_those_of_lua_5_1() -> None:
+    with serving() as (_, c):
+        for expression, wanted in (
+            ("tonumber('7.9')", 7),
+            ("'id' .. cjson.decode('[12]')[1]", b"id12"),
+            ("cjson.encode(cjson.decode('[12345678901234567,[]]'))", b"[1.2345678901235e+16,{}]"),
+            ("cmsgpack.pack(2^63)", b"\xca\x5f\0\0\0"),
+        ):
+            assert c.call("EVAL", "return " + expression, "0") == wanted
+
+
+def a_pipeline_of_moves_that_wait_loses_no_answer() -> None:
+    with serving() as (node, c):
+        worker = blocked(node, c, ";".join(["BRPOPLPUSH waiting active 0"] * 3))
+        run(c, "LPUSH waiting a b; LPUSH waiting c")
+        assert [worker.reply() for _ in range(3)] == [b"a", b"b", b"c"]
+
+
 if __name__ == "__main__":
     run_tests(
         [
@@ -450,6 +502,11 @@ if __name__ == "__main__":
             no_string_grows_past_the_longest_that_may_be_sent,
             scripts_of_eval_are_evicted_by_use_and_by_size,
             info_follows_what_clients_do,
+            a_small_set_of_integers_ascends,
+            a_script_reads_protected_tables_raw_and_walks_them,
+            a_key_that_is_set_with_a_past_time_ends_once,
+            numbers_of_scripts_are_those_of_lua_5_1,
+            a_pipeline_of_moves_that_wait_loses_no_answer,
             *([the_idle_timeout_spares_monitors_and_clients_that_wait] if LONG else []),
         ]
     )
