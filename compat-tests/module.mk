@@ -46,6 +46,8 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/apps/celery-amqp/run %D%/apps/celery-amqp/app.py %D%/apps/celery-amqp/tasks.py %D%/apps/celery-amqp/clients.txt \
 	%D%/apps/rabbit-hole/run %D%/apps/rabbit-hole/app.go %D%/apps/rabbit-hole/resources.go %D%/apps/rabbit-hole/scrape.go \
 	%D%/apps/rabbit-hole/go.mod %D%/apps/rabbit-hole/go.sum \
+	%D%/apps/spring-amqp/run %D%/apps/spring-amqp/App.java %D%/apps/spring-amqp/pom.xml \
+	%D%/apps/bunny/run %D%/apps/bunny/app.rb %D%/apps/php-amqplib/run %D%/apps/php-amqplib/app.php \
 	%D%/apps/rq/run %D%/apps/rq/app.py %D%/apps/rq/jobs.py %D%/apps/rq/clients.txt \
 	%D%/apps/sidekiq/run %D%/apps/sidekiq/app.rb %D%/apps/sidekiq/jobs.rb \
 	%D%/apps/django/run %D%/apps/django/app.py %D%/apps/django/clients.txt \
