@@ -94,7 +94,7 @@ static int compare_integers(struct slice a, struct slice b)
 
     if ((a.data[0] == '-') != (b.data[0] == '-') || a.len > b.len)
         return sign;
-    return a.len < b.len ? -sign : sign * memcmp(a.data, b.data, a.len);
+    return a.len < b.len ? -sign : sign * slice_cmp(a, b);
 }
 
 /* A small set of integers ascends as Redis' intset does: programs rely on that, though Redis does not
