@@ -18,7 +18,7 @@
  *
  *     bytes      table policy codec fit past death selector plugins spec usage stats forward ids choose route unacked
  *     session    alarm flow enter name fail access limits overdue queue_type channels exclusive content tx hint trace
- *     delivery   reply round burst consumer source remote_queue attach remote bequest claims aside
+ *     delivery   reply burst round consumer source remote_queue attach remote bequest claims aside
  *     streams    stream_record stream_scan stream_lead outbox_draft stream_call stream_write stream_letters stream_read stream_keep
  *     batches    batch deliver trace_send history event_exchange
  *     methods    ending queues queue_args stream_methods publish ack queue exchange consume get commit channel connection
