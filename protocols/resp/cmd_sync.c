@@ -36,6 +36,8 @@ enum {
     LAST_KEYS = 64, /* so few are written with all partitions held, without another round */
 };
 
+enum { RDB_FIELD_TIMES = RDB_NO_FUNCTIONS << 1 }; /* a further bit of session.rdb */
+
 struct sync_job {
     struct bg_job job;
     struct session *s; /* NULL: it has gone; the worker's */
@@ -55,6 +57,7 @@ struct sync_job {
     uint32_t changes_count, change, rounds;
     int err;
     bool ended;
+    bool timed; /* hashes have the times of their fields */
     uint64_t silent_until_us;
     struct sync_end {
         struct log *log;
@@ -126,7 +129,7 @@ static void write_keys(struct sync_job *j, struct kv_ctx *kv, uint64_t until_us)
         if (type == KV_NONE)
             continue;
         buf_clear(&j->value);
-        (j->follower != NULL ? dump_value_untimed : dump_value)(kv, key, type, &j->value);
+        (j->timed ? dump_value : dump_value_untimed)(kv, key, type, &j->value);
         if (j->selected != j->db)
             rdb_put_database(&j->out, database_index(j->w->front, j->db));
         j->selected = j->db;
@@ -237,7 +240,7 @@ static void write_change(struct sync_job *j, struct kv_ctx *kv)
     reply_bulk(&r, key);
     if (type != KV_NONE) {
         buf_clear(&j->value);
-        dump_value_untimed(kv, key, type, &j->value);
+        (j->timed ? dump_value : dump_value_untimed)(kv, key, type, &j->value);
         rdb_payload_end(&j->value, 0);
         reply_bulk_int(&r, MAX_OF(kv_key_expire_time(kv, key), (int64_t)0));
         reply_bulk(&r, buf_slice(&j->value));
@@ -446,8 +449,9 @@ void cmd_sync(struct exec *x)
     j->w = x->w;
     j->fd = fd;
     j->selected = -1;
+    j->timed = (x->s->rdb & (RDB_ONLY | RDB_FIELD_TIMES)) != 0;
     if (!(x->s->rdb & RDB_ONLY))
-        j->follower = feed_attach(x->s);
+        j->follower = feed_attach(x->s, j->timed);
     j->ends = mem_calloc(partitions_count(x->w->front->o.partitions), sizeof(j->ends[0]));
     rdb_put_head(&j->out);
     if (!(x->s->rdb & RDB_NO_FUNCTIONS))
@@ -464,7 +468,8 @@ void cmd_sync(struct exec *x)
 }
 
 /* What redis-cli and replicas say before SYNC. `rdb-only keys` is ours: gomsgctl asks
- * several nodes, which all have the same functions. */
+ * several nodes, which all have the same functions. So is `capa field-times`: the file has the times of
+ * hash fields, and their changes are told. A retold RESTORE lacks them; gomsgctl asks for that key by DUMP. */
 void cmd_replconf(struct exec *x)
 {
     int64_t port;
@@ -485,7 +490,10 @@ void cmd_replconf(struct exec *x)
             if (!exec_arg_int(x, i + 1, &port))
                 return;
             x->s->listening_port = (uint16_t)port;
-        } else if (!exec_arg_is(x, i, "capa")) {
+        } else if (exec_arg_is(x, i, "capa")) {
+            if (exec_arg_is(x, i + 1, "field-times"))
+                x->s->rdb |= RDB_FIELD_TIMES;
+        } else {
             reply_errorf(&x->r, "ERR Unrecognized REPLCONF option: %.*s",
                          (int)MIN_OF(x->argv[i].len, (size_t)128), (const char *)x->argv[i].data);
             return;

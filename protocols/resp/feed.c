@@ -19,6 +19,7 @@ struct follower {
     struct mail mail;
     char host[128];
     uint16_t port; /* where it listens, as it says */
+    bool timed;    /* it hears of the times of hash fields */
     /* under the feed's mutex */
     struct list node;
     enum follower_state state;
@@ -152,13 +153,17 @@ static void put_all(struct follower *fo, struct slice commands)
 
     while (reader_left(&rd) > 0) {
         struct feed_head head;
+        struct slice command;
 
         memcpy(&head, reader_slice(&rd, sizeof(head)).data, sizeof(head));
+        command = reader_slice(&rd, head.len);
+        if (head.timed && !fo->timed)
+            continue;
         if (head.db != FEED_ANY_DB && index_of(fo->feed, head.db) != fo->selected) {
             fo->selected = index_of(fo->feed, head.db);
             put_numbered(fo, "SELECT", &fo->selected, 1);
         }
-        put(fo, reader_slice(&rd, head.len));
+        put(fo, command);
     }
 }
 
@@ -372,7 +377,7 @@ static void note_host(struct follower *fo)
     snprintf(fo->host, sizeof(fo->host), "%s", peer + bracket);
 }
 
-struct follower *feed_attach(struct session *s)
+struct follower *feed_attach(struct session *s, bool timed)
 {
     struct resp_front *f = s->w->front;
     struct follower *fo = mem_zalloc(sizeof(*fo));
@@ -383,6 +388,7 @@ struct follower *feed_attach(struct session *s)
                             .w = s->w,
                             .mail.deliver = deliver,
                             .port = s->listening_port,
+                            .timed = timed,
                             .selected = FEED_ANY_DB,
                             .s = s,
                             .functions_hash = dump_functions(s->w, &functions)};

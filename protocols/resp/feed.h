@@ -21,6 +21,7 @@
 struct feed_head {
     uint32_t db; /* of the keyspace, or FEED_ANY_DB */
     uint32_t len;
+    bool timed; /* only for followers that asked for the times of hash fields */
 };
 #define FEED_ANY_DB UINT32_MAX
 
@@ -56,7 +57,7 @@ void follower_unref(struct follower *fo);
 
 /* ---- on the session's worker ---- */
 /* It is copying from now on; counted for the caller, too. */
-struct follower *feed_attach(struct session *s);
+struct follower *feed_attach(struct session *s, bool timed);
 /* Its file is in the output: commands follow. */
 void feed_flow(struct session *s);
 /* Once a second: signs of life, and the functions when they have changed. */

@@ -77,16 +77,26 @@ void say_int(int64_t argument)
     say(slice_of(text, (size_t)snprintf(text, sizeof(text), "%lld", (long long)argument)));
 }
 
-void say_end(void)
+static void end_command(bool timed)
 {
     size_t body = visit->command_at + sizeof(struct feed_head);
     struct reply r = saying();
     struct feed_head head;
 
     reply_deferred_array(&r, body, visit->argc);
-    head = (struct feed_head){visit->db, (uint32_t)(visit->commands.len - body)};
+    head = (struct feed_head){visit->db, (uint32_t)(visit->commands.len - body), timed};
     memcpy(visit->commands.data + visit->command_at, &head, sizeof(head));
+}
+
+void say_end(void)
+{
+    end_command(false);
     visit->unit_count++;
+}
+
+void say_end_timed(void)
+{
+    end_command(true);
 }
 
 static void say_all(uint32_t db, const struct slice *argv, size_t argc)
@@ -100,7 +110,7 @@ static void say_all(uint32_t db, const struct slice *argv, size_t argc)
 
 static void insert_plain(size_t at, struct slice command)
 {
-    struct feed_head head = {FEED_ANY_DB, (uint32_t)command.len};
+    struct feed_head head = {FEED_ANY_DB, (uint32_t)command.len, false};
     struct buf *b = &visit->commands;
     size_t size = sizeof(head) + command.len;
 

@@ -44,6 +44,8 @@ void say_begin(uint32_t db, const char *name);
 void say(struct slice argument);
 void say_int(int64_t argument);
 void say_end(void);
+/* Ends a command that Redis 7.2 does not get (feed_head.timed). It is no reason for MULTI and EXEC. */
+void say_end_timed(void);
 
 /* The effects of a visit from some place on. */
 struct effect_walk {

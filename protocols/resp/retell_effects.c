@@ -269,6 +269,27 @@ static void say_expiry(const struct effect *e, struct reader *r)
     say_end();
 }
 
+/* A command for each run of fields that have the same time. */
+static void say_field_times(const struct effect *e, struct reader *r)
+{
+    while (reader_left(r) > 0) {
+        struct reader ahead = *r;
+        int64_t at_ms = reader_varint(&ahead), n = 0;
+
+        for (ahead = *r; reader_left(&ahead) > 0 && reader_varint(&ahead) == at_ms; n++)
+            reader_lslice(&ahead);
+        begin(e, at_ms == 0 ? "HPERSIST" : "HPEXPIREAT");
+        if (at_ms != 0)
+            say_int(at_ms);
+        say_word("FIELDS");
+        for (say_int(n); n > 0; n--) {
+            reader_varint(r);
+            say(reader_lslice(r));
+        }
+        say_end_timed();
+    }
+}
+
 static void say_lapsed(const struct effect *e, struct reader *r)
 {
     while (reader_left(r) > 0) {
@@ -309,6 +330,7 @@ bool say_effect(struct partition_guard *g, const struct effect *e, struct effect
         say_listed(e, "HDEL", &r);
         break;
     case EFFECT_KV_HASH_TIMES: /* Redis 7.2 has none: it hears of a field when that goes */
+        say_field_times(e, &r);
         break;
     case EFFECT_KV_SET_ADD:
         say_listed(e, "SADD", &r);

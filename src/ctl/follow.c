@@ -665,6 +665,7 @@ int follow_main(const struct ctl_line *l, const struct verb *v)
         return code;
     if (intake_open(&f.intake, f.exporting ? &f.transfer.peer : f.options, true, &code)) {
         f.intake.pace = &f.transfer;
+        f.intake.times = f.exporting ? INTAKE_TIMES_TRIED : INTAKE_TIMES_SENT;
         code = move(&f) && f.intake.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
         intake_tell_left_out(&f.intake);
         intake_close(&f.intake);

@@ -64,8 +64,23 @@ static const char *words_of(const char *error)
     return strncmp(error, "ERR ", 4) == 0 ? error + 4 : error;
 }
 
-/* Tags beside the kinds: of collections in parts, of DEL, FUNCTION and EXISTS. */
-enum { PARTS = RDB_KINDS, DELETED, LIBRARY, FOUND };
+/* Tags beside the kinds: of collections in parts, of DEL, FUNCTION and EXISTS; of a hash on trial. */
+enum { PARTS = RDB_KINDS, DELETED, LIBRARY, FOUND, TRIAL };
+
+static void judge_trial(struct intake *m, const struct nodes_answer *a)
+{
+    if (a->error == NULL) {
+        m->times = INTAKE_TIMES_SENT;
+        m->taken.kinds[RDB_HASH]++;
+    } else if (strstr(a->error, "DUMP payload version") != NULL ||
+               strstr(a->error, "Bad data format") != NULL) {
+        m->times = INTAKE_TIMES_DROPPED;
+        fprintf(stderr, "\ngomsgctl: the Redis refuses times to live of hash fields, which need 7.4: "
+                        "hashes go without them\n");
+    } else {
+        intake_leave_out(m, a->db, a->key, words_of(a->error));
+    }
+}
 
 static void take_answer(void *arg, const struct nodes_answer *a)
 {
@@ -76,6 +91,8 @@ static void take_answer(void *arg, const struct nodes_answer *a)
         m->fatal = mem_strdup(words_of(a->error));
     if (a->tag == PARTS)
         parts_answer(&m->parts, a);
+    else if (a->tag == TRIAL)
+        judge_trial(m, a);
     else if (a->tag == FOUND || (a->tag == DELETED && a->error == NULL))
         return;
     else if (a->tag == LIBRARY && a->error == NULL)
@@ -92,7 +109,7 @@ static void take_answer(void *arg, const struct nodes_answer *a)
 
 /* ---- sending ---- */
 
-static bool send_whole(struct intake *m, const struct rdb_item *item, enum rdb_kind kind)
+static bool send_whole(struct intake *m, const struct rdb_item *item, unsigned tag)
 {
     char at[24];
     int len = snprintf(at, sizeof(at), "%lld", (long long)item->expire_at_ms);
@@ -104,7 +121,7 @@ static bool send_whole(struct intake *m, const struct rdb_item *item, enum rdb_k
     buf_put_slice(&m->payload, item->value);
     rdb_payload_end(&m->payload, 0);
     argv[3] = buf_slice(&m->payload);
-    return nodes_send(m->nodes, item->db, kind, argv, m->replace ? 6 : 5);
+    return nodes_send(m->nodes, item->db, tag, argv, m->replace ? 6 : 5);
 }
 
 static bool send_in_parts(struct intake *m, const struct rdb_item *item, enum rdb_kind kind)
@@ -126,6 +143,47 @@ static bool send_in_parts(struct intake *m, const struct rdb_item *item, enum rd
         return false;
     }
     return true;
+}
+
+static bool send_value(struct intake *m, const struct rdb_item *item, enum rdb_kind kind)
+{
+    return parts_are_for(item) ? send_in_parts(m, item, kind) : send_whole(m, item, kind);
+}
+
+static int count_field(const struct rdb_element *e, void *count)
+{
+    (void)e;
+    ++*(uint64_t *)count;
+    return 0;
+}
+
+static int put_field(const struct rdb_element *e, void *out)
+{
+    rdb_put_string(out, e->name);
+    rdb_put_string(out, e->value);
+    return 0;
+}
+
+static bool send_untimed(struct intake *m, const struct rdb_item *item)
+{
+    struct reader r = reader_of(item->value), ahead = r;
+    struct rdb_item plain = *item;
+    struct buf value = {0};
+    uint64_t count = 0;
+    bool ok;
+
+    if (rdb_value_each(&ahead, item->type, count_field, &count) != 0) {
+        intake_leave_out(m, item->db, item->key, "Bad data format");
+        return true;
+    }
+    rdb_put_count(&value, count);
+    CHECK(rdb_value_each(&r, item->type, put_field, &value) == 0);
+    plain.type = RDB_PUT_HASH;
+    plain.value = buf_slice(&value);
+    names_add_key(&m->untimed, item->db, item->key);
+    ok = send_value(m, &plain, RDB_HASH);
+    buf_fini(&value);
+    return ok;
 }
 
 static bool has_database(const struct intake *m, uint32_t db)
@@ -152,7 +210,11 @@ bool intake_key(struct intake *m, const struct rdb_item *item)
         intake_leave_out(m, 0, SLICE_NONE, "data of a module");
     if (m->pace != NULL)
         transfer_pace(m->pace, item->key.len + item->value.len);
-    return parts_are_for(item) ? send_in_parts(m, item, kind) : send_whole(m, item, kind);
+    if (m->times == INTAKE_TIMES_SENT || !rdb_has_field_times(item->type))
+        return send_value(m, item, kind);
+    if (m->times == INTAKE_TIMES_TRIED && !(send_whole(m, item, TRIAL) && nodes_finish(m->nodes)))
+        return false;
+    return m->times != INTAKE_TIMES_DROPPED || send_untimed(m, item);
 }
 
 bool intake_delete(struct intake *m, uint32_t db, struct slice key)
@@ -180,8 +242,29 @@ bool intake_library(struct intake *m, struct slice code)
 
 /* ---- the end ---- */
 
+static void tell_untimed(const struct names *hashes)
+{
+    struct reader r = reader_of(buf_slice(&hashes->all));
+
+    fprintf(stderr,
+            "gomsgctl: hashes whose fields will not expire there: %llu:", (unsigned long long)hashes->n);
+    for (int i = 0; i < NAMES_MAX && reader_left(&r) > 0; i++) {
+        struct slice key;
+        uint32_t db;
+        char *name;
+
+        names_split_key(reader_lslice(&r), &db, &key);
+        name = render_name(slice_of(key.data, MIN_OF(key.len, (size_t)NAME_MAX_BYTES)));
+        fprintf(stderr, " %s", name);
+        mem_free(name);
+    }
+    fprintf(stderr, reader_left(&r) > 0 ? " ...\n" : "\n");
+}
+
 void intake_tell_left_out(const struct intake *m)
 {
+    if (m->untimed.n != 0)
+        tell_untimed(&m->untimed);
     for (unsigned i = 0; i < m->reasons_count; i++) {
         const struct intake_reason *r = &m->reasons[i];
         const json_t *name;
@@ -229,6 +312,7 @@ void intake_close(struct intake *m)
     parts_fini(&m->parts);
     buf_fini(&m->payload);
     names_fini(&m->left_out);
+    names_fini(&m->untimed);
     mem_free(m->fatal);
     for (unsigned i = 0; i < m->reasons_count; i++) {
         mem_free(m->reasons[i].text);

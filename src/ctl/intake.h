@@ -14,6 +14,13 @@
 
 enum { INTAKE_REASONS = 32 };
 
+/* What becomes of the times to live of hash fields. */
+enum intake_times {
+    INTAKE_TIMES_SENT,
+    INTAKE_TIMES_TRIED,   /* the first hash that has some shows whether the target reads them */
+    INTAKE_TIMES_DROPPED, /* it does not */
+};
+
 struct intake {
     struct nodes *nodes;   /* owned */
     bool replace;          /* keys that are here already, too */
@@ -28,6 +35,8 @@ struct intake {
     } reasons[INTAKE_REASONS];
     unsigned reasons_count;
     char *fatal; /* owned: no further key can be taken */
+    enum intake_times times;
+    struct names untimed; /* of hashes that went without them */
     struct parts parts;
     struct buf payload;
 };

@@ -145,12 +145,27 @@ static bool ask_to_sync(int fd, const char *ask, char *line, size_t size)
     return send(fd, ask, strlen(ask), MSG_NOSIGNAL) >= 0 && (line == NULL || fetch_line(fd, line, size));
 }
 
+/* A user may be allowed SYNC and not REPLCONF. */
+static bool ask_for_field_times(int fd, const char *address)
+{
+    char line[1024];
+
+    if (!ask_to_sync(fd, "REPLCONF capa field-times\r\n", line, sizeof(line)))
+        return said(address, "the connection broke");
+    if (line[0] == '-')
+        fprintf(stderr, "gomsgctl: %s: times to live of hash fields may be missing or out of date: %s\n",
+                address, line + 1);
+    return true;
+}
+
 static bool receive(struct replica *r, const char *address, int file)
 {
     bool redis = r->options->is_peer;
     int fd = r->stream->fd;
     char line[256];
 
+    if (!redis && !ask_for_field_times(fd, address))
+        return false;
     if (!ask_to_sync(fd, redis ? "PSYNC ? -1\r\n" : "SYNC\r\n", redis ? line : NULL, sizeof(line)))
         return said(address, "the connection broke");
     if (redis && sscanf(line, "+FULLRESYNC %40s %" SCNd64, r->id, &r->offset) != 2)

@@ -48,6 +48,37 @@ def an_export_follows_until_the_cut_over() -> None:
         assert total["there"] == total["here"] - 1 and total["differing"] == 1, total
 
 
+def times_of_fields_are_exported() -> None:
+    keys, at = ("still", "written", "persisted", "prolonged", "late"), 1 << 42
+    with Node(*SMALL).start() as node, Node(*SMALL).start() as target:
+        ours, theirs = Resp(node.ports["resp"]), Resp(target.ports["resp"])
+        ours.pipeline([("HSET", key, "f", 1, "g", 2) for key in keys])
+        ours.pipeline([("HPEXPIREAT", key, at, "FIELDS", 1, "f") for key in keys[:-1]])
+        with Move(node, "export", "redis", f"127.0.0.1:{port_of(theirs)}") as moving:
+            moving.wait_for("changes from now on")
+            ours.call("HSET", "written", "g", 3)
+            ours.call("HPERSIST", "persisted", "FIELDS", 1, "f")
+            ours.pipeline([("HPEXPIREAT", key, at + 1, "FIELDS", 2, "f", "g") for key in keys[-2:]])
+            moving.cut_over()
+        times = [theirs.call("HPEXPIRETIME", key, "FIELDS", 2, "f", "g") for key in keys]
+        assert times == [[at, -1], [at, -1], [-1, -1], [at + 1] * 2, [at + 1] * 2], times
+
+
+def an_older_redis_gets_fields_without_their_times() -> None:
+    with Redis() as redis, Node(*SMALL).start() as node:
+        ours = Resp(node.ports["resp"])
+        for key, value in (("still", 1), ("written", 1), ("large", "x" * (1 << 20))):
+            ours.call("HSET", key, "f", value, "g", 2)
+            ours.call("HEXPIRE", key, 9999, "FIELDS", 1, "f")
+        with Move(node, "export", "redis", f"127.0.0.1:{port_of(redis)}") as moving:
+            moving.wait_for("changes from now on")
+            ours.call("HSET", "written", "g", 3)
+            assert moving.cut_over()[-1]["there"] == 3
+            older = redis.call("COMMAND", "INFO", "HEXPIRE") == [None]
+            assert ("will not expire there: 3:" in moving.said()) == older, moving.said()
+        assert redis.call("HMGET", "written", "f", "g") == [b"1", b"3"]
+
+
 def an_import_goes_on_after_a_broken_connection() -> None:
     with (
         Redis("--repl-diskless-sync-delay", "0", "--repl-backlog-size", "16384") as redis,
@@ -135,6 +166,8 @@ if __name__ == "__main__":
     run_tests(
         [
             an_export_follows_until_the_cut_over,
+            times_of_fields_are_exported,
+            an_older_redis_gets_fields_without_their_times,
             an_import_goes_on_after_a_broken_connection,
             *([a_short_timeout_outlasts_the_silence_before_the_file] if "--long" in sys.argv else []),
             tls_the_rate_and_the_bar,

@@ -200,9 +200,10 @@ def a_follower_is_told_as_redis_tells():
         eventually(lambda: b"blocked_clients:1" in ours.call("INFO", "clients"))
         ours.pipeline([("MULTI",), ("RPUSH", "l", "a", "b"), ("GET", "k"), ("DEL", "none"), ("INCR", "n"), ("EXEC",)])
         ours.pipeline([("SET", "k", "v"), ("GETEX", "k", "PXAT", 1 << 50), ("INCRBYFLOAT", "n", "0.5")])
+        ours.pipeline([("HSET", "h", "f", 1), ("HEXPIRE", "h", 9999, "FIELDS", 1, "f"), ("HINCRBY", "h", "f", 1)])
         told = [
             "MULTI", "SELECT 0", "RPUSH l a b", "INCR n", "EXEC", "LPOP l 2",
-            "SET k v", f"PEXPIREAT k {1 << 50}", "SET n 1.5 KEEPTTL",
+            "SET k v", f"PEXPIREAT k {1 << 50}", "SET n 1.5 KEEPTTL", "HSET h f 1", "HSET h f 2",
         ]  # fmt: skip
         assert [b" ".join(follower.reply()).decode() for _ in told] == told
         ours.call("CONFIG", "SET", "repl-ping-replica-period", 1)
