@@ -340,6 +340,15 @@ static const char *peer_password(void)
     return getenv(TRANSFER_PASSWORD) != NULL ? getenv(TRANSFER_PASSWORD) : getenv("REDISCLI_AUTH");
 }
 
+static __thread char wrong_password[400]; /* the answer to a quiet login; empty: none was refused so */
+
+bool client_tell_wrong_password(void)
+{
+    if (wrong_password[0] != '\0')
+        say_refusal(wrong_password);
+    return wrong_password[0] != '\0';
+}
+
 struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int *ret_code)
 {
     int ms = o->timeout_ms != 0 ? o->timeout_ms : ANSWER_MS;
@@ -362,6 +371,8 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
     r = o->user == NULL ? redisCommand(c, "AUTH %s", password)
                         : redisCommand(c, "AUTH %s %s", o->user, password);
     if (r == NULL || r->type == REDIS_REPLY_ERROR) {
+        if (quiet && r != NULL && strncmp(r->str, "WRONGPASS ", 10) == 0)
+            snprintf(wrong_password, sizeof(wrong_password), "%s", r->str);
         *ret_code = quiet ? EXIT_REFUSED : said_error(c, r, ms);
         redisFree(c);
         c = NULL;

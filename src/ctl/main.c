@@ -114,6 +114,27 @@ static int run_plainly(const struct call *c)
     return code;
 }
 
+/* The list has no place for the nodes that did not answer, so they are asked for. */
+static int run_consumers(const struct call *c)
+{
+    char *question[] = {(char[]){"top"}, (char[]){"0"}};
+    int code = run_plainly(c), ignored;
+    char *text = code == EXIT_DONE ? client_ask(c->options, 2, question, true, &ignored) : NULL;
+    json_t *answer = text == NULL ? NULL : json_loads(text, JSON_ALLOW_NUL, NULL), *node;
+    size_t i;
+
+    json_array_foreach (json_object_get(answer, "nodes"), i, node) {
+        const char *state = json_string_value(json_object_get(node, "state"));
+
+        if (state != NULL && (strcmp(state, "silent") == 0 || strcmp(state, "away") == 0))
+            fprintf(stderr, "gomsgctl: node %lld is %s: consumers that are connected to it may be missing\n",
+                    (long long)json_integer_value(json_object_get(node, "node")), state);
+    }
+    json_decref(answer);
+    mem_free(text);
+    return code;
+}
+
 static uint64_t wait_until(const struct call *c)
 {
     return clock_mono_us() + (uint64_t)(c->options->timeout_ms != 0 ? c->options->timeout_ms : WAIT_MS) * 1000;
@@ -144,6 +165,8 @@ static int run_health(const struct call *c)
         mem_free(text);
         if (healthy || last)
             return code == EXIT_DONE && !healthy ? EXIT_REFUSED : code;
+        if (client_tell_wrong_password())
+            return EXIT_REFUSED;
         nap();
     }
 }
@@ -233,6 +256,8 @@ static int run_verb(struct call *c)
         return help_usage(v);
     if (is(v, "cluster health"))
         return run_health(c);
+    if (is(v, "consumers"))
+        return run_consumers(c);
     if (is(v, "keys lag") && c->wait)
         return run_sink_wait(c);
     if (is(v, "cluster events") && count == 1 && strcmp(arguments[0], "--follow") == 0)

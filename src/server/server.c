@@ -409,7 +409,9 @@ bool server_is_ready(struct server *s, const char **ret_state)
     *ret_state = state_name(state);
     if (state != SERVER_READY)
         return false;
-    if (!server_has_majority(s))
+    if (log_store_health(s->logs) != 0)
+        *ret_state = "unable to write: a sync of its disk failed";
+    else if (!server_has_majority(s))
         *ret_state = WITHOUT_MAJORITY;
     else if (is_about_to_lead(s))
         *ret_state = "about to lead its partitions";

@@ -43,6 +43,8 @@ def the_last_node_does_not_say_that_all_is_well():
         assert missed == {n.name for n in others}, missed
         assert sorted(n["running"] for n in api_of(first).get("/nodes")) == [False, False, True]
         assert api_of(first).get("/queues")[0]["state"] == "minority"
+        said = subprocess.run([GOMSGCTL, "-d", first.data, "consumers"], capture_output=True, check=True)
+        assert said.stderr.count(b"may be missing") == 2, said
 
 
 def a_queue_without_a_leader_says_so():
@@ -68,7 +70,18 @@ def a_failed_sync_is_an_alarm():
         eventually(lambda: node.metric("gomsg_log_sync_failed") == 1)
         for check in ("alarms", "local-alarms"):
             assert [a["resource"] for a in api.get("/health/checks/" + check, 503)["alarms"]] == ["disk"]
+        ctl(node, "check", "ready", code=1)
+        ctl(node, "check", "alive")
+        assert "sync" in Api(node.ports["http"], "guest", "guest").get("/aliveness-test/%2F", 503)["reason"]
         node.kill()
+
+
+def a_wrong_password_is_not_waited_out():
+    with Node().start() as node:
+        user(node, "ada", "management")
+        login = "-s", f"127.0.0.1:{node.ports['resp']}", "-u", "ada", "--password-file", "-", "--timeout", "600"
+        said = ctl(None, *login, "cluster", "health", "--wait", stdin="mistyped", code=1, timeout=60)
+        assert said.count("invalid username-password") == 1, said
 
 
 def an_export_without_room_leaves_the_one_before():
@@ -104,6 +117,7 @@ if __name__ == "__main__":
             the_last_node_does_not_say_that_all_is_well,
             a_queue_without_a_leader_says_so,
             a_failed_sync_is_an_alarm,
+            a_wrong_password_is_not_waited_out,
             an_export_without_room_leaves_the_one_before,
             a_saved_refusal_is_not_imported,
         ]
