@@ -97,6 +97,7 @@ static void attachment_free(struct amqp_attachment *a)
     drop_held(a);
     list_remove(&a->node);
     list_remove(&a->hash);
+    buf_fini(&a->left);
     mem_free(a);
 }
 
@@ -226,6 +227,8 @@ static void send_op(struct amqp_remote *q, struct remote_op *op, uint32_t node, 
     struct amqp_worker *aw = q->aw;
     struct buf *text = &aw->scratch;
 
+    if (!list_empty(&q->batches) && LIST_ENTRY(q->batches.next, struct remote_batch, node)->seq <= op->after)
+        return;
     buf_clear(text);
     remote_put_head(q, text, epoch, op->flags);
     switch (op->type) {
@@ -265,7 +268,7 @@ static uint32_t put_settled(const struct amqp_channel *ch, uint16_t source, stru
     return n;
 }
 
-static uint64_t put_claims(struct buf *out, const struct amqp_attachment *a)
+static uint64_t put_unsettled(struct buf *out, const struct amqp_attachment *a)
 {
     const struct amqp_unacked *u = a->channel == NULL ? NULL : &a->channel->unacked;
     const struct queue_handle *h;
@@ -296,6 +299,14 @@ static uint64_t put_claims(struct buf *out, const struct amqp_attachment *a)
     /* Settled by a batch that waits for the partition, which is handed over meanwhile. */
     if (u != NULL)
         n += put_settled(a->channel, a->source, out);
+    return n;
+}
+
+static uint64_t put_claims(struct buf *out, const struct amqp_attachment *a)
+{
+    uint64_t n = put_unsettled(out, a) + a->left.len / FORWARD_HANDLE_SIZE;
+
+    buf_put_slice(out, buf_slice(&a->left));
     LIST_FOREACH (i, &a->remote->ops) {
         const struct remote_op *op = LIST_ENTRY(i, struct remote_op, node);
 
@@ -319,13 +330,16 @@ static void send_attach(struct amqp_remote *q, struct amqp_attachment *a, uint32
     struct amqp_worker *aw = q->aw;
     struct buf *text = &aw->scratch, claims = {0};
     uint64_t n = put_claims(&claims, a);
+    /* It stays the single active consumer until its detachment gives all back, or the next one would begin behind that. */
+    bool keeps_place = a->left.len != 0 && !a->as_holder && knows_claims(q);
     int flags;
 
     if (!is_owed(a))
         drop_held(a); /* the leader takes back what is not claimed */
     a->generation++;
+    a->changed = false;
     a->as_holder = a->consumer == NULL;
-    flags = (a->consumer == NULL ? FORWARD_HOLD : 0) | (a->no_ack ? FORWARD_NO_ACK : 0) | (a->exclusive ? FORWARD_EXCLUSIVE : 0);
+    flags = (keeps_place ? FORWARD_PAUSED : a->consumer == NULL ? FORWARD_HOLD : 0) | (a->no_ack ? FORWARD_NO_ACK : 0) | (a->exclusive ? FORWARD_EXCLUSIVE : 0);
     if (knows_claims(q))
         flags |= (is_new(a) ? FORWARD_NEW : 0) | (a->lent && a->consumer != NULL ? FORWARD_PAUSED : 0);
     buf_clear(text);
@@ -338,6 +352,14 @@ static void send_attach(struct amqp_remote *q, struct amqp_attachment *a, uint32
     buf_put_slice(text, buf_slice(&claims));
     buf_fini(&claims);
     call_leader(q, node, epoch, a, BUS_QUEUE_ATTACH, attach_done);
+}
+
+/* The answer to an attachment that is under way does not stand for this. */
+static void tell_change(struct amqp_attachment *a)
+{
+    a->changed = true;
+    a->attached = false;
+    remote_mark_dirty(a->remote);
 }
 
 static void detach_all(struct amqp_remote *q)
@@ -408,7 +430,7 @@ static void attach_answered(struct amqp_remote *q, struct amqp_attachment *a, in
     struct amqp_session *asker = a->asker;
 
     /* A consumer that ended meanwhile is attached anew, as a holder. With an error it is not attached, and not asked again. */
-    a->attached = err != 0 || a->as_holder == (a->consumer == NULL);
+    a->attached = err != 0 || (a->as_holder == (a->consumer == NULL) && !a->changed);
     a->asker = NULL;
     if (asker != NULL)
         tell_asker(asker, err, SLICE_NONE);
@@ -579,6 +601,16 @@ void attach_queue_is_gone(struct amqp_remote *q)
 
 /* ---- what sessions do ---------------------------------------------------------------------------------- */
 
+/* When the leadership has just left, a session forwards its publishes before the settlements in front of them. */
+static void hold_publishes_for(struct amqp_remote *q, const struct remote_op *op)
+{
+    struct remote_batch *last = list_empty(&q->batches) ? NULL : LIST_ENTRY(q->batches.prev, struct remote_batch, node);
+
+    q->frees_keys = op->seq;
+    if (last != NULL && !last->closed)
+        last->after = op->seq;
+}
+
 void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_settle how, const struct queue_handle *h)
 {
     struct amqp_attachment *a = ch->sources[source].attachment;
@@ -592,6 +624,8 @@ void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_set
         op->settles = mem_realloc(op->settles, op->settle_cap * sizeof(op->settles[0]));
     }
     op->settles[op->settle_count++] = (struct remote_settle){a->id, *h, how};
+    if (q->deduplicates)
+        hold_publishes_for(q, op);
     amqp_source_settled(ch, source, 1, true);
 }
 
@@ -633,15 +667,34 @@ static int ask(struct amqp_session *s, struct remote_op *op)
     return AMQP_AGAIN;
 }
 
+/* The answer is to know of what the connection has published. Its last batch takes no more,
+ * since a later message might make that wait for this operation in turn. */
+static int ask_behind_publishes(struct amqp_session *s, struct amqp_remote *q, struct remote_op *op)
+{
+    for (struct list *n = q->batches.prev; n != &q->batches && op->after == 0; n = n->prev) {
+        struct remote_batch *b = LIST_ENTRY(n, struct remote_batch, node);
+
+        LIST_FOREACH (k, &b->parts) {
+            if (LIST_ENTRY(k, struct remote_part, node)->conn_id == s->conn_id) {
+                op->after = b->seq;
+                b->closed = true;
+            }
+        }
+    }
+    return ask(s, op);
+}
+
 int amqp_remote_control(struct amqp_session *s, const struct topo_queue *q, uint8_t what, int *ret_err, struct reader *ret_answer)
 {
+    struct amqp_remote *remote;
     struct remote_op *op;
 
     if (s->wait != NULL && s->wait->asked)
         return answer_of(s, ret_err, ret_answer);
-    op = op_new(remote_get(s->aw, q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive), BUS_QUEUE_CONTROL, 0, NULL);
+    remote = remote_get(s->aw, q->id, q->partition, q->exclusive ? q->owner_node : 0, q->durable && !q->exclusive);
+    op = op_new(remote, BUS_QUEUE_CONTROL, 0, NULL);
     op->what = what;
-    return ask(s, op);
+    return ask_behind_publishes(s, remote, op);
 }
 
 int amqp_remote_get(struct amqp_channel *ch, const struct topo_queue *tq, bool no_ack, uint16_t *ret_source, int *ret_err, struct reader *ret_answer)
@@ -657,7 +710,7 @@ int amqp_remote_get(struct amqp_channel *ch, const struct topo_queue *tq, bool n
     a = ch->sources[*ret_source].attachment;
     if (a == NULL)
         a = attachment_new(q, ch, *ret_source, NULL);
-    return ask(s, op_new(q, BUS_QUEUE_GET, no_ack ? FORWARD_NO_ACK : 0, a));
+    return ask_behind_publishes(s, q, op_new(q, BUS_QUEUE_GET, no_ack ? FORWARD_NO_ACK : 0, a));
 }
 
 void amqp_remote_forget(struct amqp_session *s)
@@ -708,8 +761,7 @@ void amqp_remote_prefetch_changed(struct amqp_consumer *c)
     if (a->prefetch == prefetch)
         return;
     a->prefetch = prefetch;
-    a->attached = false;
-    remote_mark_dirty(a->remote);
+    tell_change(a);
 }
 
 int amqp_remote_consumer_stop(struct amqp_consumer *c)
@@ -771,6 +823,9 @@ void amqp_remote_source_end(struct amqp_channel *ch, uint16_t source)
 {
     struct amqp_attachment *a = ch->sources[source].attachment;
 
+    /* The leader takes what is not claimed for lost on the way, which counts towards no delivery limit. */
+    if (ch->sources[source].outstanding != 0 && remote_spec(a->remote).counts_returns)
+        (void)put_unsettled(&a->left, a);
     ch->sources[source].attachment = NULL;
     a->channel = NULL;
     a->consumer = NULL;
@@ -785,8 +840,7 @@ static void keep_or_lend(struct amqp_attachment *a, uint64_t now_us)
     if (a->full_us == 0 || a->lent || now_us - a->full_us < REMOTE_HOLD_US || list_empty(&a->held) || !knows_claims(a->remote))
         return;
     a->lent = true;
-    a->attached = false;
-    remote_mark_dirty(a->remote);
+    tell_change(a);
 }
 
 static void room_again(struct amqp_consumer *c)
@@ -796,8 +850,8 @@ static void room_again(struct amqp_consumer *c)
     a->full_us = 0;
     if (!a->lent)
         return;
-    a->lent = a->attached = false;
-    remote_mark_dirty(a->remote);
+    a->lent = false;
+    tell_change(a);
 }
 
 /* Writes what the connection takes, `*share` at most. True: all of it. */
@@ -998,6 +1052,7 @@ void attach_fini(struct amqp_remote *q)
         while ((k = list_pop_front(&a->held)) != NULL)
             mem_free(LIST_ENTRY(k, struct remote_delivery, node));
         list_remove(&a->hash);
+        buf_fini(&a->left);
         mem_free(a);
     }
 }

@@ -32,6 +32,8 @@ struct remote_part {
 
 struct remote_batch {
     struct list node;
+    uint64_t seq;
+    uint64_t after; /* it waits for the operations up to this one */
     struct buf messages;
     uint32_t count;
     bool commit;
@@ -53,6 +55,7 @@ struct remote_op {
     enum bus_type type;
     uint8_t flags;
     uint64_t seq;
+    uint64_t after;             /* it waits for the batches up to this one */
     struct amqp_session *asker; /* NULL: nobody waits */
     uint64_t deadline_us;
     struct amqp_attachment *attachment; /* of DETACH and GET */
@@ -97,10 +100,12 @@ struct amqp_attachment {
     uint64_t deadline_us;
     bool attached; /* where the remote's attachments are */
     bool as_holder; /* it was asked for that way last */
+    bool changed;   /* its prefetch or `lent`, since it was asked for last */
     bool announced;
     bool no_ack, exclusive;
     uint32_t prefetch;
     int32_t priority;
+    struct buf left;  /* owned: the claims that its channel had at its end, if the queue counts returns */
     struct list held; /* deliveries that the client's connection has no room for */
     uint64_t full_us; /* since when the channel's shared prefetch keeps them here; 0: it does not */
     bool lent;        /* they were given back, and the leader sends no more until there is room */
@@ -114,12 +119,14 @@ struct amqp_remote {
     uint64_t queue_id;
     uint32_t partition, home;
     bool durable;
+    bool deduplicates;
     uint64_t retry_us; /* not before */
     uint64_t used_us;
     /* publishes */
     int16_t incarnation;
     int32_t number; /* of the first kept batch */
     struct list batches;
+    uint64_t batched; /* the last one's seq */
     bool publishing;
     uint32_t publish_node; /* who was asked, as leader of that epoch */
     int32_t publish_epoch;
@@ -132,6 +139,7 @@ struct amqp_remote {
     int32_t op_epoch;
     struct bus_call op_call;
     uint64_t issued;
+    uint64_t frees_keys; /* the last settlement, if it deduplicates: a publish that overtook it could be dropped */
     struct list waits;
     struct list attachments;
     uint32_t at_node; /* where they are attached */
@@ -164,6 +172,7 @@ void remote_mark_dirty(struct amqp_remote *q);
 void remote_put_head(const struct amqp_remote *q, struct buf *out, int32_t epoch, uint8_t flags);
 void remote_retry_later(struct amqp_remote *q, int err);
 bool remote_exists(const struct amqp_remote *q); /* in the topology */
+struct queue_spec remote_spec(const struct amqp_remote *q); /* with its policies; zeros when it is gone */
 void remote_round_step(struct amqp_round *r); /* one less to wait for */
 /* remote.c */
 /* One more publish is in the batch: who is to hear of it. */
