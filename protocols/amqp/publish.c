@@ -11,6 +11,8 @@
 #include "protocols/amqp/tx.h"
 #include "protocols/amqp/usage.h"
 
+enum { TARGET_STEPS = 8 }; /* what a message costs for each of its queues, with a cached route too */
+
 /* ---- routes -------------------------------------------------------------------------------------------- */
 
 /* The last 8 bytes, the very last one highest. */
@@ -272,6 +274,7 @@ static inline __attribute__((always_inline)) uint64_t count_message(struct amqp_
     amqp_count_event(ch, AMQP_EVENT_PUBLISH, 1);
     amqp_usage_publish(body_size, route->unroutable ? 0 : route->count);
     amqp_flow_count(ch->session->aw, route);
+    amqp_route_steps += (uint64_t)route->count * TARGET_STEPS;
     if (!ch->confirming)
         return 0;
     metrics_add(METRIC_AMQP_TO_CONFIRM, 1);
@@ -492,9 +495,10 @@ static void publish_repeats(struct amqp_publish *first, const struct amqp_route 
     const size_t body_at = front.len + 8 + back.len + 4;
     const uint64_t size_max = MIN_OF(AMQP_LIMIT(s, max_message_bytes), s->frame_max == 0 ? UINT32_MAX : s->frame_max);
     const uint8_t *at = in->data, *end = in->data + in->len;
+    const uint64_t last_step = amqp_route_steps + AMQP_TURN_STEPS;
     unsigned count = 0;
 
-    for (; (size_t)(end - at) > body_at && !list_linked(&s->failing); count++) {
+    for (; (size_t)(end - at) > body_at && amqp_route_steps <= last_step && !list_linked(&s->failing); count++) {
         size_t size = be32_get(at + body_at - 4);
 
         if (size == 0 || size > size_max || size >= (size_t)(end - at) - body_at || at[body_at + size] != AMQP_FRAME_END ||

@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/match.h"
 #include "protocols/amqp/event_exchange.h"
 #include "protocols/amqp/history.h"
 #include "protocols/amqp/plugins.h"
@@ -116,7 +117,7 @@ static bool refuse_new_binding(struct amqp_channel *ch, const struct topology *v
 
 /* The topology knows a binding by the bytes of its arguments. To RabbitMQ their order does not count, and
  * Go's client writes them in another each time. A twin is the same binding in another order. */
-#define TWIN_SEARCH_MAX 1024 /* bindings of the destination, so that binding many is not quadratic */
+#define TWIN_SEARCH_MAX 1024 /* bindings with the same ends and key, so that binding many is not quadratic */
 
 struct twin_search {
     const struct topo_binding *wanted, *found; /* borrowed */
@@ -141,8 +142,7 @@ static bool compare_twin(const struct topo_binding *b, void *arg)
 {
     struct twin_search *s = arg;
 
-    if (b->source_id == s->wanted->source_id && b->args.len == s->wanted->args.len &&
-        slice_eq(b->routing_key, s->wanted->routing_key) && !slice_eq(b->args, s->wanted->args) &&
+    if (b->args.len == s->wanted->args.len && !slice_eq(b->args, s->wanted->args) &&
         hash_in_any_order(b->args) == s->hash)
         s->found = b;
     return s->found == NULL && ++s->seen < TWIN_SEARCH_MAX;
@@ -156,7 +156,7 @@ static bool become_twin(const struct topology *v, struct topo_binding *b)
     if (b->args.len == 0)
         return false;
     s.hash = hash_in_any_order(b->args);
-    topo_bindings_to(v, b->kind, b->destination_id, compare_twin, &s);
+    topo_match_like(v, b, compare_twin, &s);
     if (s.found != NULL)
         b->args = s.found->args;
     return s.found != NULL;

@@ -101,6 +101,17 @@ def costly_messages_take_a_turn_each():
         assert count(t) == 17
 
 
+def a_wide_fan_out_takes_several_turns():
+    with Node().start() as node:
+        c = Amqp(node.ports["amqp"])
+        for i in range(300):
+            bind(c, "amq.fanout", [""], queue=c.declare(str(i), durable=False)[0])
+        c.confirm_select()
+        c.send(c.publish_bytes("", b"m", "amq.fanout") * 450)  # one segment of TCP
+        assert count(c, "299") == 450
+        assert len(c.confirms) > 1, c.confirms
+
+
 def a_transaction_is_refused_before_it_outgrows_the_memory():
     if SHORT:  # a sanitizer keeps what is freed
         return
@@ -123,6 +134,7 @@ if __name__ == "__main__":
         [
             a_message_that_takes_too_many_steps_reaches_no_queue,
             costly_messages_take_a_turn_each,
+            a_wide_fan_out_takes_several_turns,
             a_transaction_is_refused_before_it_outgrows_the_memory,
         ]
     )
