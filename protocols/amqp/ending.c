@@ -27,31 +27,39 @@ void amqp_channel_free(struct amqp_channel *ch)
     mem_free(ch);
 }
 
+/* The unsettled deliveries, source after source, each one's in the order of their tags. */
+struct unsettled {
+    struct queue_handle *handles; /* owned; NULL: there are none */
+    size_t *ends;                 /* owned; by source */
+};
+
+static uint32_t held_here(const struct amqp_source *src)
+{
+    return src->used && src->attachment == NULL ? src->outstanding : 0;
+}
+
 static void put_by_source(const struct amqp_channel *ch, const struct queue_handle *h,
                           struct queue_handle *handles, size_t *ends, size_t count)
 {
-    const struct amqp_source *src = &ch->sources[h->consumer];
-
-    if (!src->used || src->outstanding == 0)
-        return; /* given back already */
+    if (held_here(&ch->sources[h->consumer]) == 0)
+        return; /* given back already, or left to its leader */
     CHECK(ends[h->consumer] < count);
     handles[ends[h->consumer]++] = *h;
 }
 
-/* The unsettled deliveries, source after source, each one's in the order of their tags; the caller frees them.
- * One pass for all: a channel may have thousands of sources. NULL: there are none. */
-static struct queue_handle *unsettled_by_source(const struct amqp_channel *ch)
+/* One pass for all: a channel may have thousands of sources. */
+static struct unsettled unsettled_by_source(const struct amqp_channel *ch)
 {
     const struct amqp_unacked *u = &ch->unacked;
     struct queue_handle *handles;
     size_t *ends, count = 0, at = 0;
 
     if (amqp_unacked_count(u) == 0)
-        return NULL;
+        return (struct unsettled){0};
     ends = mem_alloc(ch->source_cap * sizeof(*ends));
     for (uint32_t i = 0; i < ch->source_cap; i++) {
         ends[i] = count;
-        count += ch->sources[i].used ? ch->sources[i].outstanding : 0;
+        count += held_here(&ch->sources[i]);
     }
     handles = mem_alloc((count + 1) * sizeof(*handles));
     for (uint32_t i = u->old_first; i < u->old_count; i++)
@@ -63,52 +71,47 @@ static struct queue_handle *unsettled_by_source(const struct amqp_channel *ch)
             put_by_source(ch, h, handles, ends, count);
     }
     for (uint32_t i = 0; i < ch->source_cap; i++) {
-        at += ch->sources[i].used ? ch->sources[i].outstanding : 0;
+        at += held_here(&ch->sources[i]);
         CHECK(ends[i] == at);
     }
-    mem_free(ends);
-    return handles;
+    return (struct unsettled){handles, ends};
 }
 
-/* Requeues what one source still has unsettled, in one go. */
-static int requeue_source(struct amqp_channel *ch, struct amqp_source *src,
-                          const struct queue_handle *handles)
+/* Requeues what one source still has unsettled, in one go. `p` is entered; NULL: it has failed. */
+static void requeue_source(struct amqp_channel *ch, uint32_t source, const struct unsettled *u,
+                           struct partition *p)
 {
-    struct partition_guard g;
-    int err = amqp_session_enter_upkeep(ch->session, src->partition, &g);
+    struct amqp_source *src = &ch->sources[source];
+    uint32_t n = held_here(src);
+    struct queue *q;
 
-    if (err == ERR_PARKED)
-        return err;
-    if (err == 0) {
-        struct queue *q = queue_find(partition_queues(g.p), src->queue_id);
-
-        /* After another leadership in between everything unsettled is ready already. */
-        if (q != NULL && src->opened == queue_opened(q))
-            queue_settle(q, NULL, QUEUE_REQUEUE, handles, src->outstanding);
-        (void)partition_leave(&g);
-    }
+    if (n == 0)
+        return;
+    CHECK(u->handles != NULL);
+    q = p == NULL ? NULL : queue_find(partition_queues(p), src->queue_id);
+    /* After another leadership in between everything unsettled is ready already. */
+    if (q != NULL && src->opened == queue_opened(q))
+        queue_settle(q, NULL, QUEUE_REQUEUE, u->handles + u->ends[source] - n, n);
     src->outstanding = 0;
     src->used = false;
-    return 0;
 }
 
-static int requeue_all(struct amqp_channel *ch)
+static int requeue_rest(struct amqp_channel *ch, const struct unsettled *u)
 {
-    struct queue_handle *handles = unsettled_by_source(ch);
-    size_t at = 0;
-    int err = 0;
+    for (uint32_t i = 0; i < ch->source_cap; i++) {
+        struct partition_guard g;
+        int err;
 
-    for (uint32_t i = 0; i < ch->source_cap && err == 0; i++) {
-        uint32_t n = ch->sources[i].used ? ch->sources[i].outstanding : 0;
-
-        if (n == 0)
+        if (held_here(&ch->sources[i]) == 0)
             continue;
-        CHECK(handles != NULL);
-        err = requeue_source(ch, &ch->sources[i], handles + at);
-        at += n;
+        err = amqp_session_enter_upkeep(ch->session, ch->sources[i].partition, &g);
+        if (err == ERR_PARKED)
+            return err;
+        requeue_source(ch, i, u, err == 0 ? g.p : NULL);
+        if (err == 0)
+            (void)partition_leave(&g);
     }
-    mem_free(handles);
-    return err;
+    return 0;
 }
 
 /* What follows on this connection (close-ok) waits until other nodes have taken everything back, unless
@@ -150,16 +153,14 @@ bool amqp_may_end_remote_queue(const struct amqp_consumer *c)
     return tq != NULL && tq->auto_delete && amqp_remote_is_led(c->remote);
 }
 
-int amqp_channel_drain(struct amqp_channel *ch)
+/* A consumer goes and gives back in one hold of the lock, or the next one could begin behind what it held. */
+static int end_consumers(struct amqp_channel *ch, const struct unsettled *u, bool asked)
 {
     struct amqp_session *s = ch->session;
-    bool asked = ch->state == AMQP_CHANNEL_OPEN; /* by its client; no close-ok follows a failure */
 
-    ch->state = AMQP_CHANNEL_CLOSING;
-    amqp_tx_rollback(ch);
-    amqp_reply_free(ch);
     while (!list_empty(&ch->consumers)) {
         struct amqp_consumer *c = LIST_ENTRY(ch->consumers.next, struct amqp_consumer, node);
+        uint16_t source = c->source;
         struct partition_guard g;
         const struct queue *q;
         int err;
@@ -182,13 +183,31 @@ int amqp_channel_drain(struct amqp_channel *ch)
         amqp_consumer_detach(c, worker_wall_ms(s->aw->worker));
         if (asked && q != NULL && queue_has_ended(q))
             s->ended_queue = queue_id(q);
+        requeue_source(ch, source, u, g.p);
         (void)partition_leave(&g);
     }
-    drain_remote(ch);
-    if (requeue_all(ch) == ERR_PARKED)
-        return ERR_PARKED;
-    ch->drained = true;
     return 0;
+}
+
+int amqp_channel_drain(struct amqp_channel *ch)
+{
+    bool asked = ch->state == AMQP_CHANNEL_OPEN; /* by its client; no close-ok follows a failure */
+    struct unsettled u;
+    int err;
+
+    ch->state = AMQP_CHANNEL_CLOSING;
+    amqp_tx_rollback(ch);
+    amqp_reply_free(ch);
+    u = unsettled_by_source(ch);
+    err = end_consumers(ch, &u, asked);
+    if (err == 0) {
+        drain_remote(ch);
+        err = requeue_rest(ch, &u);
+    }
+    mem_free(u.handles);
+    mem_free(u.ends);
+    ch->drained = err == 0;
+    return err;
 }
 
 int amqp_await_deletion(struct amqp_session *s, uint64_t queue_id)
