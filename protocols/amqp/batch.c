@@ -118,6 +118,17 @@ void amqp_batch_keep(struct amqp_batch *b, struct buf *bytes)
     *bytes = (struct buf){0};
 }
 
+/* One view serves the whole batch. Else a change of leader amid a read would send the messages of one queue
+ * two ways, and later ones could arrive first. */
+static inline bool goes_elsewhere(struct amqp_session *s, struct amqp_batch *b, const struct amqp_target *t)
+{
+    if (GM_LIKELY(s->front->o.bus == NULL))
+        return false;
+    if (b->view == NULL)
+        b->view = amqp_session_view(s);
+    return amqp_is_remote_slow(s->aw, b->view, t->partition, t->home, t->queue_id);
+}
+
 void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, const struct amqp_route *route,
                         struct buf *body)
 {
@@ -135,7 +146,7 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
         const struct amqp_target *t = &route->targets[i];
         struct amqp_batch_part *part;
         struct amqp_op *op;
-        bool remote = amqp_is_remote(s->aw, t->partition, t->home, t->queue_id);
+        bool remote = goes_elsewhere(s, b, t);
 
         s->fills_memory |= !t->durable;
         b->forwards |= remote && route->count > FORWARD_AT_ONCE;
@@ -649,6 +660,7 @@ int amqp_batch_flush(struct amqp_session *s)
 
     if (b == NULL)
         return 0;
+    b->view = NULL;
     if (GM_UNLIKELY(b->aside != NULL) && !amqp_aside_end(b))
         return ERR_PARKED;
     while (b->done_parts < b->part_count) {
@@ -666,12 +678,13 @@ int amqp_batch_flush(struct amqp_session *s)
         }
         if (GM_UNLIKELY(b->has_long) && all_done(b, part))
             goto next;
-        err = amqp_session_enter(s, part->partition, &g);
+        err = GM_UNLIKELY(part->passed_on) ? ERR_NOT_LEADER : amqp_session_enter(s, part->partition, &g);
         if (err < 0 && b->whole != 0 && amqp_is_role_error(s->aw, err))
             split_whole(b, part);
         if (err < 0 && b->whole == 0 && amqp_is_role_error(s->aw, err)) {
             /* Led elsewhere, or not for the moment: whoever leads answers. What is left are exclusive queues of this node. */
             amqp_remote_take_part(s, b, part, AMQP_OP_PUBLISH);
+            part->passed_on = true;
             if (all_done(b, part))
                 goto next;
             led = false;

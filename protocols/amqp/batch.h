@@ -66,6 +66,7 @@ struct amqp_batch_part {
     bool mixed;           /* has ops of several queues */
     bool grouped;         /* the ops of each queue stand together */
     bool commit;          /* has a publish whose confirm waits for the disk */
+    bool passed_on;       /* a stretch found no leader here: the later ones go the same way */
 };
 
 struct amqp_batch {
@@ -85,6 +86,7 @@ struct amqp_batch {
     bool has_long; /* publishes of AMQP_LONG_BODY */
     struct amqp_aside *aside; /* owned: what a background thread writes of it; NULL: nothing */
     bool forwards; /* has AMQP_OP_FORWARD: whatever comes for other nodes goes behind those */
+    const struct topology *view; /* says who leads while it is gathered; borrowed until it runs; NULL: not needed yet */
     struct amqp_channel *transaction; /* publishes of its tx.commit, which waits for what is persistent; else NULL */
     uint64_t whole;           /* all of the transaction concerns this queue, led here: one batch in its log; 0: several */
     struct amqp_round *round; /* of confirms, while the batch runs */

@@ -16,10 +16,10 @@ struct amqp_attachment;
 struct amqp_remote;
 
 /* Who takes care of this queue now: an exclusive queue's `home` is its node (0: no exclusive one). False: this node may try by itself. */
-bool amqp_is_remote_slow(const struct amqp_worker *aw, uint32_t partition, uint32_t home, uint64_t queue_id);
+bool amqp_is_remote_slow(const struct amqp_worker *aw, const struct topology *v, uint32_t partition, uint32_t home, uint64_t queue_id);
 static inline bool amqp_is_remote(const struct amqp_worker *aw, uint32_t partition, uint32_t home, uint64_t queue_id)
 {
-    return GM_UNLIKELY(aw->front->o.bus != NULL) && amqp_is_remote_slow(aw, partition, home, queue_id);
+    return GM_UNLIKELY(aw->front->o.bus != NULL) && amqp_is_remote_slow(aw, topology_view(aw->front->o.topology), partition, home, queue_id);
 }
 static inline bool amqp_queue_is_remote(const struct amqp_worker *aw, const struct topo_queue *q)
 {

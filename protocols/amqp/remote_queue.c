@@ -16,16 +16,16 @@ struct amqp_remote *remote_find(struct amqp_worker *aw, uint64_t queue_id)
     return NULL;
 }
 
-bool amqp_is_remote_slow(const struct amqp_worker *aw, uint32_t partition, uint32_t home, uint64_t queue_id)
+bool amqp_is_remote_slow(const struct amqp_worker *aw, const struct topology *v, uint32_t partition,
+                         uint32_t home, uint64_t queue_id)
 {
-    const struct amqp_front_options *o = &aw->front->o;
-    uint32_t me = topology_node_id(o->topology);
+    uint32_t me = topology_node_id(aw->front->o.topology);
     const struct topo_partition *p;
     struct amqp_remote *q;
 
     if (home != 0)
         return home != me;
-    p = topo_partition_at(topology_view(o->topology), partition);
+    p = topo_partition_at(v, partition);
     if (p == NULL)
         return false;
     if (p->leader != me)
