@@ -222,12 +222,27 @@ static void call_leader(struct amqp_remote *q, uint32_t node, int32_t epoch, str
     bus_call(q->aw->front->o.bus, node, type, buf_slice(&q->aw->scratch), REMOTE_CALL_MS, &q->op_call);
 }
 
+/* With too few replicas in sync a commit may take for ever. Only a purge waits for that: it needs one itself. */
+static bool waits_for_publishes(const struct amqp_remote *q, const struct remote_op *op)
+{
+    const struct remote_batch *b = list_empty(&q->batches) ? NULL : LIST_ENTRY(q->batches.next, struct remote_batch, node);
+    const struct topology *v = topology_view(q->aw->front->o.topology);
+    const struct topo_partition *p;
+
+    if (b == NULL || b->seq > op->after)
+        return false;
+    if (!b->commit || (op->type == BUS_QUEUE_CONTROL && op->what == FORWARD_PURGE))
+        return true;
+    p = topo_partition_at(v, q->partition);
+    return p == NULL || topo_insync(p).count >= topo_partition_min_insync(v, p);
+}
+
 static void send_op(struct amqp_remote *q, struct remote_op *op, uint32_t node, int32_t epoch)
 {
     struct amqp_worker *aw = q->aw;
     struct buf *text = &aw->scratch;
 
-    if (!list_empty(&q->batches) && LIST_ENTRY(q->batches.next, struct remote_batch, node)->seq <= op->after)
+    if (waits_for_publishes(q, op))
         return;
     buf_clear(text);
     remote_put_head(q, text, epoch, op->flags);

@@ -427,7 +427,7 @@ static void run_part(struct amqp_session *s, struct amqp_batch *b, const struct 
         queue_whole_end(whole);
     if (b->whole != 0)
         amqp_tx_settlements_done(b->transaction);
-    if (part->commit) {
+    if (part->commit && !short_of_replicas) { /* a refusal does not wait for the settlements beside it */
         if (b->round == NULL)
             b->round = amqp_round_new(s);
         commit = &b->round->hold.commit;
