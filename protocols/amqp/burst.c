@@ -14,7 +14,8 @@ static struct amqp_burst next_behind(const struct amqp_burst *b)
     if (b->count < b->usual && b->shorter < SHORTER_MAX)
         return (struct amqp_burst){.usual = b->usual, .shorter = b->shorter + 1};
     return (struct amqp_burst){.usual = b->count,
-                               .steady = b->count == b->usual && b->count >= BURST_LONG && b->turns >= SLOW_TURNS};
+                               .steady =
+                                   b->count == b->usual && b->count >= BURST_LONG && b->turns >= SLOW_TURNS};
 }
 
 void amqp_burst_confirmed(struct amqp_session *s)

@@ -142,7 +142,8 @@ static bool sleep_through(struct worker *w, unsigned us)
     atomic_store(&w->nap.asleep, 1);
     has_mail = atomic_load(&w->mailbox) != NULL;
     if (!has_mail)
-        syscall(SYS_futex, &w->nap.asleep, FUTEX_WAIT_PRIVATE, 1, &(struct timespec){.tv_nsec = (long)us * 1000});
+        syscall(SYS_futex, &w->nap.asleep, FUTEX_WAIT_PRIVATE, 1,
+                &(struct timespec){.tv_nsec = (long)us * 1000});
     return atomic_exchange(&w->nap.asleep, 0) == 1 && !has_mail;
 }
 
