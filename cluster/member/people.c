@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/member/private.h"
@@ -156,6 +157,32 @@ int member_seeds(struct member *m, uint32_t node, struct buf *ret)
     return ask(m, node, ASK_SEEDS, 0, ret);
 }
 
+static bool runs(struct member *m, uint32_t node)
+{
+    struct bus_peer_info peers[64];
+    unsigned n = bus_peers(m->o.bus, peers, ARRAY_LEN(peers));
+
+    for (unsigned i = 0; i < n && i < ARRAY_LEN(peers); i++)
+        if (peers[i].node_id == node && peers[i].control_up)
+            return true;
+    return node == topology_node_id(m->o.topology);
+}
+
+/* The loss that was accepted is that of absent replicas. One that still starts may have the most. */
+static bool awaits_replica(struct member *m, const struct topology *v, const struct topo_partition_change *c)
+{
+    for (unsigned i = 0; i < c->replicas.count; i++) {
+        uint32_t node = c->replicas.nodes[i];
+
+        if (topo_node_alive(topo_node_find(v, node)) || !runs(m, node))
+            continue;
+        DIAG_EVERY(DIAG_WARN, "a partition is not recovered: a replica runs and is not active yet; wait for it, or stop it",
+                   "partition=%u node=%u", c->index, node);
+        return true;
+    }
+    return false;
+}
+
 /* On the controller: proposes what it can say now, asks for the ends of the rest. */
 static int recover(struct member *m, uint32_t partition, struct buf *out)
 {
@@ -171,6 +198,8 @@ static int recover(struct member *m, uint32_t partition, struct buf *out)
         if (partition != UINT32_MAX && i != partition)
             continue;
         one = plan_recover(&in, i, &changes[n]);
+        if (one == 0 && awaits_replica(m, in.view, &changes[n]))
+            one = ERR_AGAIN;
         n += one == 0;
         left += one == ERR_AGAIN || one == ERR_NOT_FOUND;
         if (one == ERR_AGAIN)

@@ -151,6 +151,8 @@ void bus_reply(struct bus *b, struct bus_request *r, int err, struct slice paylo
     struct heartbeat_answer a = {0};
 
     (void)b;
+    if (r == NULL) /* no heartbeat's */
+        return;
     if (err == 0)
         cr_assert_eq(heartbeat_answer_get(payload, &a), 0);
     around.replies[around.reply_count].request = r;
@@ -160,8 +162,9 @@ void bus_reply(struct bus *b, struct bus_request *r, int err, struct slice paylo
 
 unsigned bus_peers(struct bus *b, struct bus_peer_info *ret, unsigned max)
 {
-    (void)b, (void)ret, (void)max;
-    return 0;
+    (void)b, (void)max;
+    *ret = (struct bus_peer_info){.node_id = around.connected, .control_up = true};
+    return around.connected != 0;
 }
 
 /* ---- workers, partitions, logs, metrics

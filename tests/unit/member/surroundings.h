@@ -12,6 +12,7 @@ enum { CALLS_MAX = 32 };
 
 extern struct surroundings {
     uint32_t self, controller; /* node ids */
+    uint32_t connected;        /* the one peer that the bus lists, or 0 */
     uint64_t lease_until_us;   /* as the partitions know it */
     struct {
         struct bus_call *call;
