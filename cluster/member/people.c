@@ -1,12 +1,12 @@
 /* Questions of people: asked on the admin thread of any node, answered by the controller. */
 #include <pthread.h>
-#include <time.h>
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "cluster/member/private.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/wish.h"
@@ -238,7 +238,7 @@ int member_recover(struct member *m, uint32_t partition, uint32_t *ret_recovered
         buf_fini(&b);
         if (err < 0 || *ret_left == 0)
             return err;
-        nanosleep(&(struct timespec){0, 300000000}, NULL); /* the ends come meanwhile */
+        thread_sleep_ms(300); /* the ends come meanwhile */
     } while (clock_mono_us() < until);
     return 0;
 }

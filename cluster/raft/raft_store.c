@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/mutex.h"
+#include "base/thread.h"
 #include "cluster/raft/raft_log.h"
 
 #define STORE_MAGIC 0x52535452u
@@ -578,12 +579,11 @@ int raft_store_open(const char *dir, void (*wake)(void *arg), void *arg, struct 
     queue_init(&s->asked);
     queue_init(&s->done);
     mutex_unlock(&s->lock);
-    if (pthread_create(&s->thread, NULL, store_thread, s) != 0) {
+    if (thread_start(&s->thread, "raft-store", store_thread, s) != 0) {
         raft_store_close(s);
         return ERR_LIMIT;
     }
     s->started = true;
-    pthread_setname_np(s->thread, "raft-store");
     *rec = s->loaded.rec;
     *ret_snapshot_payload = s->loaded.snapshot_payload;
     *ret = s;

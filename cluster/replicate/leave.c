@@ -4,8 +4,7 @@
  *     shipping       it serves no more, and the followers of what it still leads fetch the rest
  *
  * The stopping thread waits here, and has the data worker look at the partitions by mail. */
-#include <time.h>
-
+#include "base/thread.h"
 #include "cluster/replicate/private.h"
 
 #define LEAVE_US 10000000 /* a node that stops begins handovers again for so long */
@@ -82,11 +81,6 @@ static void deliver_last_look(struct worker *w, struct mail *m)
     ASTORE(&r->left, true);
 }
 
-static void nap(void)
-{
-    nanosleep(&(struct timespec){0, 1000000}, NULL);
-}
-
 /* What is still led here, or again because its leader stops too, will have a failover: the followers get all that was answered. */
 static void ship_the_rest(struct replication *r)
 {
@@ -103,7 +97,7 @@ static void ship_the_rest(struct replication *r)
         ASTORE(&r->left, false);
         worker_post(r->w, &r->leave_mail);
         do
-            nap();
+            thread_sleep_ms(1);
         while (!ALOAD(&r->left));
     }
 }
@@ -117,6 +111,6 @@ void replication_leave(struct replication *r, uint32_t timeout_ms)
     /* Large queues in memory take their time. */
     while (!ALOAD(&r->left) || (ALOAD(&r->handing_over) != 0 &&
                                 replication_now_us() < MAX_OF(until, ALOAD(&r->carried_us) + timeout_us)))
-        nap();
+        thread_sleep_ms(1);
     ship_the_rest(r);
 }

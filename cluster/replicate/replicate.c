@@ -1,13 +1,12 @@
 /* Making, starting and stopping; timers, mails, news of logs. See replicate.h and private.h. */
 #include "cluster/replicate/replicate.h"
 
-#include <time.h>
-
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/fence.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "cluster/replicate/private.h"
 
 uint64_t replication_now_us(void)
@@ -270,14 +269,12 @@ static void deliver_stop(struct worker *w, struct mail *m)
 
 void replication_stop(struct replication *r)
 {
-    struct timespec nap = {0, 1000000};
-
     if (r == NULL || ALOAD(&r->stopped))
         return;
     r->start_mail.deliver = deliver_stop;
     worker_post(r->w, &r->start_mail);
     while (!ALOAD(&r->stopped) || ALOAD(&r->jobs) != 0)
-        nanosleep(&nap, NULL);
+        thread_sleep_ms(1);
 }
 
 void replication_free(struct replication *r)

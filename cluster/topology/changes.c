@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "cluster/topology/private.h"
 
 struct change_batch {
@@ -112,9 +113,8 @@ int changes_start(struct topology_store *t)
     for (size_t i = 0; i < t->state.change_count; i++)
         t->o.changed(t->o.changed_arg, &t->state.changes[i]);
     topo_state_clear_changes(&t->state);
-    if (pthread_create(&t->changes_thread, NULL, run, t) != 0)
+    if (thread_start(&t->changes_thread, "changes", run, t) != 0)
         return ERR_LIMIT;
-    pthread_setname_np(t->changes_thread, "changes");
     t->changes_thread_runs = true;
     return 0;
 }

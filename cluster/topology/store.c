@@ -12,7 +12,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -21,6 +20,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "base/thread.h"
 #include "cluster/raft/raft_log.h"
 #include "cluster/topology/defaults.h"
 #include "cluster/topology/private.h"
@@ -567,7 +567,6 @@ int topology_start(struct topology_store *t)
 
 void topology_give_up_leading(struct topology_store *t, uint32_t timeout_ms)
 {
-    struct timespec pause = {0, 2000000};
     uint64_t until = clock_mono_us() + timeout_ms * 1000ull;
 
     if (t == NULL || !t->started || t->o.bus == NULL)
@@ -576,7 +575,7 @@ void topology_give_up_leading(struct topology_store *t, uint32_t timeout_ms)
     __atomic_store_n(&t->give_up, true, __ATOMIC_RELEASE);
     store_wake(t);
     while (clock_mono_us() < until && __atomic_load_n(&t->give_up, __ATOMIC_ACQUIRE) && __atomic_load_n(&t->leader, __ATOMIC_ACQUIRE) == topology_node_id(t))
-        nanosleep(&pause, NULL);
+        thread_sleep_ms(2);
     /* Elected again, it stays: two nodes that both give it up would hand it to and fro for ever. */
     __atomic_store_n(&t->give_up, false, __ATOMIC_RELEASE);
 }

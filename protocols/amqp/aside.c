@@ -1,13 +1,12 @@
 /* Long messages are written into their queues' logs on a background thread: to copy 60 MB into a log takes up to a
  * second, in which the worker's other connections would wait. The session's input waits as for a partition. */
-#include <time.h>
-
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/plugins.h"
 
-#define AGAIN_NS 200000 /* somebody else has the partition */
+#define AGAIN_US 200 /* somebody else has the partition */
 
 struct writing {
     uint32_t op; /* of the batch */
@@ -67,7 +66,7 @@ static void run(struct bg_job *job)
     /* The work that ends a handover needs these threads: none of them waits for that. */
     while ((err = partition_enter(a->partition, 0, NULL, &g)) == ERR_BUSY &&
            partition_role(a->partition) != PARTITION_PARKED)
-        nanosleep(&(struct timespec){0, AGAIN_NS}, NULL);
+        thread_sleep_us(AGAIN_US);
     a->nothing_done = err != 0;
     if (err != 0)
         return;

@@ -14,6 +14,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/mutex.h"
+#include "base/thread.h"
 
 enum { THREADS = 4, SUSPENDED_MAX = 32, BODIES_MAX = 128 << 20, DISCARDED_MAX = 64 << 20 };
 
@@ -74,7 +75,6 @@ static void *serve_main(void *arg)
 {
     struct http_calls *all = arg;
 
-    pthread_setname_np(pthread_self(), "api");
     for (struct passage *p; (p = next_waiting(all)) != NULL;) {
         all->options->serve(all->options->arg, &p->call);
         if (p->call.spilled != 0)
@@ -104,7 +104,7 @@ int http_calls_start(const struct http_options *options, struct http_calls **ret
     if (all->served_fd < 0)
         return ERR_NOFILE;
     for (; all->thread_count < THREADS; all->thread_count++)
-        if (pthread_create(&all->threads[all->thread_count], NULL, serve_main, all) != 0)
+        if (thread_start(&all->threads[all->thread_count], "api", serve_main, all) != 0)
             return ERR_LIMIT;
     return 0;
 }

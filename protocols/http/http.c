@@ -15,7 +15,6 @@
 #include <microhttpd.h>
 #include <poll.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -29,6 +28,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "io/listener.h"
 #include "io/stranger.h"
 #include "protocols/http/calls.h"
@@ -436,7 +436,6 @@ static void *serve_main(void *arg)
         {.fd = h->listen_fd, .events = POLLIN}};
     bool paused = false;
 
-    pthread_setname_np(pthread_self(), "http");
     for (;;) {
         MHD_UNSIGNED_LONG_LONG next = 0;
         int timeout = MHD_get_timeout(h->daemon, &next) == MHD_YES ? (int)MIN_OF(next, 60000u) : -1;
@@ -471,12 +470,8 @@ static void *serve_main(void *arg)
 
 static int start_threads(struct http *h)
 {
-    sigset_t all, old;
     int err = 0;
 
-    /* Signals are for the main thread. */
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
     if (h->options.serve != NULL)
         err = http_calls_start(&h->options, &h->calls);
     h->scrapes = http_scrapes_start(&h->options);
@@ -486,15 +481,14 @@ static int start_threads(struct http *h)
         MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX * 4, MHD_OPTION_NOTIFY_CONNECTION,
         connection_changed, h, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_SECONDS,
         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_MEMORY,
-        MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1, /* its thread has all signals blocked; lets it use sendfile */
+        MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1, /* its thread takes no signals; lets it use sendfile */
         MHD_OPTION_END);
     if (h->daemon == NULL || h->scrapes == NULL || err < 0)
         err = ERR_LIMIT;
-    else if (pthread_create(&h->thread, NULL, serve_main, h) != 0)
+    else if (thread_start(&h->thread, "http", serve_main, h) != 0)
         err = ERR_LIMIT;
     else
         h->serving = true;
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
     return err;
 }
 

@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/thread.h"
 
 enum { WAITING_MAX = 24 }; /* with those of calls.c, they leave connections for probes */
 
@@ -59,11 +60,10 @@ struct http_scrapes *http_scrapes_start(const struct http_options *options)
     all->options = options;
     CHECK(sem_init(&all->asked, 0, 0) == 0);
     all->written_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (all->written_fd < 0 || pthread_create(&all->thread, NULL, write_pages, all) != 0) {
+    if (all->written_fd < 0 || thread_start(&all->thread, "metrics", write_pages, all) != 0) {
         scrapes_free(all);
         return NULL;
     }
-    pthread_setname_np(all->thread, "metrics");
     return all;
 }
 

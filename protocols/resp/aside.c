@@ -1,10 +1,9 @@
 #include "protocols/resp/aside.h"
 
-#include <time.h>
-
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/captured.h"
 #include "protocols/resp/cluster.h"
@@ -16,7 +15,7 @@
 #include "protocols/resp/wait.h"
 
 #define COPY_MAX 65536  /* longer replies are sent from where they are */
-#define AGAIN_NS 200000 /* somebody else has the partition */
+#define AGAIN_US 200 /* somebody else has the partition */
 #define HELD_LOOK_MS 2  /* somebody holds all commands */
 
 struct aside {
@@ -130,7 +129,7 @@ static void run(struct bg_job *job)
     take_database(a);
     /* The work that ends a handover needs these threads: none of them waits for that, nor for a script without end. */
     while ((a->err = enter(a, NULL)) == ERR_BUSY && !is_handed_over(a) && !busy_is_on(a->w->front))
-        nanosleep(&(struct timespec){0, AGAIN_NS}, NULL);
+        thread_sleep_us(AGAIN_US);
     if (a->err != 0)
         return;
     /* Who holds all commands did so before we had the partitions: between the steps of SWAPDB or of an EXEC in pieces nothing is written. */

@@ -1,9 +1,8 @@
 #include "protocols/resp/away.h"
 
-#include <time.h>
-
 #include "base/clock.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/pause.h"
@@ -98,7 +97,7 @@ void away_serve(struct exec *x, unsigned wait_ms)
     size_t current_len = w->current_len;
 
     if (holds_failed(x)) {
-        nanosleep(&(struct timespec){0, wait_ms * 1000000L}, NULL);
+        thread_sleep_ms(wait_ms);
         return;
     }
     w->hold = NULL;

@@ -7,13 +7,13 @@
  * A follower needs them as they were at one moment. So the keys that changed meanwhile are written again, as
  * commands behind the file, in rounds while they become fewer; the last ones while all partitions are held. */
 #include <stdio.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "config/config.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
@@ -31,7 +31,7 @@ enum {
     HOLD_US = 200, /* of a partition's lock */
     STEP_KEYS = 16,
     WRITE_BYTES = 1 << 20,
-    AGAIN_NS = 200000,
+    AGAIN_US = 200,
     SILENCE_US = 5000000,
     LAST_KEYS = 64, /* so few are written with all partitions held, without another round */
 };
@@ -153,7 +153,7 @@ static int enter(struct sync_job *j, const uint32_t *indexes, uint32_t n, struct
         }
     }
     if (err == ERR_BUSY)
-        nanosleep(&(struct timespec){0, AGAIN_NS}, NULL);
+        thread_sleep_us(AGAIN_US);
     return err;
 }
 

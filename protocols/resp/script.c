@@ -2,12 +2,12 @@
 
 #include <lauxlib.h>
 #include <openssl/evp.h>
-#include <time.h>
 
 #include "base/budget.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/cmd_outbox.h"
@@ -691,7 +691,7 @@ bool script_sleep(struct resp_worker *w, uint64_t us)
     uint64_t until = clock_mono_us() + us;
 
     while (clock_mono_us() < until && __atomic_load_n(&w->script_phase, __ATOMIC_RELAXED) != LUA_KILLED) {
-        nanosleep(&(struct timespec){0, 1000000}, NULL);
+        thread_sleep_ms(1);
         busy_look(h);
     }
     return h->long_run == NULL || busy_hold(h);

@@ -2,8 +2,16 @@
 #define GM_BASE_THREAD_H
 
 #include <pthread.h>
+#include <stdint.h>
 
 /* Starts a joinable thread that takes no signals. A name has at most 15 bytes. 0, or ERR_LIMIT. */
 int thread_start(pthread_t *ret, const char *name, void *(*run)(void *), void *arg);
+/* A signal that the thread takes ends the sleep early. */
+void thread_sleep_us(uint64_t us);
+
+static inline void thread_sleep_ms(uint64_t ms)
+{
+    thread_sleep_us(ms * 1000);
+}
 
 #endif

@@ -7,11 +7,11 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <time.h>
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/thread.h"
 #include "cluster/backup/restore.h"
 #include "cluster/backup/steps.h"
 #include "ctl/backup_nodes.h"
@@ -115,13 +115,6 @@ static int show(const struct ctl_options *o, json_t *facts)
 
 /* ---- one piece ---- */
 
-static void nap(uint64_t us)
-{
-    struct timespec pause = {(time_t)(us / 1000000), (long)(us % 1000000 * 1000)};
-
-    nanosleep(&pause, NULL);
-}
-
 /* Waits for the turn of a range that costs so much. Time that was not used is saved up for one range only. */
 static void pace(struct backup *b, size_t cost)
 {
@@ -131,7 +124,7 @@ static void pace(struct backup *b, size_t cost)
     if (b->rate == 0)
         return;
     if (b->due_us > now)
-        nap(b->due_us - now);
+        thread_sleep_us(b->due_us - now);
     b->due_us = MAX_OF(b->due_us, now) + (uint64_t)((double)cost * 1e6 / b->rate);
 }
 
@@ -304,7 +297,7 @@ static int take_cut(struct backup *b)
             until = clock_mono_us() + (uint64_t)patience_ms * 1000;
             fprintf(stderr, "gomsgctl: %.*s; trying again\n", (int)b->why.len, (const char *)b->why.data);
         }
-        nap((uint64_t)AGAIN_MS * 1000 + REST_FACTOR * backup_nodes_held_us(b->nodes));
+        thread_sleep_us((uint64_t)AGAIN_MS * 1000 + REST_FACTOR * backup_nodes_held_us(b->nodes));
     }
 }
 

@@ -23,7 +23,6 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/buf.h"
@@ -34,6 +33,7 @@
 #include "base/mem.h"
 #include "base/port_holder.h"
 #include "base/rand.h"
+#include "base/thread.h"
 #include "ctl/authority.h"
 #include "ctl/render.h"
 #include "ctl/verbs.h"
@@ -103,13 +103,6 @@ static unsigned taken_port(const struct dev *d, unsigned last)
             if (!is_free(port_of(d, node, i)))
                 return port_of(d, node, i);
     return 0;
-}
-
-static void nap_ms(long ms)
-{
-    struct timespec t = {ms / 1000, ms % 1000 * 1000000};
-
-    nanosleep(&t, NULL);
 }
 
 static int fail(const char *what, const char *path)
@@ -358,7 +351,7 @@ static int wait_ready(const struct dev *d, unsigned first, unsigned last)
                 show_end_of_log(d, node);
                 return 1;
             }
-            nap_ms(20);
+            thread_sleep_ms(20);
         }
     }
     return 0;
@@ -544,7 +537,7 @@ static int down(const struct dev *d, bool delete)
         while (node_state(d, node, &pid) != DEV_STOPPED) {
             if (clock_mono_us() > until)
                 kill(pid, SIGKILL);
-            nap_ms(20);
+            thread_sleep_ms(20);
         }
     }
     if (delete) {
@@ -578,7 +571,7 @@ static void wait_for_last_words(const struct dev *d, unsigned node)
     pid_t pid;
 
     while (node_state(d, node, &pid) == DEV_RUNNING && !is_ready(d, node) && clock_mono_us() < until)
-        nap_ms(20);
+        thread_sleep_ms(20);
 }
 
 static int one_node(const struct dev *d, const char *verb, unsigned node)

@@ -8,11 +8,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "ctl/authority.h"
 #include "ctl/backup.h"
 #include "ctl/bench.h"
@@ -140,13 +140,6 @@ static uint64_t wait_until(const struct call *c)
     return clock_mono_us() + (uint64_t)(c->options->timeout_ms != 0 ? c->options->timeout_ms : WAIT_MS) * 1000;
 }
 
-static void nap(void)
-{
-    struct timespec pause = {0, ASK_AGAIN_MS * 1000000};
-
-    nanosleep(&pause, NULL);
-}
-
 /* cluster health --wait: asks until the answer is healthy. Exit codes as ever; 1 when it is not healthy, with --wait after all the time. */
 static int run_health(const struct call *c)
 {
@@ -167,7 +160,7 @@ static int run_health(const struct call *c)
             return code == EXIT_DONE && !healthy ? EXIT_REFUSED : code;
         if (client_tell_wrong_password())
             return EXIT_REFUSED;
-        nap();
+        thread_sleep_ms(ASK_AGAIN_MS);
     }
 }
 

@@ -3,11 +3,11 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "ctl/client.h"
 #include "ctl/progress.h"
 
@@ -208,7 +208,7 @@ static enum outcome watch(struct watch *w, const char *what)
         before = w->left + w->bytes_left;
         bar.total = MAX_OF(bar.total, w->left + STEP); /* the end is a step, too */
         progress_look(&bar, bar.total - w->left - STEP, 0);
-        nanosleep(&(struct timespec){0, ASK_AGAIN_MS * 1000000L}, NULL);
+        thread_sleep_ms(ASK_AGAIN_MS);
     }
     progress_end(&bar);
     return outcome;

@@ -5,12 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <time.h>
 
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "ctl/client.h"
 #include "partition/partition.h"
 
@@ -432,9 +432,7 @@ const struct ctl_options *nodes_leader_of(struct nodes *n, struct slice key)
 /* Behind a refusal: waits a moment and finds out who leads now. */
 static void look_again(struct nodes *n)
 {
-    struct timespec nap = {0, NAP_MS * 1000000};
-
-    nanosleep(&nap, NULL);
+    thread_sleep_ms(NAP_MS);
     if (n->cluster)
         look(n);
     n->stale = false;

@@ -10,15 +10,13 @@
  *
  * Lock: bg->mutex guards queues and counts; nothing is called under it. */
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
-#include <time.h>
 #include <unistd.h>
 
-#include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "io/internal.h"
 
 enum { BG_CLASSES = 2, BG_THREADS_MAX = 64 };
@@ -132,7 +130,6 @@ static void *job_main(void *arg) NO_THREAD_SAFETY_ANALYSIS /* waits on a conditi
     struct bg_queue *q = arg;
     struct bg *bg = q->bg;
 
-    pthread_setname_np(pthread_self(), q->klass == BG_DISK ? "bg-disk" : "bg-free");
     if (q->klass == BG_DISK)
         setpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid), 10);
     mem_thread_common_arena();
@@ -157,18 +154,6 @@ static void *job_main(void *arg) NO_THREAD_SAFETY_ANALYSIS /* waits on a conditi
     return NULL;
 }
 
-static int start_thread(pthread_t *thread, void *(*fn)(void *), void *arg)
-{
-    sigset_t all, old;
-    int err;
-
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    err = pthread_create(thread, NULL, fn, arg);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
-    return err == 0 ? 0 : ERR_LIMIT;
-}
-
 void bg_submit(struct workers *ws, enum bg_class klass, struct bg_job *job)
 {
     struct bg *bg = ws->bg;
@@ -182,7 +167,8 @@ void bg_submit(struct workers *ws, enum bg_class klass, struct bg_job *job)
     list_push_back(&q->jobs, &job->node);
     if (q->idle > 0)
         pthread_cond_signal(&q->wake);
-    if (q->idle == 0 && q->count < q->max && start_thread(&q->threads[q->count], job_main, q) == 0)
+    if (q->idle == 0 && q->count < q->max &&
+        thread_start(&q->threads[q->count], klass == BG_DISK ? "bg-disk" : "bg-free", job_main, q) == 0)
         q->count++;
     CHECK(q->count > 0);
     await = must_await(bg);
@@ -201,12 +187,12 @@ static void wait_grace(struct workers *ws)
     for (unsigned i = 0; i < ws->count; i++)
         seen[i] = atomic_load_explicit(&ws->list[i].quiescent, memory_order_acquire);
     for (unsigned i = 0; i < ws->count; i++) {
-        struct timespec ts = {0, 100000};
+        unsigned us = 100;
 
         while (seen[i] % 2 == 1 &&
                atomic_load_explicit(&ws->list[i].quiescent, memory_order_acquire) == seen[i]) {
-            nanosleep(&ts, NULL);
-            ts.tv_nsec = MIN_OF(ts.tv_nsec * 2, 5000000);
+            thread_sleep_us(us);
+            us = MIN_OF(us * 2, 5000u);
         }
     }
 }
@@ -215,7 +201,6 @@ static void *grace_main(void *arg) NO_THREAD_SAFETY_ANALYSIS /* waits on a condi
 {
     struct bg *bg = arg;
 
-    pthread_setname_np(pthread_self(), "bg-grace");
     mutex_lock(&bg->mutex);
     for (;;) {
         struct grace *g = bg->graces;
@@ -258,7 +243,7 @@ void workers_after_grace(struct workers *ws, void (*fn)(void *arg), void *arg)
     *bg->graces_end = g;
     bg->graces_end = &g->next;
     if (!bg->grace_started) {
-        CHECK(start_thread(&bg->grace_thread, grace_main, bg) == 0);
+        CHECK(thread_start(&bg->grace_thread, "bg-grace", grace_main, bg) == 0);
         bg->grace_started = true;
     }
     pthread_cond_signal(&bg->grace_wake);

@@ -96,7 +96,7 @@ static bool is_at_full_speed(const struct worker *w)
            n->oneway >= TORRENT_READ_MIN * (w->stats.reads - n->reads_before);
 }
 
-static bool is_torrent(struct worker *w)
+static void watch_for_torrent(struct worker *w)
 {
     struct nap *n = &w->nap;
 
@@ -104,7 +104,6 @@ static bool is_torrent(struct worker *w)
         n->torrent_until_us = 0;
     else if (!list_empty(&n->lull) || is_at_full_speed(w))
         n->torrent_until_us = w->now_us + (uint64_t)TORRENT_LASTS_NAPS * w->set->coalesce_us;
-    return w->now_us < n->torrent_until_us;
 }
 
 unsigned nap_plan(struct worker *w)
@@ -128,7 +127,8 @@ unsigned nap_plan(struct worker *w)
     }
     if (n->replied)
         return 0;
-    if (is_torrent(w))
+    watch_for_torrent(w);
+    if (w->now_us < n->torrent_until_us)
         us *= TORRENT_NAPS;
     /* A turn that is full and long needs none. */
     return n->oneway < FEW || clock_mono_us() - w->now_us < us ? us : 0;

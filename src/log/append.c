@@ -12,7 +12,6 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -20,6 +19,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "log/private.h"
 
 void log_append_lock(struct log *l)
@@ -268,7 +268,7 @@ static int write_file(struct log *l, const uint8_t *data, size_t len)
     int err;
 
     if (GM_UNLIKELY(l->store->fp_write_slow.at != 0) && len >= l->store->fp_write_slow.at)
-        nanosleep(&(struct timespec){3, 0}, NULL);
+        thread_sleep_ms(3000);
     /* A batch larger than a segment ends behind the mapping, and a sync round gives back the mapping's pages up to the log's end. */
     if (h != NULL && end > h->file->map_len) {
         hot_demote(l, false);

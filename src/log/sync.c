@@ -19,13 +19,13 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "log/private.h"
 
 #ifndef MADV_POPULATE_WRITE
@@ -354,7 +354,7 @@ static void gather(struct log_store *s, uint64_t us_max)
 
     do {
         before = seen;
-        nanosleep(&(struct timespec){.tv_nsec = (long)us_max * 1000 / GATHER_STEPS}, NULL);
+        thread_sleep_us(us_max / GATHER_STEPS);
         seen = ALOADX(&s->sync_requests);
     } while (++step < GATHER_STEPS && seen != before);
 }

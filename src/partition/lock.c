@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "io/conn.h"
 #include "partition/private.h"
 
@@ -249,13 +250,13 @@ static struct timespec deadline_in(uint64_t ns)
 #if defined(__SANITIZE_THREAD__)
 #define WAIT_UNTIL(until, try)                                                                               \
     ({                                                                                                       \
-        struct timespec now_, nap_ = {0, 10000};                                                             \
+        struct timespec now_;                                                                                \
         int err_;                                                                                            \
         while ((err_ = (try)) != 0) {                                                                        \
             clock_gettime(CLOCK_MONOTONIC, &now_);                                                           \
             if (now_.tv_sec > (until)->tv_sec || (now_.tv_sec == (until)->tv_sec && now_.tv_nsec > (until)->tv_nsec)) \
                 break;                                                                                       \
-            nanosleep(&nap_, NULL);                                                                          \
+            thread_sleep_us(10);                                                                             \
         }                                                                                                    \
         err_;                                                                                                \
     })
@@ -323,9 +324,7 @@ void partition_lock_background(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
             if (i < 50) {
                 sched_yield();
             } else {
-                struct timespec nap = {0, 20000};
-
-                nanosleep(&nap, NULL);
+                thread_sleep_us(20);
             }
         }
     }

@@ -1,12 +1,12 @@
 /* When and where snapshots are taken: one partition at a time, on a background thread; valid once the log is durable up to the walk's end (rule 2), and only behind
  * a valid one is the log cut (P18, rule 3). */
-#include <time.h>
 #include <unistd.h>
 
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "kv/snapshot.h"
 #include "partition/private.h"
 
@@ -37,12 +37,7 @@ static int64_t walk_end(void *arg)
     return partition_applied(arg); /* what memory holds; of a leader the log's end */
 }
 
-static void nap(void)
-{
-    struct timespec ts = {0, 5 * 1000000};
-
-    nanosleep(&ts, NULL);
-}
+enum { AGAIN_MS = 5 };
 
 /* The log and the memory that a walk goes over. Only while both are the same does its end mean anything:
  * a log that was cut below it may have grown past it again, and memory that was rebuilt showed changes
@@ -95,7 +90,7 @@ static int wait_valid(struct partition *p, int64_t end, const struct ground *g)
             ASTOREX(&p->snapshot_stood, log_hw(p->main));
             return ERR_TIMEOUT;
         }
-        nap();
+        thread_sleep_ms(AGAIN_MS);
     }
     return is_ground(p, g) ? 0 : ERR_AGAIN; /* looked at last: a log that was cut says so before it grows again */
 }
@@ -256,10 +251,10 @@ static int take(struct partition *p)
     int err;
 
     while (clock_mono_us() - begun < ALOADX(&p->keys) * partitions_snapshot_delay(p->ps) && !ALOAD(&p->ps->stopping))
-        nap();
+        thread_sleep_ms(AGAIN_MS);
     err = take_once(p);
     while (err == ERR_AGAIN && !ALOAD(&p->ps->stopping) && clock_mono_us() - begun < AGAIN_US) {
-        nap();
+        thread_sleep_ms(AGAIN_MS);
         if (partition_state(p) != PARTITION_RECOVERING)
             err = take_once(p);
     }

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/mutex.h"
+#include "base/thread.h"
 #include "server/admin_backup.h"
 #include "server/admin_moves.h"
 #include "server/admin_outbox.h"
@@ -385,8 +386,8 @@ struct admin *admin_new(struct server *s)
         l->admin = a;
         l->tail = &l->head;
         CHECK(pthread_cond_init(&l->news, NULL) == 0);
-        CHECK(pthread_create(&l->thread, NULL, admin_thread, l) == 0);
-        pthread_setname_np(l->thread, i == CHANGES ? "admin" : i == BACKUP ? "admin-backup" : "admin-looks");
+        CHECK(thread_start(&l->thread, i == CHANGES ? "admin" : i == BACKUP ? "admin-backup" : "admin-looks",
+                           admin_thread, l) == 0);
     }
     return a;
 }

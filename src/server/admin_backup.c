@@ -17,6 +17,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "base/rand.h"
+#include "base/thread.h"
 #include "cluster/backup/steps.h"
 #include "server/backup_cut.h"
 
@@ -207,8 +208,7 @@ static int begin(struct backups *b, bool tls, struct buf *answer)
     s->used_us = clock_mono_us();
     s->had_room = log_store_may_grow(b->server->logs);
     if (!b->watching) {
-        CHECK(pthread_create(&b->thread, NULL, watch_thread, b) == 0);
-        pthread_setname_np(b->thread, "backup-watch");
+        CHECK(thread_start(&b->thread, "backup-watch", watch_thread, b) == 0);
         b->watching = true;
     }
     buf_put_be64(answer, s->handle);

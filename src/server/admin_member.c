@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
@@ -478,7 +479,7 @@ json_t *admin_cluster_transfer_leader(struct server *s, unsigned argc, const str
             err = ERR_INELIGIBLE;
             break;
         }
-        nanosleep(&(struct timespec){0, 5000000}, NULL);
+        thread_sleep_ms(5);
         if (i % 150 == 0)
             err = member_transfer(s->member, (uint32_t)partition, target, &again);
     }

@@ -2,11 +2,11 @@
  * --accept-loss it only tells what would be lost. On the admin thread. */
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/topology/commands.h"
@@ -28,18 +28,13 @@ static json_t *tell(const struct server *s, const struct topology_take_over *t)
     return answer;
 }
 
-static void nap(void)
-{
-    nanosleep(&(struct timespec){0, STEP_MS * 1000000L}, NULL);
-}
-
 static bool wait_until_leading(const struct server *s, uint64_t until_us)
 {
     while (!topology_is_leading(s->topology) || topology_node_epoch(s->topology) == 0 ||
            !partitions_lease_ok(s->partitions)) {
         if (clock_mono_us() > until_us)
             return false;
-        nap();
+        thread_sleep_ms(STEP_MS);
     }
     return true;
 }
@@ -61,7 +56,7 @@ static bool remove_node(struct server *s, uint32_t node, uint64_t until_us)
         buf_fini(&p.command);
         if (err == 0 || err == ERR_NOT_FOUND)
             return true;
-        nap();
+        thread_sleep_ms(STEP_MS);
     } while (clock_mono_us() < until_us);
     return false;
 }

@@ -16,6 +16,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "base/rand.h"
+#include "base/thread.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/commands.h"
 #include "metrics/metrics.h"
@@ -263,8 +264,7 @@ int server_audit_start(struct server *s)
     if (s->config->audit_topic)
         a->sinks[a->sink_count++] = (struct sink){.name = "topic", .write = write_topic};
     audit_open(s->config->node_name);
-    CHECK(pthread_create(&a->thread, NULL, run, a) == 0);
-    pthread_setname_np(a->thread, "audit");
+    CHECK(thread_start(&a->thread, "audit", run, a) == 0);
     return 0;
 }
 

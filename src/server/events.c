@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/event_exchange.h"
 #include "protocols/resp/events.h"
@@ -189,8 +190,7 @@ void server_events_start(struct server *s)
     /* What the log held at the start is history. */
     ev->channel = ev->own_queues = ev->shared_queues = topo_events_end();
     events_leaders_init(&ev->leaders, s);
-    CHECK(pthread_create(&ev->thread, NULL, run, ev) == 0);
-    pthread_setname_np(ev->thread, "events");
+    CHECK(thread_start(&ev->thread, "events", run, ev) == 0);
     __atomic_store_n(&s->events, ev, __ATOMIC_RELEASE);
 }
 

@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/mutex.h"
+#include "base/thread.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/policy.h"
 #include "queue/queue.h"
@@ -128,10 +129,8 @@ void server_policies_changed(struct server_policies *p)
     mutex_lock(&p->lock);
     behind = p->wanted++ != p->done;
     if (!p->runs && !is_stopped(p)) {
-        p->runs = pthread_create(&p->thread, NULL, run, p) == 0;
-        if (p->runs)
-            (void)pthread_setname_np(p->thread, "policies");
-        else
+        p->runs = thread_start(&p->thread, "policies", run, p) == 0;
+        if (!p->runs)
             diag_error("open queues keep their former policies", "reason=\"no thread can be started\"");
     }
     (void)pthread_cond_broadcast(&p->news);

@@ -6,6 +6,7 @@
 #include <semaphore.h>
 
 #include "base/clock.h"
+#include "base/thread.h"
 #include "protocols/amqp/census.h"
 #include "server/api/console.h"
 #include "server/groups.h"
@@ -205,8 +206,7 @@ struct api *api_new(struct server *s)
     mutex_init(&a->lock);
     list_init(&a->questions);
     cond_init_monotonic(&a->news);
-    CHECK(pthread_create(&a->thread, NULL, reports_main, a) == 0);
-    pthread_setname_np(a->thread, "reports");
+    CHECK(thread_start(&a->thread, "reports", reports_main, a) == 0);
     if (a->bus != NULL)
         bus_handle(a->bus, BUS_REPORT, hear_question, a);
     return a;

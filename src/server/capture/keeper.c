@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "cluster/topology/commands.h"
 #include "protocols/kafka/session.h"
 #include "protocols/resp/databases.h"
@@ -259,10 +260,8 @@ static void stir(struct captures *all) REQUIRES(all->lock)
     bool needed = all->set->count != 0 || all->server->config->kv_captures[0] != '\0';
 
     if (needed && all->ready && !all->runs && !is_stopped(all)) {
-        all->runs = pthread_create(&all->thread, NULL, run, all) == 0;
-        if (all->runs)
-            (void)pthread_setname_np(all->thread, "captures");
-        else
+        all->runs = thread_start(&all->thread, "captures", run, all) == 0;
+        if (!all->runs)
             diag_error("captures get no snapshots", "reason=\"no thread can be started\"");
     }
     all->stirred = true;

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/mutex.h"
+#include "base/thread.h"
 #include "metrics/text.h"
 #include "server/monitor/monitor.h"
 
@@ -70,7 +71,6 @@ static void *survey_main(void *arg)
     struct monitor *v = arg;
     struct monitor_findings found = {0};
 
-    pthread_setname_np(pthread_self(), "survey");
     while (await_turn(v, found.unfinished)) {
         uint64_t begun_us = clock_mono_us();
 
@@ -103,7 +103,7 @@ static struct monitor *survey_new(struct server *s)
     *v = (struct monitor){.server = s, .begun_us = clock_mono_us()};
     mutex_init(&v->lock);
     cond_init_monotonic(&v->news);
-    if (pthread_create(&v->thread, NULL, survey_main, v) == 0)
+    if (thread_start(&v->thread, "survey", survey_main, v) == 0)
         return v;
     survey_free(v);
     return NULL;
