@@ -50,7 +50,8 @@ include protocols/kafka/module.mk
 include protocols/amqp/module.mk
 include src/server/module.mk
 include src/ctl/module.mk
-include tests/module.mk
+# the longest test first
 include compat-tests/module.mk
+include tests/module.mk
 include conf/module.mk
 include man/module.mk

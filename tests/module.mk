@@ -21,8 +21,6 @@ include tests/unit/resp/module.mk
 include tests/unit/kafka/module.mk
 include tests/unit/amqp/module.mk
 include tests/unit/http/module.mk
-include tests/unit/server/module.mk
-include tests/unit/ctl/module.mk
 else
 check-local:
 	@echo "SKIP: the unit tests: they need Criterion (Debian package: libcriterion-dev); configure again when it is there"

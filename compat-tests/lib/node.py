@@ -24,7 +24,7 @@ def free_port(n=1):
     with open("/proc/sys/net/ipv4/ip_local_port_range") as f:
         low = int(f.read().split()[0])
     while True:
-        first = random.randrange(10000, max(low, 12000) - n)
+        first = random.randrange(20000, max(low, 22000) - n)  # above the blocks of tests/integration/node.py
         sockets = [socket.socket() for _ in range(n)]
         try:
             for i, s in enumerate(sockets):
