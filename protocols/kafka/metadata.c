@@ -4,6 +4,7 @@
 #include "protocols/kafka/turns.h"
 
 #include "base/err.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
@@ -97,12 +98,19 @@ static bool wants_creation(const struct kafka_session *s, const struct kafka_req
     return kin_bool(&in, "AllowAutoTopicCreation", true);
 }
 
+/* A name or an id, by its place in the request, which may move between turns. None stands at 0. */
+struct mention {
+    uint32_t at, len;
+};
+
 struct metadata {
     struct kafka_turns turns;
     struct kafka_session *s;
     struct kout *o;
     bool operations, cluster_operations; /* asked for */
     bool all, creates;
+    struct mention *told; /* owned: a hash table that is at most half full; NULL: one topic or all */
+    size_t slots;
     /* the topic that is being told, over the turns */
     struct buf name; /* owned */
     uint64_t topic_id;
@@ -198,6 +206,21 @@ static void put_no_topic(struct metadata *m, int16_t code, struct slice name, co
     kout_i32(o, "TopicAuthorizedOperations", KAFKA_NOT_ASKED);
 }
 
+/* As in Kafka, a topic is told once however often it is named. */
+static bool is_repeated(struct metadata *m, struct slice key)
+{
+    const uint8_t *body = m->turns.body;
+    size_t i;
+
+    if (m->told == NULL || key.len == 0)
+        return false;
+    for (i = hash_bytes(key.data, key.len) % m->slots; m->told[i].at != 0; i = (i + 1) % m->slots)
+        if (slice_eq(slice_of(body + m->told[i].at, m->told[i].len), key))
+            return true;
+    m->told[i] = (struct mention){(uint32_t)(key.data - body), (uint32_t)key.len};
+    return false;
+}
+
 static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_t *uuid)
 {
     static const uint8_t zero[16];
@@ -206,6 +229,8 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
     const struct topo_topic *t = kafka_topic_resolve(kafka_view(m->s), &ref);
     int16_t refusal = kafka_topic_refusal(m->s, MAY_DESCRIBE, t, by_id ? SLICE_NONE : name);
 
+    if (is_repeated(m, by_id ? slice_of(uuid, 16) : name))
+        return;
     if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name) &&
         !slice_eq(name, EVENTS_TOPIC))
         refusal = kafka_creation_refusal(m->s, name);
@@ -294,6 +319,7 @@ static void metadata_free(struct kafka_turns *t)
     struct metadata *m = CONTAINER_OF(t, struct metadata, turns);
 
     buf_fini(&m->name);
+    mem_free(m->told);
     mem_free(m);
 }
 
@@ -319,6 +345,10 @@ static struct metadata *begin(struct kafka_session *s, const struct kafka_reques
     n = kin_array(&m->turns.in, "Topics");
     m->creates = wants_creation(s, rq);
     m->all = n < 0 || (n == 0 && rq->version == 0);
+    if (n > 1) {
+        m->slots = 2 * (size_t)n;
+        m->told = mem_calloc(m->slots, sizeof(*m->told));
+    }
     kout_array(m->o, "Topics");
     return m;
 }
