@@ -195,7 +195,7 @@ static const char *objection(const struct edit *e, const struct kafka_config_row
         return "cannot have so long a value";
     if (e->node != TOPO_ALL_NODES && e->view->nodes.count > 1 && topo_default_is_common(slice_str(row->name)))
         return "is the same on all nodes: set the cluster's default (--entity-default)";
-    if (!slice_to_i64(kafka_config_without_plus(row, value), &n))
+    if (!kafka_config_number(value, &n))
         return NULL;
     if (strcmp(row->name, "retention.ms") == 0 && n == 0)
         return "must be unlimited (-1) or, greater than or equal to 1";

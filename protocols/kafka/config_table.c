@@ -108,84 +108,108 @@ static struct slice next_item(struct slice *list)
     return item;
 }
 
-static bool list_has(struct slice list, const char *word)
+static bool list_has(struct slice list, struct slice word)
 {
     while (list.data != NULL)
-        if (slice_eq(next_item(&list), slice_str(word)))
+        if (slice_eq(next_item(&list), word))
             return true;
     return false;
 }
 
-void kafka_config_change_list(struct buf *out, struct slice was, struct slice words, bool add)
+static void put_items(struct buf *out, struct slice list, struct slice except)
 {
-    for (unsigned pass = 0; pass < (add ? 2u : 1u); pass++) {
-        struct slice from = pass == 0 ? was : words, other = pass == 0 ? words : was;
-        size_t at = 0;
+    while (list.data != NULL) {
+        struct slice word = next_item(&list);
 
-        while (at < from.len) {
-            const uint8_t *comma = memchr(from.data + at, ',', from.len - at);
-            size_t n = comma == NULL ? from.len - at : (size_t)(comma - (from.data + at));
-            struct slice word = slice_of(from.data + at, n);
-            bool drop = false;
-
-            for (size_t k = 0; k < other.len && (pass == 1 || !add) && !drop;) {
-                const uint8_t *c = memchr(other.data + k, ',', other.len - k);
-                size_t m = c == NULL ? other.len - k : (size_t)(c - (other.data + k));
-
-                drop = slice_eq(slice_of(other.data + k, m), word);
-                k += m + 1;
-            }
-            if (!drop && word.len != 0) {
-                if (out->len != 0)
-                    buf_put_u8(out, ',');
-                buf_put_slice(out, word);
-            }
-            at += n + 1;
-        }
+        if (word.len == 0 || list_has(except, word))
+            continue;
+        if (out->len != 0)
+            buf_put_u8(out, ',');
+        buf_put_slice(out, word);
     }
 }
 
-/* An empty list is fine. */
-static bool has_only_words(const struct kafka_config_row *row, struct slice value)
+void kafka_config_change_list(struct buf *out, struct slice was, struct slice words, bool add)
 {
-    if (row->type != KAFKA_TYPE_LIST)
-        return is_word(row->words, value);
-    for (struct slice list = value.len == 0 ? SLICE_NONE : value; list.data != NULL;)
-        if (!is_word(row->words, next_item(&list)))
+    put_items(out, was, add ? SLICE_NONE : words);
+    if (add)
+        put_items(out, words, was);
+}
+
+static bool is_digits(struct slice text)
+{
+    for (size_t i = 0; i < text.len; i++)
+        if (text.data[i] < '0' || text.data[i] > '9')
             return false;
-    return true;
+    return text.len != 0;
 }
 
 /* Nothing, an asterisk, or pairs partition:node with commas between. */
 static bool is_replica_list(struct slice value)
 {
-    unsigned digits = 0, colons = 0;
-
     if (value.len == 0 || slice_eq(value, SLICE_LIT("*")))
         return true;
-    for (size_t i = 0; i <= value.len; i++) {
-        uint8_t c = i == value.len ? ',' : value.data[i];
+    while (value.data != NULL) {
+        struct slice pair = next_item(&value);
 
-        if (c >= '0' && c <= '9') {
-            digits++;
-            continue;
-        }
-        if (digits == 0 || (c != ':' && c != ',') || colons != (c == ','))
+        if (!is_digits(slice_cut(&pair, ':')) || !is_digits(pair))
             return false;
-        digits = 0;
-        colons = c == ':';
     }
     return true;
 }
 
-/* Java reads a number with a plus in front. It is kept without, as Kafka shows it. */
-struct slice kafka_config_without_plus(const struct kafka_config_row *row, struct slice value)
+bool kafka_config_number(struct slice value, int64_t *ret)
 {
-    bool number = row != NULL && (row->type == KAFKA_TYPE_INT || row->type == KAFKA_TYPE_LONG || row->type == KAFKA_TYPE_DOUBLE);
+    bool minus = slice_begins_with(value, SLICE_LIT("-"));
+    int64_t n = 0;
 
-    if (!number || value.len < 2 || value.data[0] != '+' || value.data[1] < '0' || value.data[1] > '9')
+    if (minus || slice_begins_with(value, SLICE_LIT("+")))
+        value = slice_of(value.data + 1, value.len - 1);
+    if (!is_digits(value))
+        return false;
+    for (size_t i = 0; i < value.len; i++) {
+        int digit = value.data[i] - '0';
+
+        if (__builtin_mul_overflow(n, 10, &n) || __builtin_add_overflow(n, minus ? -digit : digit, &n))
+            return false;
+    }
+    *ret = n;
+    return true;
+}
+
+/* A value is kept as Kafka shows it, and its readers know that spelling alone. The result may lie in
+ * `text`. */
+static struct slice respell(const struct kafka_config_row *row, struct slice value, struct buf *text)
+{
+    int64_t n;
+
+    if (row == NULL)
         return value;
-    return slice_of(value.data + 1, value.len - 1);
+    if ((row->type == KAFKA_TYPE_INT || row->type == KAFKA_TYPE_LONG) && kafka_config_number(value, &n))
+        buf_printf(text, "%" PRId64, n);
+    else if (row->type == KAFKA_TYPE_DOUBLE && slice_begins_with(value, SLICE_LIT("+")))
+        buf_put(text, value.data + 1, value.len - 1);
+    else if (row->type == KAFKA_TYPE_BOOL && (slice_ieq(value, "true") || slice_ieq(value, "false")))
+        buf_put_str(text, slice_ieq(value, "true") ? "true" : "false");
+    else if (row->type == KAFKA_TYPE_LIST)
+        put_items(text, value, SLICE_NONE);
+    return text->len == 0 ? value : buf_slice(text);
+}
+
+/* An empty list is fine. */
+static bool has_only_words(const struct kafka_config_row *row, struct slice value)
+{
+    if (row->type != KAFKA_TYPE_LIST) {
+        struct buf text = {0};
+        bool known = is_word(row->words, respell(row, value, &text));
+
+        buf_fini(&text);
+        return known;
+    }
+    for (struct slice list = value.len == 0 ? SLICE_NONE : value; list.data != NULL;)
+        if (!is_word(row->words, next_item(&list)))
+            return false;
+    return true;
 }
 
 static int check_number(const struct kafka_config_row *row, struct slice value, struct buf *why)
@@ -193,13 +217,13 @@ static int check_number(const struct kafka_config_row *row, struct slice value, 
     int64_t n = 0;
     double d = 0;
 
-    if (row->type == KAFKA_TYPE_DOUBLE ? !slice_to_double(value, &d) : !slice_to_i64(value, &n))
+    if (row->type == KAFKA_TYPE_DOUBLE ? !slice_to_double(value, &d) : !kafka_config_number(value, &n))
         buf_printf(why, "Not a number of type %s", row->type == KAFKA_TYPE_DOUBLE ? "DOUBLE" : row->type == KAFKA_TYPE_INT ? "INT" : "LONG");
     else if (row->type == KAFKA_TYPE_DOUBLE ? d < (double)row->least : n < row->least)
         buf_printf(why, "Value must be at least %" PRId64, row->least);
     else if (row->type == KAFKA_TYPE_DOUBLE ? d > (double)row->most : n > row->most)
         buf_printf(why, "Value must be no more than %" PRId64, row->most);
-    else if (is_word(row->words, value))
+    else if (has_only_words(row, value))
         buf_printf(why, "Value must not be %s", row->words);
     return why->len == 0 ? 0 : ERR_INVALID;
 }
@@ -208,7 +232,7 @@ static int check_number(const struct kafka_config_row *row, struct slice value, 
 static int check_value(const struct kafka_config_row *row, struct slice value, struct buf *why)
 {
     if (row->type == KAFKA_TYPE_INT || row->type == KAFKA_TYPE_LONG || row->type == KAFKA_TYPE_DOUBLE)
-        return check_number(row, kafka_config_without_plus(row, value), why);
+        return check_number(row, value, why);
     if (row->type == KAFKA_TYPE_BOOL && !slice_ieq(value, "true") && !slice_ieq(value, "false")) {
         buf_printf(why, "Expected value to be either true or false");
     } else if (strcmp(row->words, "*") == 0) {
@@ -244,7 +268,7 @@ int kafka_config_check(uint32_t level, const struct kafka_config_row *row, const
     struct buf text = {0};
     int err = check_value(row, value, &text);
 
-    if (err == 0 && level < LOG_CLEAN_LEVEL && strcmp(row->name, "cleanup.policy") == 0 && list_has(value, "compact")) {
+    if (err == 0 && level < LOG_CLEAN_LEVEL && strcmp(row->name, "cleanup.policy") == 0 && list_has(value, SLICE_LIT("compact"))) {
         buf_printf(&text, "compaction needs feature level %d: upgrade all nodes", LOG_CLEAN_LEVEL);
         err = ERR_INVALID;
     }
@@ -310,11 +334,11 @@ bool kafka_topic_is_log_append_time(const struct topo_topic *t)
 
 void kafka_config_pairs_put(struct buf *pairs, struct slice name, struct slice value)
 {
-    struct buf fresh = {0};
+    struct buf fresh = {0}, text = {0};
     struct reader r = reader_of(buf_slice(pairs));
     bool placed = value.data == NULL;
 
-    value = kafka_config_without_plus(kafka_topic_config_find(name), value);
+    value = respell(kafka_topic_config_find(name), value, &text);
     while (reader_left(&r) != 0 && !r.bad) {
         struct slice n = reader_lslice(&r), v = reader_lslice(&r);
         int c = slice_cmp(n, name);
@@ -333,6 +357,7 @@ void kafka_config_pairs_put(struct buf *pairs, struct slice name, struct slice v
         buf_put_lslice(&fresh, name);
         buf_put_lslice(&fresh, value);
     }
+    buf_fini(&text);
     buf_fini(pairs);
     *pairs = fresh;
 }

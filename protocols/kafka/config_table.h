@@ -35,7 +35,8 @@ int kafka_topic_config_check(uint32_t level, struct slice name, struct slice val
 /* The same for a row under that name, and a value that is not null. */
 int kafka_config_check(uint32_t level, const struct kafka_config_row *row, const char *name, struct slice value,
                        char *why, size_t size);
-struct slice kafka_config_without_plus(const struct kafka_config_row *row, struct slice value);
+/* A whole number as Java reads it: it may have a plus and zeros in front. */
+bool kafka_config_number(struct slice value, int64_t *ret);
 bool kafka_config_is_list(const struct kafka_config_row *row);
 /* Adds or takes words of a list setting. */
 void kafka_config_change_list(struct buf *out, struct slice was, struct slice words, bool add);

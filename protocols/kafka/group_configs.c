@@ -109,7 +109,7 @@ static bool parse(unsigned row, struct slice text, int64_t *ret)
         return false;
     if (rows[row].parse != NULL)
         return rows[row].parse(text, ret);
-    return slice_to_i64(text, ret) && *ret >= rows[row].least && *ret <= rows[row].most;
+    return kafka_config_number(text, ret) && *ret >= rows[row].least && *ret <= rows[row].most;
 }
 
 static int64_t value_of(const struct kafka_session *s, struct slice pairs, unsigned row)
@@ -166,9 +166,16 @@ void kafka_each_group_config(const struct kafka_session *s, struct slice group,
     }
 }
 
+static struct slice number_text(int64_t n, char text[KAFKA_CONFIG_TEXT])
+{
+    snprintf(text, KAFKA_CONFIG_TEXT, "%lld", (long long)n);
+    return slice_str(text);
+}
+
 static void apply(struct kafka_admin_item *item, struct buf *pairs, struct slice name, int8_t op,
                   struct slice value)
 {
+    char text[KAFKA_CONFIG_TEXT];
     unsigned i = 0;
     int64_t n;
 
@@ -180,7 +187,7 @@ static void apply(struct kafka_admin_item *item, struct buf *pairs, struct slice
     else if (op == KAFKA_OP_DELETE)
         kafka_config_pairs_put(pairs, name, SLICE_NONE);
     else if (op == KAFKA_OP_SET && value.len <= VALUE_MAX && parse(i, value, &n))
-        kafka_config_pairs_put(pairs, name, value);
+        kafka_config_pairs_put(pairs, name, rows[i].parse != NULL ? value : number_text(n, text));
     else if (rows[i].parse != NULL)
         kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s is set to %s", rows[i].name, rows[i].words);
     else

@@ -328,6 +328,38 @@ def white_space_around_a_value_does_not_count():
         assert describe(k, TOPIC, "t")["retention.ms"][:2] == [("1000", OF_TOPIC), ("2000", OF_CLUSTER)]
         for value in " ", "1 0":
             assert alter(k, "t", ("retention.ms", SET, value), kind=TOPIC)[0] == INVALID_CONFIG
+        values_are_read_as_java_reads_them(k)
+        a_topic_that_is_named_twice_is_told_once(k)
+
+
+def values_are_read_as_java_reads_them(k):
+    replicas = "leader.replication.throttled.replicas"
+    configure(k, "t", {"cleanup.policy": "compact, delete"}, TOPIC)
+    for key, op, value, shown in (
+        ("cleanup.policy", SUBTRACT, "delete", "compact"),
+        ("retention.ms", SET, "0100000", "100000"),
+        ("retention.bytes", SET, "-01", "-1"),
+        ("remote.storage.enable", SET, "False", "false"),
+        (replicas, SET, "0:1, 1:1", "0:1,1:1"),
+        (replicas, APPEND, "2:1 , 1:1", "0:1,1:1,2:1"),
+    ):
+        assert alter(k, "t", (key, op, value), kind=TOPIC) == (0, None)
+        assert describe(k, TOPIC, "t")[key][0] == (shown, OF_TOPIC)
+    for key, value in (
+        ("retention.ms", "+-1"),
+        ("retention.ms", "018446744073709551617"),
+        ("compression.gzip.level", "00"),
+        ("remote.storage.enable", "True"),
+        (replicas, "0: 1"),
+    ):
+        assert alter(k, "t", (key, SET, value), kind=TOPIC)[0] == INVALID_CONFIG, value
+    configure(k, "g", {"share.delivery.count.limit": "+07"}, GROUP)
+
+
+def a_topic_that_is_named_twice_is_told_once(k):
+    form = ["i", ["isis"], "si", ["hsb", ["hii", ["i"], ["i"]]]]
+    names = ["t"] + [f"none-{i}" for i in range(5000)]
+    assert [t[1] for t in k.ask(3, 4, form, names * 2, i8(0))[-1]] == names
 
 
 def described_settings_can_be_given_back_and_are_then_the_topics_own():
