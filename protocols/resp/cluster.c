@@ -25,6 +25,11 @@ bool cluster_leads(const struct resp_front *f, uint32_t partition)
     return partition_role(partitions_get(f->o.partitions, partition)) == PARTITION_LEADER;
 }
 
+bool cluster_answers_for(const struct resp_front *f, uint32_t partition)
+{
+    return partition_role(partitions_get(f->o.partitions, partition)) >= PARTITION_LEADER;
+}
+
 void cluster_partition_slots(uint32_t partition, uint32_t partitions, uint32_t *ret_first, uint32_t *ret_last)
 {
     /* partition = slot * P / 16384, rounded down */

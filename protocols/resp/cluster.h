@@ -26,6 +26,9 @@ static inline bool cluster_on(const struct resp_front *f)
 }
 /* This node leads the partition at this moment (its lease apart). */
 bool cluster_leads(const struct resp_front *f, uint32_t partition);
+/* It leads the partition or is handing it over. No other node answers for it then, and the handover
+ * may be given up. */
+bool cluster_answers_for(const struct resp_front *f, uint32_t partition);
 
 /* The slot of all keys of the command; false: "CROSSSLOT …" was written. */
 bool cluster_common_slot(struct exec *x, const struct command_keys *keys, uint32_t *ret_slot);

@@ -143,8 +143,9 @@ static int walk_slice(struct keys_job *j)
 
     while (err == 0 && j->index < partitions_count(f->o.partitions)) {
         /* In a cluster each node answers for what it leads; clients ask them all. */
-        err = cluster_on(f) && !cluster_leads(f, j->index) ? ERR_NOT_LEADER
-                                                          : walk_partition(j, began + SLICE_US, visited_max);
+        err = cluster_on(f) && !cluster_answers_for(f, j->index)
+                  ? ERR_NOT_LEADER
+                  : walk_partition(j, began + SLICE_US, visited_max);
         if (err == ERR_NOT_LEADER && cluster_on(f)) {
             forget_partition(j);
             err = 0;

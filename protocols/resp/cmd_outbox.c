@@ -17,7 +17,7 @@ uint32_t outbox_own_home(const struct exec *x)
     uint32_t count = partitions_count(ps), first = (uint32_t)((x->s->c->id * 0x9e3779b97f4a7c15ull) >> 40);
 
     for (uint32_t i = 0; i < count; i++)
-        if (partition_role(partitions_get(ps, (first + i) % count)) == PARTITION_LEADER)
+        if (cluster_answers_for(x->w->front, (first + i) % count))
             return (first + i) % count;
     return OUTBOX_NO_HOME;
 }

@@ -282,7 +282,7 @@ static int last_round(struct sync_job *j)
     int err;
 
     for (uint32_t i = 0; i < all; i++) {
-        if (cluster_on(f) && !cluster_leads(f, i))
+        if (cluster_on(f) && !cluster_answers_for(f, i))
             continue;
         indexes[n++] = i;
         places[i] = n;
@@ -340,7 +340,7 @@ static void run(struct bg_job *job)
             j->err = catch_up(j);
         else if (j->index == partitions_count(f->o.partitions))
             j->err = end_file(j);
-        else if (cluster_on(f) && j->ends[j->index].log == NULL && !cluster_leads(f, j->index))
+        else if (cluster_on(f) && j->ends[j->index].log == NULL && !cluster_answers_for(f, j->index))
             j->index++; /* each node answers for what it leads */
         else if (j->named && j->at == j->names.len)
             next_database(j);
