@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/functions.h"
 #include "rdb/rdb.h"
@@ -33,6 +34,7 @@ struct follower {
     /* its worker's */
     struct session *s; /* NULL: it has gone */
     bool flows;
+    uint32_t led; /* partitions, when it came */
     uint64_t pinged_us;
     uint64_t functions_hash; /* of those that it has */
 };
@@ -377,6 +379,15 @@ static void note_host(struct follower *fo)
     snprintf(fo->host, sizeof(fo->host), "%s", peer + bracket);
 }
 
+static uint32_t count_led(const struct resp_front *f)
+{
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++)
+        n += cluster_answers_for(f, i);
+    return n;
+}
+
 struct follower *feed_attach(struct session *s, bool timed)
 {
     struct resp_front *f = s->w->front;
@@ -391,6 +402,7 @@ struct follower *feed_attach(struct session *s, bool timed)
                             .timed = timed,
                             .selected = FEED_ANY_DB,
                             .s = s,
+                            .led = count_led(f),
                             .functions_hash = dump_functions(s->w, &functions)};
     buf_fini(&functions);
     note_host(fo);
@@ -445,6 +457,11 @@ void feed_tick(struct session *s, uint64_t now_us)
     struct follower *fo = s->follower;
     uint64_t period_s = __atomic_load_n(&s->w->front->ping_follower_s, __ATOMIC_RELAXED);
 
+    if (count_led(fo->feed->f) > fo->led) { /* it lacks the keys that came with a leadership */
+        mutex_lock(&fo->feed->mu);
+        lose(fo, "a partition changed its leader");
+        mutex_unlock(&fo->feed->mu);
+    }
     if (!fo->flows)
         return;
     send_functions(fo);
