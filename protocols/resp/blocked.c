@@ -11,6 +11,7 @@
 #include "protocols/resp/retell.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/tracking.h"
+#include "protocols/resp/wait.h"
 
 enum wait_state { WAITING, COMES, MOVES, SERVED, ENDED };
 
@@ -110,6 +111,8 @@ static void write_reply(struct blocked *b)
         conn_abort(s->c, ERR_NOT_LEADER);
         return;
     }
+    if (cluster_on(f) && b->error == 0 && (command_table[b->command].flags & CMD_WRITE))
+        wait_note_write(s, b->served, b->log_ends[0]);
     if (cluster_on(f) && !cluster_leads(f, b->served)) {
         write_reply_after_leading(b);
         return;
@@ -224,7 +227,8 @@ static void settle(struct blocked *b)
         if (state_of(b) == SERVED && index == b->served) {
             b->error = err == 0 && partition_cuts(g.p) != b->cuts ? ERR_AGAIN : err;
             b->logs[0] = g.main;
-            b->log_ends[0] = partition_guard_end(&g);
+            /* A guard of upkeep has no end. A reader may have been served without any batch. */
+            b->log_ends[0] = MIN_OF(b->popped_at + 1, log_end(g.main));
         }
     }
     finish(b);
