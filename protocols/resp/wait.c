@@ -7,17 +7,45 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 
+enum { LOOK_MS = 100 }; /* nothing tells a wait of a partition that is led elsewhere by now */
+
 struct write_end {
     uint32_t partition;
+    uint32_t cuts; /* the partition's, as is the epoch, at the first write that is not confirmed */
+    int32_t epoch;
+    bool confirmed; /* a wait has seen it committed, though perhaps on no disk */
     int64_t end;
 };
 
-/* What a session wrote since a WAIT was last satisfied, in ascending order of partitions. */
+/* What a session wrote, in ascending order of partitions. */
 struct writes {
     uint32_t count, cap;
     uint32_t latest; /* index of the last one noted */
     struct write_end *ends; /* owned */
 };
+
+static struct write_end write_end_of(const struct session *s, uint32_t partition, int64_t end)
+{
+    const struct partition *p = partitions_get(s->w->front->o.partitions, partition);
+
+    return (struct write_end){
+        .partition = partition, .cuts = partition_cuts(p), .epoch = partition_epoch(p), .end = end};
+}
+
+static void move_end(const struct session *s, struct write_end *e, int64_t end)
+{
+    if (e->confirmed)
+        *e = write_end_of(s, e->partition, end);
+    else
+        e->end = end;
+}
+
+/* Another leader's records may stand at its offsets. To be asked after a look at the log. */
+static bool may_be_lost(const struct write_end *e, const struct partition *p)
+{
+    return partition_role(p) == PARTITION_NONE ||
+           (partition_cuts(p) != e->cuts && partition_epoch(p) != e->epoch);
+}
 
 void wait_note_write(struct session *s, uint32_t partition, int64_t end)
 {
@@ -27,7 +55,7 @@ void wait_note_write(struct session *s, uint32_t partition, int64_t end)
     if (w == NULL)
         w = s->writes = mem_zalloc(sizeof(*w));
     if (w->latest < w->count && w->ends[w->latest].partition == partition) {
-        w->ends[w->latest].end = end;
+        move_end(s, &w->ends[w->latest], end);
         return;
     }
     high = w->count;
@@ -41,7 +69,7 @@ void wait_note_write(struct session *s, uint32_t partition, int64_t end)
     }
     w->latest = low;
     if (low < w->count && w->ends[low].partition == partition) {
-        w->ends[low].end = end;
+        move_end(s, &w->ends[low], end);
         return;
     }
     if (w->count == w->cap) {
@@ -49,7 +77,7 @@ void wait_note_write(struct session *s, uint32_t partition, int64_t end)
         w->ends = mem_realloc(w->ends, w->cap * sizeof(w->ends[0]));
     }
     memmove(w->ends + low + 1, w->ends + low, (w->count - low) * sizeof(w->ends[0]));
-    w->ends[low] = (struct write_end){partition, end};
+    w->ends[low] = write_end_of(s, partition, end);
     w->count++;
 }
 
@@ -70,7 +98,7 @@ struct watched_partition {
     struct replication_waiter waiter;
     struct replica_wait *owner;
     struct partition *p;
-    int64_t end;
+    struct write_end wrote;
 };
 
 /* One client's wait. It outlives the wait by the mails that are under way. */
@@ -78,14 +106,29 @@ struct replica_wait {
     struct blocked_condition condition;
     struct replication *replication;
     struct partitions *partitions;
+    struct topology_store *topology;
+    struct io_timer look;
     struct log_commit commit; /* a node alone: the sync round that covers its logs */
-    bool committed;
+    bool committed, may_block;
     uint32_t replicas;        /* asked for */
     bool local, aof;          /* WAITAOF; and whether it asked for the local disk */
     uint32_t count;
     uint32_t mails; /* when the wait is over: still under way */
     struct watched_partition watched[];
 };
+
+/* Where another node leads by now, the whole in-sync set has what is committed. */
+static uint32_t count_copies(const struct replica_wait *w, const struct watched_partition *wp)
+{
+    const struct topo_partition *record;
+
+    if (partition_role(wp->p) != PARTITION_FOLLOWER)
+        return replication_acked(w->replication, wp->p, wp->wrote.end, w->aof);
+    record = topo_partition_at(topology_view(w->topology), wp->wrote.partition);
+    if (w->aof || record == NULL || log_hw(partition_main_log(wp->p)) < wp->wrote.end)
+        return 0;
+    return MAX_OF((uint32_t)topo_insync(record).count, 1u) - 1;
+}
 
 /* How many replicas have everything (on disk); *ret_local: whether this node's disk has. */
 static uint32_t count_acked(const struct replica_wait *w, bool *ret_local)
@@ -95,10 +138,13 @@ static uint32_t count_acked(const struct replica_wait *w, bool *ret_local)
     *ret_local = w->count > 0 || w->committed;
     for (uint32_t i = 0; i < w->count; i++) {
         const struct watched_partition *wp = &w->watched[i];
-        uint32_t n = replication_acked(w->replication, wp->p, wp->end, w->aof);
 
-        least = MIN_OF(least, n);
-        *ret_local = *ret_local && log_durable(partition_main_log(wp->p)) >= wp->end;
+        least = MIN_OF(least, count_copies(w, wp));
+        *ret_local = *ret_local && log_durable(partition_main_log(wp->p)) >= wp->wrote.end;
+        if (may_be_lost(&wp->wrote, wp->p)) {
+            *ret_local = false;
+            return 0;
+        }
     }
     return least == UINT32_MAX ? 0 : least;
 }
@@ -111,20 +157,50 @@ static bool is_met(const struct replica_wait *w)
     return n >= w->replicas && (!w->local || local);
 }
 
+/* This node will never know the answer. Only a leader hears of the disks of others. */
+static bool is_in_vain(const struct replica_wait *w)
+{
+    for (uint32_t i = 0; i < w->count; i++) {
+        const struct watched_partition *wp = &w->watched[i];
+
+        if (may_be_lost(&wp->wrote, wp->p) ||
+            (w->aof && w->replicas != 0 && partition_role(wp->p) == PARTITION_FOLLOWER))
+            return true;
+    }
+    return false;
+}
+
+static void confirm(struct writes *writes, struct partitions *ps)
+{
+    for (struct write_end *e = writes->ends; e < writes->ends + writes->count; e++) {
+        struct partition *p = partitions_get(ps, e->partition);
+
+        e->confirmed = e->confirmed || (log_hw(partition_main_log(p)) >= e->end && !may_be_lost(e, p));
+    }
+}
+
 static void write_counts(struct blocked_condition *c, struct reply *r)
 {
     struct replica_wait *w = CONTAINER_OF(c, struct replica_wait, condition);
     bool local;
     uint32_t n = count_acked(w, &local);
+    bool met = n >= w->replicas && (!w->local || local);
 
+    /* No later wait of this connection could be met either. Redis, too, ends a connection that waits at
+     * a former master (blocked.c, disconnectAllBlockedClients). */
+    if (!met && w->may_block && is_in_vain(w)) {
+        reply_error(r, "UNBLOCKED a partition changed its leader: writes of this connection may be lost");
+        conn_close_soon(c->session->c, ERR_NOT_LEADER);
+        return;
+    }
     if (w->aof) {
         reply_array(r, 2);
         reply_int(r, local);
     }
     reply_int(r, n);
     /* Satisfied: the next WAIT covers what is written from now on. */
-    if (is_met(w) && c->session != NULL && c->session->writes != NULL)
-        c->session->writes->count = c->session->writes->latest = 0;
+    if (met && c->session != NULL && c->session->writes != NULL)
+        confirm(c->session->writes, w->partitions);
 }
 
 static void release(struct blocked_condition *c)
@@ -135,6 +211,7 @@ static void release(struct blocked_condition *c)
         replication_unwait(w->replication, &w->watched[i].waiter);
         w->mails += __atomic_load_n(&w->watched[i].waiter.posted, __ATOMIC_ACQUIRE);
     }
+    io_timer_stop(w->commit.worker, &w->look);
     log_commit_cancel(&w->commit);
     if (w->mails == 0)
         mem_free(w);
@@ -161,13 +238,29 @@ static void synced(struct log_commit *commit, int err)
         blocked_end(w->condition.session, false);
 }
 
-static void watch_end(struct replica_wait *w, struct worker *worker, uint32_t partition, int64_t end)
+static void look_again(struct worker *worker, struct io_timer *t)
+{
+    struct replica_wait *w = CONTAINER_OF(t, struct replica_wait, look);
+
+    if (is_met(w) || is_in_vain(w))
+        blocked_end(w->condition.session, false);
+    else
+        io_timer_start(worker, t, LOOK_MS, 0);
+}
+
+static bool is_awaited(const struct resp_front *f, const struct write_end *e, bool aof)
+{
+    return !e->confirmed || (aof && cluster_answers_for(f, e->partition) &&
+                             !may_be_lost(e, partitions_get(f->o.partitions, e->partition)));
+}
+
+static void watch_end(struct replica_wait *w, struct worker *worker, struct write_end wrote)
 {
     struct watched_partition *wp = &w->watched[w->count++];
 
     wp->owner = w;
-    wp->p = partitions_get(w->partitions, partition);
-    wp->end = end;
+    wp->p = partitions_get(w->partitions, wrote.partition);
+    wp->wrote = wrote;
     wp->waiter.worker = worker;
     wp->waiter.changed = moved;
 }
@@ -178,22 +271,30 @@ static struct replica_wait *wait_new(struct exec *x, int64_t replicas, bool loca
     struct resp_front *f = x->w->front;
     const struct writes *writes = x->s->writes;
     uint32_t written = writes != NULL ? writes->count : 0, all = partitions_count(f->o.partitions);
-    uint32_t room = !cluster_on(f) ? 0 : written != 0 ? written : all;
-    struct replica_wait *w = mem_zalloc(sizeof(*w) + sizeof(w->watched[0]) * room);
+    uint32_t awaited = 0, room;
+    struct replica_wait *w;
 
+    for (uint32_t i = 0; i < written; i++)
+        awaited += is_awaited(f, &writes->ends[i], aof);
+    room = !cluster_on(f) ? 0 : awaited != 0 ? written : all;
+    w = mem_zalloc(sizeof(*w) + sizeof(w->watched[0]) * room);
     w->condition.reply = write_counts;
     w->condition.release = release;
     w->replication = f->replication;
     w->partitions = f->o.partitions;
+    w->topology = f->o.topology;
     w->replicas = (uint32_t)MIN_OF(replicas, (int64_t)UINT32_MAX);
     w->local = local;
     w->aof = aof;
+    w->may_block = !x->in_exec;
+    io_timer_init(&w->look, look_again);
     log_commit_init(&w->commit, x->w->worker, synced);
-    for (uint32_t i = 0; i < written && cluster_on(f); i++)
-        watch_end(w, x->w->worker, writes->ends[i].partition, writes->ends[i].end);
-    for (uint32_t i = 0; i < all && written == 0 && cluster_on(f); i++)
-        if (cluster_leads(f, i))
-            watch_end(w, x->w->worker, i, 0);
+    for (uint32_t i = 0; i < written && awaited != 0 && cluster_on(f); i++)
+        if (is_awaited(f, &writes->ends[i], aof))
+            watch_end(w, x->w->worker, writes->ends[i]);
+    for (uint32_t i = 0; i < all && awaited == 0 && cluster_on(f); i++)
+        if (cluster_answers_for(f, i))
+            watch_end(w, x->w->worker, write_end_of(x->s, i, 0));
     return w;
 }
 
@@ -230,6 +331,8 @@ static void wait_for(struct exec *x, int64_t replicas, bool local, bool aof, uin
         if (local)
             log_request_sync(partition_main_log(w->watched[i].p));
     }
+    if (w->count != 0)
+        io_timer_start(x->w->worker, &w->look, LOOK_MS, 0);
     blocked_on_condition(x, timeout_ms, &w->condition);
     /* It may have come true while it was registered. */
     if (is_met(w))
