@@ -1,6 +1,7 @@
 """RESP in a cluster of three real nodes: redirects, CLUSTER, READONLY, transactions, publish and subscribe, blocked clients, WAIT; what clients that follow the
 cluster protocol rely on, byte for byte."""
 import os
+import select
 import subprocess
 import sys
 import tempfile
@@ -400,16 +401,86 @@ def blocked_clients_are_sent_on():
         partition = slot_of("jobs") * 32 // SLOTS
         target = other_than(cluster, leader)
         target_id = next(n["node"] for n in leader.ctl("cluster", "nodes") if n["name"] == target.name)
+        writer, follower = leader.resp(), target.resp()
+        writer.call("SET", "{jobs}k", "v")
+        follower.send(follower.encode("SYNC"))
+        follower.line()
         leader.ctl("cluster", "transfer-leader", partition, target_id)
         answer = waiting.reply()
         assert str(answer) == "MOVED %d %s:%d" % (slot_of("jobs"), target.host, target.ports["resp"]), answer
         eventually(lambda: target.resp().pipeline([("LPUSH", "jobs", "one")]) == [1])
         assert target.resp().call("LRANGE", "jobs", 0, -1) == [b"one"]
+        assert writer.call("WAIT", 2, 0) == 2
+        eventually(lambda: "resp: follower closed" in target.log())  # it lacks the keys that have come
+
+
+def ask_for_handover(at, key, to):
+    number = next(n["node"] for n in at.ctl("cluster", "nodes") if n["name"] == to.name)
+    admin = at.resp()
+    admin.send(admin.encode("GOMSG", "cluster", "transfer-leader", slot_of(key) * 32 // SLOTS, number))
+    return admin
+
+
+def blocked_in(node, *command):
+    c = node.resp()
+    c.send(c.encode(*command))
+    eventually(lambda: b" flags=b" in node.resp().call("CLIENT", "LIST"))
+    return c
+
+
+def a_pop_that_waited_is_answered_when_it_is_committed(at, key, to):
+    pusher = at.resp()
+    pusher.call("CONFIG", "SET", "kv.ack", "quorum")
+    popper = blocked_in(at, "BLPOP", key, 0)
+    with thread_held(to.pid, "worker-2"):  # the data worker
+        pusher.send(pusher.encode("RPUSH", key, "x"))
+        assert not select.select([popper.sock], [], [], 0.2)[0]
+    assert popper.reply() == [key.encode(), b"x"] and pusher.reply() == 1
+    pusher.call("CONFIG", "SET", "kv.ack", "leader")
+
+
+def wait_covers_a_pop_that_waited(at, key, to):
+    mover = blocked_in(at, "BLMOVE", "{%s}l" % key, "{%s}l" % key, "LEFT", "LEFT", 0)
+    with thread_held(to.pid, "worker-2"):  # the data worker
+        at.resp().call("RPUSH", "{%s}l" % key, "x")
+        assert mover.reply() == b"x"
+        assert [mover.call("WAIT", n, 20) for n in (2, 0, 2)] == [0, 0, 0]
+    assert mover.call("WAIT", 2, 0) == 2 and mover.call("DEL", "{%s}l" % key) == 1
+
+
+def a_partition_that_is_being_handed_over_is_not_left_out(at, key, to):
+    def file_has_key(c):
+        c.send(c.encode("SYNC"))
+        f = c.sock.makefile("rb")
+        head = next(line for line in f if line.strip())
+        return b"try again" in head or key.encode() in f.read(int(head[1:]))
+
+    def holds_throughout(check):
+        deadline = time.monotonic() + 20 * PATIENCE
+        while at.log().count("a handover is given up") == given_up:
+            assert time.monotonic() < deadline
+            if not check(at.resp(timeout=20 * PATIENCE)):
+                return False
+        return True
+
+    checks = [lambda c: c.call("DBSIZE") == 1,
+              lambda c: c.call("KEYS", "*") == [key.encode()],
+              lambda c: c.call("SCAN", 0, "COUNT", 1000)[1] == [key.encode()],
+              lambda c: c.pipeline([("MULTI",), ("DBSIZE",), ("EXEC",)])[2] == [1],
+              lambda c: c.call("EVAL", "return redis.call('DBSIZE')", 0) == 1,
+              file_has_key]
+    at.resp().call("SET", key, "v")
+    given_up = at.log().count("a handover is given up")
+    with thread_held(to.pid, "worker-2"), ThreadPoolExecutor(len(checks)) as pool:
+        admin = ask_for_handover(at, key, to)
+        held = list(pool.map(holds_throughout, checks))
+    admin.close()
+    assert all(held), held
 
 
 def who_is_sent_to_a_successor_is_not_sent_back():
     """Clients follow MOVED at once and give up after five. So nobody is sent to a successor that has not heard of it yet, for a second."""
-    with formed(node_threads=1, cluster_failure_timeout="20s") as cluster:
+    with formed(node_threads=1, cluster_failure_timeout="20s", cluster_replica_lag_max="60s") as cluster:
         at = cluster.controller()
         key, to = key_led_by(cluster, at), other_than(cluster, at)
         to_id = next(n["node"] for n in at.ctl("cluster", "nodes") if n["name"] == to.name)
@@ -426,6 +497,11 @@ def who_is_sent_to_a_successor_is_not_sent_back():
             assert time.monotonic() - asked[-2] > 0.9  # since the last one that was served
         c = to.resp()
         eventually(lambda: c.send(c.encode("SET", key, "v")) or c.reply() == b"OK")
+        served(cluster, key, "DEL", key)
+        key = key_led_by(cluster, at)
+        for case in (wait_covers_a_pop_that_waited, a_pop_that_waited_is_answered_when_it_is_committed,
+                     a_partition_that_is_being_handed_over_is_not_left_out):
+            case(at, key, to)
 
 
 def transactions_shard_channels_and_idle_clients_wait_for_a_successor_too():
@@ -615,8 +691,25 @@ def redis_cli_follows_redirects():
         keys_go_into_a_file_and_back(cluster)
 
 
+def wait_does_not_vouch_for_a_write_that_a_failover_took(cluster):
+    at = other_than(cluster, cluster.controller())
+    a, b = (n for n in cluster.living() if n is not at)
+    key, c = key_led_by(cluster, at), at.resp()
+    with thread_held(a.pid, "worker-3"), thread_held(b.pid, "worker-3"):  # the data workers
+        c.call("SET", key, "for the fetches that wait")
+        time.sleep(0.1)
+        c.call("SET", key, "last")
+        at.pause()
+    eventually(lambda: any(n.resp().pipeline([("SET", "{%s}" % key, 1)] * 3) == [b"OK"] * 3 for n in (a, b)), 20)
+    at.resume()
+    cluster.wait_healthy()
+    eventually(lambda: node_of(cluster, key) is at or ask_for_handover(a, key, at).reply() is None, 20)
+    value, [told] = served(cluster, key, "GET", key), c.pipeline([("WAIT", 1, 0)])
+    assert value == b"last" or (str(told).startswith("UNBLOCKED") and is_closed(c)), (value, told)
+
+
 def many_writers_at_level_leader_see_their_own_writes():
-    with formed() as cluster:
+    with formed(node_threads=2) as cluster:
         leaders = {i: node_of(cluster, "w:%d" % i) for i in range(30)}
         failures = []
 
@@ -638,6 +731,7 @@ def many_writers_at_level_leader_see_their_own_writes():
         # WAIT: both followers have it
         c = leaders[0].resp(timeout=10 * PATIENCE)
         assert c.call("INCR", "w:0") == 41 and c.call("WAIT", 2, 5000) == 2
+        wait_does_not_vouch_for_a_write_that_a_failover_took(cluster)
 
 
 run_tests([every_slot_has_one_leader_and_nodes_have_addresses, links_are_listed_both_ways, what_the_controller_does_is_refused_with_a_hint, a_cluster_may_have_several_databases, keys_are_redirected_to_their_leader,
