@@ -2,6 +2,9 @@
  * flip bits in files that nobody reads for months; found while other copies are whole, such a copy is fetched anew (cluster/replicate/repair.c), found when the last
  * of the others dies it is a loss.
  *
+ * The active segment has no checksum yet, and one that is taken later includes what the disk
+ * changed before. So every segment is also compared with the CRCs and offsets of its batches.
+ *
  * It reads past the page cache (O_DIRECT): what is cached may be sound where the disk is not, and months of cold segments would push out what consumers read.
  * Where the file system knows no O_DIRECT it reads as everybody does. Its rate is bounded; a pass that an interval is too short for runs into the next.
  *
@@ -37,6 +40,16 @@ struct scrub {
     bool paced;
     uint64_t began_us, debt_us; /* of the pass: what was read may have taken so long at the wanted rate */
     uint64_t bytes, segments, bad;
+    uint32_t cuts, rewrites; /* the log's, when the segment that is read was looked up */
+};
+
+/* The batch headers of a file that comes in blocks. */
+struct headers {
+    uint64_t pos; /* of the next one */
+    int64_t next; /* its offset */
+    uint32_t crc; /* that the file has up to pos, if its batches are sound */
+    size_t have;
+    uint8_t bytes[BATCH_HEADER_SIZE];
 };
 
 static void scrub_init(struct scrub *c, struct log_store *s, bool paced)
@@ -75,10 +88,33 @@ static bool pace(struct scrub *c, size_t n)
     return pause_until(s, due > now + AHEAD_US ? due : now);
 }
 
-/* The checksum of [0, bytes) of a file. ERR_CORRUPT: it is shorter; ERR_CANCELLED; ERR_*. */
-static int sum_file(struct scrub *c, const char *path, uint64_t bytes, uint32_t *ret)
+/* Takes the next block, which lies at `at`. False: a header is damaged. */
+static bool take_headers(struct headers *w, const uint8_t *block, uint64_t at, size_t len)
+{
+    while (w->pos + w->have < at + len) {
+        size_t from = (size_t)(w->pos + w->have - at), n = MIN_OF(sizeof(w->bytes) - w->have, len - from);
+        struct batch_header h;
+
+        memcpy(w->bytes + w->have, block + from, n);
+        w->have += n;
+        if (w->have < sizeof(w->bytes))
+            break;
+        if (batch_header_read(w->bytes, w->have, &h) != 0 || h.base_offset != w->next)
+            return false;
+        w->crc = batch_sum_by_header(w->crc, w->bytes, &h);
+        w->next = h.base_offset + h.last_offset_delta + 1;
+        w->pos += h.length;
+        w->have = 0;
+    }
+    return true;
+}
+
+/* The checksum of a segment's file. ERR_CORRUPT: it is shorter, or a batch is damaged; ERR_CANCELLED; ERR_*. */
+static int sum_file(struct scrub *c, const char *path, const struct segment *seg, uint32_t *ret)
 {
     int fd = openat(c->s->dirfd, path, O_RDONLY | O_CLOEXEC | O_DIRECT), err = 0;
+    struct headers headers = {.next = seg->base};
+    uint64_t bytes = seg->bytes;
     uint32_t crc = 0;
 
     if (fd < 0 && errno == EINVAL)
@@ -95,7 +131,7 @@ static int sum_file(struct scrub *c, const char *path, uint64_t bytes, uint32_t 
             err = errno == EIO ? ERR_CORRUPT : err_from_errno(errno); /* a sector that cannot be read is lost as one that differs */
             break;
         }
-        if ((size_t)k < want) {
+        if ((size_t)k < want || !take_headers(&headers, c->block, at, want)) {
             err = ERR_CORRUPT;
             break;
         }
@@ -106,19 +142,19 @@ static int sum_file(struct scrub *c, const char *path, uint64_t bytes, uint32_t 
     }
     close(fd);
     *ret = crc;
-    return err;
+    return err == 0 && (headers.pos != bytes || headers.crc != crc) ? ERR_CORRUPT : err;
 }
 
 static bool is_bad(struct scrub *c, const char *path, const struct segment *seg, int *ret_err)
 {
     uint32_t crc = 0;
 
-    *ret_err = sum_file(c, path, seg->bytes, &crc);
-    return *ret_err == ERR_CORRUPT || *ret_err == ERR_NOT_FOUND || (*ret_err == 0 && crc != seg->crc);
+    *ret_err = sum_file(c, path, seg, &crc);
+    return *ret_err == ERR_CORRUPT || *ret_err == ERR_NOT_FOUND || (*ret_err == 0 && (seg->flags & SEG_SUMMED) && crc != seg->crc);
 }
 
 /* The log may have been cut, dropped, restarted or deleted while its file was read. */
-static bool is_still(struct log *l, const struct segment *seg)
+static bool is_still(const struct scrub *c, struct log *l, const struct segment *seg)
 {
     bool still = false;
     int i;
@@ -128,10 +164,15 @@ static bool is_still(struct log *l, const struct segment *seg)
     if (i >= 0) {
         const struct segment *now = seg_at(l, (uint32_t)i);
 
-        still = now->base == seg->base && now->next == seg->next && now->bytes == seg->bytes && now->crc == seg->crc &&
-                (now->flags & (SEG_SUMMED | SEG_GOING)) == SEG_SUMMED;
+        still = now->base == seg->base && !(now->flags & SEG_GOING);
+        if (seg->flags & SEG_SUMMED)
+            still = still && (now->flags & SEG_SUMMED) && now->next == seg->next && now->bytes == seg->bytes && now->crc == seg->crc;
+        else
+            still = still && l->rewrites == c->rewrites;
     }
     mutex_unlock(log_stripe(l));
+    if (!(seg->flags & SEG_SUMMED) && log_was_cut_since(l, c->cuts))
+        return false;
     return still && !ALOAD(&l->deleted) && log_failed(l) == 0;
 }
 
@@ -158,20 +199,38 @@ static int scrub_segment(struct scrub *c, struct log *l, const struct segment *s
     segment_path(l, seg->base, path, sizeof(path));
     c->segments++;
     if (!is_bad(c, path, seg, &err)) {
-        if (err != 0 && err != ERR_CANCELLED && is_still(l, seg)) /* no descriptors, say */
-            diag_warn("a sealed segment cannot be read and compared", "path=\"%s\" error=%s", path, err_name(err));
+        if (err != 0 && err != ERR_CANCELLED && is_still(c, l, seg)) /* no descriptors, say */
+            diag_warn("a segment cannot be read and compared", "path=\"%s\" error=%s", path, err_name(err));
         return err == ERR_CANCELLED ? err : 0;
     }
     /* Once more: a cut under way has settled by then, and what was wrong on its way from the disk is right. */
     if (c->paced && !pause_until(c->s, clock_mono_us() + SETTLE_US))
         return ERR_CANCELLED;
-    if (!is_still(l, seg) || !is_bad(c, path, seg, &err) || !is_still(l, seg))
+    if (!is_still(c, l, seg) || !is_bad(c, path, seg, &err) || !is_still(c, l, seg))
         return err == ERR_CANCELLED ? err : 0;
     c->bad++;
     become_suspect(l);
-    diag_error("a sealed segment differs from its checksum: its disk lost or changed it. A copy elsewhere replaces it where there is one; the log goes on serving till then", "path=\"%s\" first_offset=%lld next_offset=%lld bytes=%llu",
+    diag_error("a segment differs from its checksum: its disk lost or changed it. A copy elsewhere replaces it where there is one; the log goes on serving till then", "path=\"%s\" first_offset=%lld next_offset=%lld bytes=%llu",
                path, (long long)seg->base, (long long)seg->next, (unsigned long long)seg->bytes);
     return 0;
+}
+
+/* A copy of the first segment from `at` on that has bytes; the active one as far as it is written. */
+static bool next_segment(struct scrub *c, struct log *l, int64_t at, struct segment *ret)
+{
+    bool found = false;
+
+    c->cuts = ALOAD(&l->cuts);
+    mutex_lock(log_stripe(l));
+    c->rewrites = l->rewrites;
+    for (uint32_t i = 0; i < l->seg_count && !found; i++) {
+        *ret = *seg_at(l, i);
+        if (!(ret->flags & SEG_SEALED))
+            log_tail(l, &ret->next, &ret->bytes, &ret->max_ts);
+        found = ret->base >= at && ret->bytes != 0 && !(ret->flags & SEG_GOING);
+    }
+    mutex_unlock(log_stripe(l));
+    return found;
 }
 
 static int scrub_log(struct scrub *c, struct log *l)
@@ -183,19 +242,12 @@ static int scrub_log(struct scrub *c, struct log *l)
         return 0; /* its recovery comes first */
     for (int64_t at = INT64_MIN; err == 0;) {
         struct segment copy = {0};
-        bool found = false;
 
-        if (ALOAD(&l->deleted) || log_failed(l) != 0)
+        if (l->memory || ALOAD(&l->deleted) || log_failed(l) != 0)
             return 0;
-        mutex_lock(log_stripe(l));
-        for (uint32_t i = 0; i < l->seg_count && !found; i++) {
-            found = seg_at(l, i)->base >= at && (seg_at(l, i)->flags & (SEG_SUMMED | SEG_GOING)) == SEG_SUMMED;
-            copy = *seg_at(l, i);
-        }
-        mutex_unlock(log_stripe(l));
-        if (!found)
+        if (!next_segment(c, l, at, &copy))
             break;
-        at = copy.next;
+        at = copy.flags & SEG_SEALED ? copy.next : INT64_MAX;
         err = scrub_segment(c, l, &copy);
     }
     if (err == 0 && c->bad == bad)
@@ -248,7 +300,7 @@ static int run_pass(struct scrub *c)
         }
     }
     if (err == 0)
-        diag_info("all sealed segments were read and compared with their checksums", "segments=%llu bytes=%llu bad=%llu s=%llu",
+        diag_info("all segments were read and compared with their checksums", "segments=%llu bytes=%llu bad=%llu s=%llu",
                   (unsigned long long)c->segments, (unsigned long long)c->bytes, (unsigned long long)c->bad,
                   (unsigned long long)((clock_mono_us() - c->began_us) / 1000000));
     return err;

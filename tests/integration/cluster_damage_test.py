@@ -368,7 +368,7 @@ def what_a_disk_changed_is_found_before_anybody_reads_it():
             eventually(lambda: victim.metric("gomsg_replica_repaired_total") > repaired, timeout=60)
             eventually(lambda: victim.metric("gomsg_logs_suspect") == 0, timeout=20)
             said = victim.log()[said_before:]
-            assert "a sealed segment differs from its checksum: its disk" in said
+            assert "a segment differs from its checksum: its disk" in said
             assert ("hands over" in said.split("copy of a partition is damaged")[0]) == (who == "leader"), said
             whole(c)
         got = on_some(c, lambda m: [v for _, v in Kafka(m.ports["kafka"]).read_all("t", 0)])

@@ -99,6 +99,44 @@ Test(scrub, a_long_batch_that_changed_before_its_segment_was_sealed_is_found)
     rig_fini(&r);
 }
 
+Test(scrub, a_change_in_the_active_segment_is_found_and_outlasts_its_sealing)
+{
+    struct rig r;
+    struct log *l = with_flip(&r, 3);
+
+    cr_assert_eq(log_verify(l), ERR_CORRUPT);
+    rig_append(&r, l, 1000, 1000);
+    log_close(l);
+    rig_close(&r);
+    rig_open(&r);
+    l = rig_log(&r, LOG_TOPIC, DIR, 7);
+    cr_assert_eq(log_segments(l, NULL, 0), 5);
+    cr_assert_eq(log_verify(l), ERR_CORRUPT);
+    log_close(l);
+    rig_fini(&r);
+}
+
+Test(scrub, every_byte_of_the_active_segment_counts_but_for_epochs)
+{
+    struct log_segment_info seg;
+    struct rig r;
+    struct log *l;
+
+    rig_init(&r);
+    l = rig_log(&r, LOG_TOPIC, DIR, 7);
+    rig_append(&r, l, 1, 10);
+    log_segments(l, &seg, 1);
+    for (uint64_t at = 0; at < seg.bytes; at++) {
+        rig_flip(rig_segment(&r, DIR, 0), at);
+        cr_assert_eq(log_verify(l), at >= 12 && at < 16 ? 0 : ERR_CORRUPT, "byte %u", (unsigned)at);
+        rig_flip(rig_segment(&r, DIR, 0), at);
+    }
+    rig_append(&r, l, 12000, 10); /* hot, and with headers that span two blocks */
+    cr_assert_eq(log_verify(l), 0);
+    log_close(l);
+    rig_fini(&r);
+}
+
 Test(scrub, a_log_with_a_bad_segment_is_suspect_and_serves_on)
 {
     struct rig r;
