@@ -290,6 +290,8 @@ static void tell_up(struct bus *b, struct peer *p)
 
 static void tell_down(struct bus *b, struct peer *p, enum bus_down why)
 {
+    if (p->told_up)
+        diag_info("the connection to a node is lost", "node=%u address=%s", p->node_id, p->address);
     p->told_up = false;
     if (b->options.peer_down != NULL)
         b->options.peer_down(b->options.arg, &p->who, why);

@@ -23,6 +23,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not hear from a majority"
           description: "Check the other nodes and the network between them."
+      - alert: GomsgNodesCutApart
+        expr: gomsg_cluster_nodes_unreached > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not reach a node that counts as alive"
+          description: "gomsgctl doctor on that node names it. Check the network between them."
       - alert: GomsgPartitionsOffline
         expr: max by (job) (gomsg_cluster_partitions_offline > 0 and gomsg_cluster_lease == 1)
         for: 1m

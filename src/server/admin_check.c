@@ -91,12 +91,14 @@ json_t *admin_check_listener(struct server *s, unsigned argc, const struct slice
                                 (int)MIN_OF(argv[0].len, (size_t)300), (const char *)argv[0].data);
 }
 
-/* A node that has just died, or whose disk is full, is in the in-sync sets for a while yet. */
-static bool is_doubtful(const struct topology *v, const json_t *node)
+/* A node that has just died, or whose disk is full, is in the in-sync sets for a while yet. One that
+ * is cut from another stays there until a write waits for it. */
+static bool is_doubtful(const struct topology *v, const json_t *nodes, const json_t *node)
 {
     if (vitals_number(node, "uptime_ms") == 0)
         return v->level >= VITALS_LEVEL;
-    return vitals_flag(node, "disk_full") || vitals_flag(node, "disk_failed");
+    return vitals_flag(node, "disk_full") || vitals_flag(node, "disk_failed") ||
+           vitals_cut_from(nodes, node) != 0;
 }
 
 /* Whether it has a quorum of in-sync replicas without `self` only if the doubtful ones count. */
@@ -109,7 +111,7 @@ static bool rests_on_doubtful(const struct topology *v, const struct topo_partit
         const json_t *node = json_array_get(nodes, i);
         uint32_t id = (uint32_t)vitals_number(node, "node");
 
-        sound += id != self && topo_is_insync(p, id) && !is_doubtful(v, node);
+        sound += id != self && topo_is_insync(p, id) && !is_doubtful(v, nodes, node);
     }
     return topo_is_insync(p, self) && sound < topo_partition_min_insync(v, p);
 }
@@ -137,7 +139,7 @@ static bool is_needed_for_majority(struct server *s, const struct topology *v, c
         uint32_t id = (uint32_t)vitals_number(node, "node");
 
         sound += id != self && votes(&g, id) && strcmp(vitals_text(node, "state"), "away") != 0 &&
-                 !is_doubtful(v, node);
+                 !is_doubtful(v, nodes, node);
     }
     return votes(&g, self) && sound <= voters / 2;
 }
@@ -158,7 +160,8 @@ static json_t *judge_other_nodes(struct server *s)
     if (count == 0)
         return judge(NULL, true, "every partition keeps its quorum without this node");
     return judge(NULL, false,
-                 "partitions whose quorum would rest on a node that is silent or cannot write: %u", count);
+                 "partitions whose quorum would rest on a node that is cut off, silent or cannot write: %u",
+                 count);
 }
 
 json_t *admin_check_quorum_critical(struct server *s, unsigned argc, const struct slice *argv,

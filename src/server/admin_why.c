@@ -48,8 +48,11 @@ static void look_at_nodes(struct inquiry *q)
 
     json_array_foreach (q->nodes, i, n) {
         const char *state = vitals_text(n, "state"), *name = vitals_text(n, "name");
-        long long id = vitals_number(n, "node");
+        long long id = vitals_number(n, "node"), other = vitals_cut_from(q->nodes, n);
 
+        if (other != 0)
+            tell(q, "bad", "see that the network lets each node reach the cluster.listen port of every other",
+                 "node %lld (%s) has no connection to node %lld, though both run", id, name, other);
         if (strcmp(state, "away") == 0)
             tell(q, "bad", "start it, or see with gomsgctl doctor why it is not heard",
                  "node %lld (%s) is away", id, name);

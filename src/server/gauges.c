@@ -9,6 +9,7 @@
 #include "queue/queue.h"
 #include "server/admin_outbox.h"
 #include "server/internal.h"
+#include "server/vitals.h"
 
 static double up(void *arg)
 {
@@ -297,6 +298,15 @@ static double clock_off(void *arg)
     return off;
 }
 
+static double unreached(void *arg)
+{
+    json_t *ids = server_unreached(arg);
+    size_t count = json_array_size(ids);
+
+    json_decref(ids);
+    return (double)count;
+}
+
 static double count_roles(struct server *s, enum partition_role role)
 {
     unsigned n = 0;
@@ -428,6 +438,7 @@ static void register_cluster_gauges(struct server *s)
         register_partition_series(s);
     metrics_gauge_register("gomsg_cluster_controller", "1 on the node that is the controller", NULL, 0, is_controller, s);
     metrics_gauge_register("gomsg_cluster_lease", "1 while this node may serve as a leader", NULL, 0, has_lease, s);
+    metrics_gauge_register("gomsg_cluster_nodes_unreached", "Nodes that count as alive, and to which this one has no connection", NULL, 0, unreached, s);
     metrics_gauge_register("gomsg_clock_off", "1 while this node's clock is more than 10 s from the others'", NULL, 0, clock_off, s);
     metrics_gauge_register("gomsg_partitions_by_role", "Partitions by what this node is to them", "role=\"leader\"", 0, leaders, s);
     metrics_gauge_register("gomsg_partitions_by_role", "Partitions by what this node is to them", "role=\"follower\"", 0, followers, s);

@@ -58,6 +58,24 @@ static void add_partitions(struct server *s, json_t *row)
     set_number(row, "leads", leads);
 }
 
+json_t *server_unreached(struct server *s)
+{
+    struct bus_peer_info peers[64];
+    unsigned count = s->bus == NULL ? 0 : bus_peers(s->bus, peers, ARRAY_LEN(peers));
+    const struct topology *v = topology_pin(s->topology);
+    json_t *ids = json_array();
+
+    for (unsigned i = 0; i < count && i < ARRAY_LEN(peers); i++) {
+        const struct topo_node *n = topo_node_find(v, peers[i].node_id);
+
+        if (n != NULL && n->id != topology_node_id(s->topology) && n->state != TOPO_NODE_FENCED &&
+            !(peers[i].control_up && peers[i].data_up))
+            json_array_append_new(ids, json_integer(n->id));
+    }
+    topology_unpin(s->topology);
+    return ids;
+}
+
 json_t *server_own_vitals(struct server *s)
 {
     json_t *row = json_pack("{s:b, s:b, s:b, s:b, s:b, s:{s:o, s:o, s:o}}", "memory_short", budget_is_short(),
@@ -79,6 +97,7 @@ json_t *server_own_vitals(struct server *s)
     set_number(row, "disk_reserve_bytes", (uint64_t)s->config->log_disk_reserve);
     set_number(row, "node", topology_node_id(s->topology));
     json_object_set_new(row, "cut_off", json_boolean(!server_has_majority(s)));
+    json_object_set_new(row, "unreached", server_unreached(s));
     add_partitions(s, row);
     json_object_set_new(row, "outbox", server_outbox_summary(s));
     return row;
@@ -136,6 +155,18 @@ json_t *server_vitals(struct server *s)
     topology_unpin(s->topology);
     api_reports_fini(&roll.reports);
     return roll.rows;
+}
+
+long long vitals_cut_from(const json_t *nodes, const json_t *row)
+{
+    json_t *id, *other;
+    size_t i, k;
+
+    json_array_foreach (json_object_get(row, "unreached"), i, id)
+        json_array_foreach (nodes, k, other)
+            if (json_equal(json_object_get(other, "node"), id) && vitals_number(other, "uptime_ms") != 0)
+                return json_integer_value(id);
+    return 0;
 }
 
 /* ---- the few that matter of many ---- */

@@ -12,6 +12,12 @@ json_t *server_vitals(struct server *s);
 json_t *server_own_vitals(struct server *s);                  /* this node's row, without name and state */
 void server_vitals_report(struct server *s, struct buf *out); /* the answer to API_ASK_VITALS */
 
+/* The ids of the nodes that count as alive, and to which this one has no connection. Owned; any
+ * thread. */
+json_t *server_unreached(struct server *s);
+/* Of the rows of server_vitals: a node that answered, though `row`'s does not reach it; 0: none. */
+long long vitals_cut_from(const json_t *nodes, const json_t *row);
+
 /* The `most` queues of the greatest weight above 0, the greatest first: "vhost", "name", "ready",
  * "unacked", "consumers", and "in" and "out" a second, null until they are known. Owned. */
 typedef double vitals_weigh_fn(const struct api_count *count);

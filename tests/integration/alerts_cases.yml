@@ -53,6 +53,21 @@ tests:
               description: "Check the other nodes and the network between them."
   - interval: 1m
     input_series:
+      - series: gomsg_cluster_nodes_unreached{job="gomsg", instance="a"}
+        values: 1x60
+      - series: gomsg_cluster_nodes_unreached{job="gomsg", instance="b"}
+        values: 0x60
+    alert_rule_test:
+      - alertname: GomsgNodesCutApart
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a does not reach a node that counts as alive"
+              description: "gomsgctl doctor on that node names it. Check the network between them."
+  - interval: 1m
+    input_series:
       - series: gomsg_cluster_partitions_offline{job="gomsg", instance="a"}
         values: 2x60
       - series: gomsg_cluster_partitions_offline{job="gomsg", instance="b"}

@@ -97,6 +97,17 @@ def queues_in_use_do_not_end_by_themselves_when_leaders_move_or_a_node_stands_st
         assert consumers(last) == 0
 
 
+def a_cut_between_two_is_told_by_the_third(cluster: Cluster) -> None:
+    def may_stop() -> bool:
+        return bool(third.ctl("check", "quorum-critical", check=False)[0]["state"] == "ok")
+
+    a, b, third = sorted(cluster.living(), key=lambda n: n is cluster.controller())
+    eventually(may_stop, 30, every=0.2)
+    cluster.net.cut(a.index, b.index, reject=True)
+    eventually(lambda: not may_stop(), 30, every=0.2)
+    eventually(lambda: "though both run" in str(third.ctl("why", "nodes")), 30, every=0.2)
+
+
 def a_deletion_that_arrives_after_a_cut_leaves_the_queue_to_its_next_leader() -> None:
     why = netns.probe()
     if why is not None:
@@ -115,6 +126,7 @@ def a_deletion_that_arrives_after_a_cut_leaves_the_queue_to_its_next_leader() ->
         cluster.net.heal()
         eventually(lambda: amqp(cut).declare("behind its deletion"), 30)
         assert amqp(b).declare(q, passive=True)[2] == 1
+        a_cut_between_two_is_told_by_the_third(cluster)
 
 
 def auto_delete_queues_end_after_a_change_of_leader_unless_they_are_in_use() -> None:
