@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes for lack of memory"
           description: "Delete keys, set an eviction policy, or raise node.memory_limit."
+      - alert: GomsgConnectionsRefused
+        expr: rate(gomsg_connections_refused_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses new clients"
+          description: "gomsgctl why connections and the diagnostics name the limit."
       - alert: GomsgFewDescriptors
         expr: rabbitmq_process_open_fds{job="gomsg"} / rabbitmq_process_max_fds > 0.9
         for: 5m

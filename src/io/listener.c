@@ -146,20 +146,28 @@ static void refuse(struct listener *l, int fd, const char *why, uint32_t max)
     close(fd);
 }
 
-/* True: there are as many connections as may be, and this one was refused. */
-static bool refuse_surplus(struct listener *l, int fd)
+bool listener_lacks_descriptors(const struct listener *l)
 {
     struct workers *ws = l->ws;
     enum conn_protocol protocol = l->options.ops->protocol;
     /* The last sockets are for other nodes. Anybody can connect to their port, so that has its bound, too. */
     uint32_t kept = protocol == CONN_BUS ? 0 : MAX_OF(ws->sockets_max / 32, (uint32_t)PEER_SOCKETS_MIN);
+
+    return ws->sockets_max != 0 && protocol != CONN_CTL &&
+           atomic_load_explicit(&ws->sockets, memory_order_relaxed) + kept >= ws->sockets_max;
+}
+
+/* True: there are as many connections as may be, and this one was refused. */
+static bool refuse_surplus(struct listener *l, int fd)
+{
+    struct workers *ws = l->ws;
+    enum conn_protocol protocol = l->options.ops->protocol;
     uint32_t surplus = protocol == CONN_AMQP ? LISTENER_SURPLUS_MAX : 0;
 
     if (l->options.max_connections != 0 &&
         atomic_load_explicit(&l->connections, memory_order_relaxed) >= l->options.max_connections + surplus)
         refuse(l, fd, "as many as the listener takes", l->options.max_connections);
-    else if (ws->sockets_max != 0 && protocol != CONN_CTL &&
-             atomic_load_explicit(&ws->sockets, memory_order_relaxed) + kept >= ws->sockets_max)
+    else if (listener_lacks_descriptors(l))
         refuse(l, fd, "the other file descriptors are kept for files", ws->sockets_max);
     else
         return false;
@@ -487,6 +495,11 @@ void listener_leave_place(struct listener *l)
 {
     atomic_fetch_sub(&l->places_taken, 1);
     listener_unref(l);
+}
+
+bool listener_is_full(const struct listener *l)
+{
+    return listener_places(l) != 0 && listener_connections(l) >= listener_places(l);
 }
 
 uint32_t listener_places(const struct listener *l)

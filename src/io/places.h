@@ -12,5 +12,8 @@ bool listener_take_place(struct listener *l);   /* with a reference; false: coun
 void listener_leave_place(struct listener *l);
 uint32_t listener_places(const struct listener *l); /* 0: unlimited */
 uint32_t listener_places_taken(const struct listener *l);
+/* Of any listener: whether it would refuse the next client, for want of places or of descriptors. */
+bool listener_is_full(const struct listener *l);
+bool listener_lacks_descriptors(const struct listener *l);
 
 #endif

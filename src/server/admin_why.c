@@ -146,6 +146,25 @@ static void look_at_disks(struct inquiry *q)
     }
 }
 
+static void look_at_connections(struct inquiry *q)
+{
+    json_t *n, *protocol;
+    const char *name;
+    size_t i;
+
+    json_array_foreach (q->nodes, i, n) {
+        long long id = vitals_number(n, "node");
+
+        if (vitals_flag(n, "no_descriptors"))
+            tell(q, "bad", "raise LimitNOFILE or ulimit -n, or look for a leak with gomsgctl connections",
+                 "node %lld refuses new clients: it has no file descriptors left for them", id);
+        json_object_foreach (json_object_get(n, "protocols"), name, protocol)
+            if (vitals_flag(protocol, "full"))
+                tell(q, "bad", "raise that option, or look for a leak with gomsgctl connections",
+                     "node %lld refuses new clients: %s.max_connections is reached", id, name);
+    }
+}
+
 /* ---- AMQP ---- */
 
 /* Clients that did not ask for connection.blocked are not among them. */
@@ -346,10 +365,9 @@ static const struct {
     const char *name;
     void (*look)(struct inquiry *q);
 } subjects[] = {
-    {"nodes", look_at_nodes},           {"writes", look_at_writes},
-    {"memory", look_at_memory},         {"disk", look_at_disks},
-    {"publishers", look_at_publishers}, {"queues", look_at_queues},
-    {"outbox", look_at_outboxes},       {"lag", look_at_lag},
+    {"nodes", look_at_nodes},   {"writes", look_at_writes},           {"memory", look_at_memory},
+    {"disk", look_at_disks},    {"connections", look_at_connections}, {"publishers", look_at_publishers},
+    {"queues", look_at_queues}, {"outbox", look_at_outboxes},         {"lag", look_at_lag},
 };
 
 static bool has_refusal(struct server *s)

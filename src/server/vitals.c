@@ -7,6 +7,7 @@
 #include "base/budget.h"
 #include "base/clock.h"
 #include "cluster/topology/moves.h"
+#include "io/places.h"
 #include "metrics/totals.h"
 #include "protocols/resp/holdups.h"
 #include "server/admin_outbox.h"
@@ -58,6 +59,20 @@ static void add_partitions(struct server *s, json_t *row)
     set_number(row, "leads", leads);
 }
 
+static void add_listeners(struct server *s, json_t *row)
+{
+    unsigned count = __atomic_load_n(&s->listener_count, __ATOMIC_ACQUIRE);
+
+    for (const struct server_listener *l = s->listeners; l < s->listeners + count; l++) {
+        json_t *protocol = json_object_get(json_object_get(row, "protocols"), l->protocol);
+
+        if (protocol != NULL && listener_is_full(l->listener))
+            json_object_set_new(protocol, "full", json_true());
+        if (listener_lacks_descriptors(l->listener))
+            json_object_set_new(row, "no_descriptors", json_true());
+    }
+}
+
 json_t *server_unreached(struct server *s)
 {
     struct bus_peer_info peers[64];
@@ -98,6 +113,7 @@ json_t *server_own_vitals(struct server *s)
     set_number(row, "node", topology_node_id(s->topology));
     json_object_set_new(row, "cut_off", json_boolean(!server_has_majority(s)));
     json_object_set_new(row, "unreached", server_unreached(s));
+    add_listeners(s, row);
     add_partitions(s, row);
     json_object_set_new(row, "outbox", server_outbox_summary(s));
     return row;

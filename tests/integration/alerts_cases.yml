@@ -219,6 +219,21 @@ tests:
               description: "Delete keys, set an eviction policy, or raise node.memory_limit."
   - interval: 1m
     input_series:
+      - series: gomsg_connections_refused_total{job="gomsg", instance="a"}
+        values: 0+5x60
+      - series: gomsg_connections_refused_total{job="gomsg", instance="b"}
+        values: 7x60
+    alert_rule_test:
+      - alertname: GomsgConnectionsRefused
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a refuses new clients"
+              description: "gomsgctl why connections and the diagnostics name the limit."
+  - interval: 1m
+    input_series:
       - series: rabbitmq_process_open_fds{job="gomsg", instance="a"}
         values: 950x60
       - series: rabbitmq_process_open_fds{job="gomsg", instance="b"}

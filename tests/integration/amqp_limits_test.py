@@ -8,7 +8,7 @@ import sys
 from amqp_cluster import amqp, confirmed_to, formed, queue_led_by, roles
 from dead_letter_test import bind, count, ctl, exchange, into, publish, table
 from node import Node, eventually, run_tests
-from wire import Amqp, AmqpClosed, Notified, Stream, longstr, shortstr
+from wire import Amqp, AmqpClosed, Notified, Resp, Stream, longstr, shortstr
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat-tests", "lib"))
 from management import Api
@@ -200,6 +200,7 @@ def a_client_beyond_the_nodes_limit_is_told():
         text = closing_text(lambda: Amqp(port))
         assert text == "530 NOT_ALLOWED - connection refused: node connection limit (2) is reached", text
         assert api.get(check, 503)["connections"] == 2
+        assert b"amqp.max_connections" in Resp(node.control).call("GOMSG", "why")
         api.get("/aliveness-test/%2F")  # needs no place
         second.close()
         eventually(lambda: api.ask("GET", check) == (200, {"status": "ok", "limit": 2, "connections": 1}))

@@ -498,6 +498,7 @@ def file_descriptors_run_out_and_come_back():
         for p in ("kafka", "amqp"):
             assert Stream(node.ports[p], timeout=5).at_end(), "refused, not left hanging"
         assert first.call("PING") == b"PONG", "those who are in are served"
+        assert b"no file descriptors" in Resp(node.control).call("GOMSG", "why")
         time.sleep(1)
         assert first.call("SET", "k", "v") == b"OK"
         for s in held:
