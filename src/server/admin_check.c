@@ -203,6 +203,7 @@ static json_t *judge_alarms(json_t *nodes)
 {
     static const char *const alarms[][2] = {{"keys_refused", "is out of memory"},
                                             {"disk_full", "has a full disk"},
+                                            {"no_inodes", "has a disk that is out of inodes"},
                                             {"disk_failed", "has a disk that failed"}};
     json_t *rows = json_array(), *n;
     size_t i;

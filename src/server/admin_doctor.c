@@ -268,6 +268,8 @@ static void check_disk(struct server *s, json_t *out)
     free_bytes = (uint64_t)v.f_bavail * v.f_frsize;
     if (free_bytes < reserve)
         find(out, "disk", BAD, server_is_clustered(s) ? "nodes that have room lead meanwhile; make room, or delete keys, topics or queues" : "writes are refused; make room, or delete keys, topics or queues", "%s has %llu MiB left, less than log.disk_reserve", dir, (unsigned long long)(free_bytes >> 20));
+    else if (limits_lack_inodes(s->config))
+        find(out, "disk", BAD, "writes that need a new file are refused; delete files there, or topics and queues", "%s is out of inodes", dir);
     else if (free_bytes < 4 * reserve || v.f_bavail < v.f_blocks / 10)
         find(out, "disk", WARN, "make room before writes are refused at log.disk_reserve", "%s has %llu MiB left", dir, (unsigned long long)(free_bytes >> 20));
     else

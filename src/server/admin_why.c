@@ -140,6 +140,9 @@ static void look_at_disks(struct inquiry *q)
                  "node %lld is read-only but for deletions: %lld MiB are free, and log.disk_reserve is %lld "
                  "MiB",
                  id, left, reserve);
+        else if (vitals_flag(n, "no_inodes"))
+            tell(q, "bad", "delete files there, or topics and queues; df -i counts them",
+                 "the disk of node %lld is out of inodes: writes that need a new file are refused", id);
         else if (left != 0 && left < 4 * reserve)
             tell(q, "warn", advice, "node %lld has %lld MiB free; at %lld MiB it refuses writes", id, left,
                  reserve);

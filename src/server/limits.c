@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <sys/resource.h>
+#include <sys/statvfs.h>
 
 #include "base/budget.h"
 #include "base/buf.h"
@@ -20,6 +21,15 @@ static uint64_t number_in(const char *path)
     }
     buf_fini(&b);
     return v;
+}
+
+bool limits_lack_inodes(const struct config *config)
+{
+    enum { INODES_MIN = 16 }; /* a new log takes several */
+    struct statvfs st;
+
+    /* File systems without a fixed number, as btrfs, say that they have none at all. */
+    return statvfs(config->node_data_dir, &st) == 0 && st.f_files != 0 && st.f_favail < INODES_MIN;
 }
 
 unsigned limits_check(const struct config *config,

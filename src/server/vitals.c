@@ -12,6 +12,7 @@
 #include "protocols/resp/holdups.h"
 #include "server/admin_outbox.h"
 #include "server/groups.h"
+#include "server/limits.h"
 
 enum { ROWS_MAX = 1000 };
 
@@ -113,6 +114,7 @@ json_t *server_own_vitals(struct server *s)
     set_number(row, "node", topology_node_id(s->topology));
     json_object_set_new(row, "cut_off", json_boolean(!server_has_majority(s)));
     json_object_set_new(row, "unreached", server_unreached(s));
+    json_object_set_new(row, "no_inodes", json_boolean(limits_lack_inodes(s->config)));
     add_listeners(s, row);
     add_partitions(s, row);
     json_object_set_new(row, "outbox", server_outbox_summary(s));

@@ -245,6 +245,17 @@ def dump(c):
             return out
 
 
+def a_lack_of_inodes_is_told(node):
+    disk = os.statvfs(node.data)
+    files = [os.path.join(node.data, "junk%d" % i) for i in range(disk.f_favail - 8)]
+    for path in files:
+        os.mknod(path)
+    for verb in ("why", "doctor", "check alarms"):
+        assert b"out of inodes" in Resp(node.control).call("GOMSG", *verb.split()), verb
+    for path in files:
+        os.unlink(path)
+
+
 def a_full_disk_refuses_growth_and_serves_the_rest():
     """On a small tmpfs, in a mount namespace of its own."""
     if os.environ.get("GOMSG_IN_NAMESPACE") is None:
@@ -259,9 +270,10 @@ def a_full_disk_refuses_growth_and_serves_the_rest():
         return
     import tempfile
     root = tempfile.mkdtemp(prefix="gomsg-it-")
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=96m", "tmpfs", root], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=96m,nr_inodes=4000", "tmpfs", root], check=True)
     with Node("--log.segment_bytes=1MiB", "--log.disk_reserve=16MiB", data=root) as node:
         node.start()
+        a_lack_of_inodes_is_told(node)
         c, k, a = Resp(node.ports["resp"]), Kafka(node.ports["kafka"]), Amqp(node.ports["amqp"])
         assert k.create_topic("t", 1) == 0
         a.declare("q")
