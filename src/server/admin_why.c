@@ -48,8 +48,11 @@ static void look_at_nodes(struct inquiry *q)
 
     json_array_foreach (q->nodes, i, n) {
         const char *state = vitals_text(n, "state"), *name = vitals_text(n, "name");
-        long long id = vitals_number(n, "node");
+        long long id = vitals_number(n, "node"), other = vitals_cut_from(q->nodes, n);
 
+        if (other != 0)
+            tell(q, "bad", "see that the network lets each node reach the cluster.listen port of every other",
+                 "node %lld (%s) has no connection to node %lld, though both run", id, name, other);
         if (strcmp(state, "away") == 0)
             tell(q, "bad", "start it, or see with gomsgctl doctor why it is not heard",
                  "node %lld (%s) is away", id, name);
@@ -137,9 +140,31 @@ static void look_at_disks(struct inquiry *q)
                  "node %lld is read-only but for deletions: %lld MiB are free, and log.disk_reserve is %lld "
                  "MiB",
                  id, left, reserve);
+        else if (vitals_flag(n, "no_inodes"))
+            tell(q, "bad", "delete files there, or topics and queues; df -i counts them",
+                 "the disk of node %lld is out of inodes: writes that need a new file are refused", id);
         else if (left != 0 && left < 4 * reserve)
             tell(q, "warn", advice, "node %lld has %lld MiB free; at %lld MiB it refuses writes", id, left,
                  reserve);
+    }
+}
+
+static void look_at_connections(struct inquiry *q)
+{
+    json_t *n, *protocol;
+    const char *name;
+    size_t i;
+
+    json_array_foreach (q->nodes, i, n) {
+        long long id = vitals_number(n, "node");
+
+        if (vitals_flag(n, "no_descriptors"))
+            tell(q, "bad", "raise LimitNOFILE or ulimit -n, or look for a leak with gomsgctl connections",
+                 "node %lld refuses new clients: it has no file descriptors left for them", id);
+        json_object_foreach (json_object_get(n, "protocols"), name, protocol)
+            if (vitals_flag(protocol, "full"))
+                tell(q, "bad", "raise that option, or look for a leak with gomsgctl connections",
+                     "node %lld refuses new clients: %s.max_connections is reached", id, name);
     }
 }
 
@@ -343,10 +368,9 @@ static const struct {
     const char *name;
     void (*look)(struct inquiry *q);
 } subjects[] = {
-    {"nodes", look_at_nodes},           {"writes", look_at_writes},
-    {"memory", look_at_memory},         {"disk", look_at_disks},
-    {"publishers", look_at_publishers}, {"queues", look_at_queues},
-    {"outbox", look_at_outboxes},       {"lag", look_at_lag},
+    {"nodes", look_at_nodes},   {"writes", look_at_writes},           {"memory", look_at_memory},
+    {"disk", look_at_disks},    {"connections", look_at_connections}, {"publishers", look_at_publishers},
+    {"queues", look_at_queues}, {"outbox", look_at_outboxes},         {"lag", look_at_lag},
 };
 
 static bool has_refusal(struct server *s)

@@ -7,10 +7,12 @@
 #include "base/budget.h"
 #include "base/clock.h"
 #include "cluster/topology/moves.h"
+#include "io/places.h"
 #include "metrics/totals.h"
 #include "protocols/resp/holdups.h"
 #include "server/admin_outbox.h"
 #include "server/groups.h"
+#include "server/limits.h"
 
 enum { ROWS_MAX = 1000 };
 
@@ -58,6 +60,38 @@ static void add_partitions(struct server *s, json_t *row)
     set_number(row, "leads", leads);
 }
 
+static void add_listeners(struct server *s, json_t *row)
+{
+    unsigned count = __atomic_load_n(&s->listener_count, __ATOMIC_ACQUIRE);
+
+    for (const struct server_listener *l = s->listeners; l < s->listeners + count; l++) {
+        json_t *protocol = json_object_get(json_object_get(row, "protocols"), l->protocol);
+
+        if (protocol != NULL && listener_is_full(l->listener))
+            json_object_set_new(protocol, "full", json_true());
+        if (listener_lacks_descriptors(l->listener))
+            json_object_set_new(row, "no_descriptors", json_true());
+    }
+}
+
+json_t *server_unreached(struct server *s)
+{
+    struct bus_peer_info peers[64];
+    unsigned count = s->bus == NULL ? 0 : bus_peers(s->bus, peers, ARRAY_LEN(peers));
+    const struct topology *v = topology_pin(s->topology);
+    json_t *ids = json_array();
+
+    for (unsigned i = 0; i < count && i < ARRAY_LEN(peers); i++) {
+        const struct topo_node *n = topo_node_find(v, peers[i].node_id);
+
+        if (n != NULL && n->id != topology_node_id(s->topology) && n->state != TOPO_NODE_FENCED &&
+            !(peers[i].control_up && peers[i].data_up))
+            json_array_append_new(ids, json_integer(n->id));
+    }
+    topology_unpin(s->topology);
+    return ids;
+}
+
 json_t *server_own_vitals(struct server *s)
 {
     json_t *row = json_pack("{s:b, s:b, s:b, s:b, s:b, s:{s:o, s:o, s:o}}", "memory_short", budget_is_short(),
@@ -79,6 +113,9 @@ json_t *server_own_vitals(struct server *s)
     set_number(row, "disk_reserve_bytes", (uint64_t)s->config->log_disk_reserve);
     set_number(row, "node", topology_node_id(s->topology));
     json_object_set_new(row, "cut_off", json_boolean(!server_has_majority(s)));
+    json_object_set_new(row, "unreached", server_unreached(s));
+    json_object_set_new(row, "no_inodes", json_boolean(limits_lack_inodes(s->config)));
+    add_listeners(s, row);
     add_partitions(s, row);
     json_object_set_new(row, "outbox", server_outbox_summary(s));
     return row;
@@ -136,6 +173,18 @@ json_t *server_vitals(struct server *s)
     topology_unpin(s->topology);
     api_reports_fini(&roll.reports);
     return roll.rows;
+}
+
+long long vitals_cut_from(const json_t *nodes, const json_t *row)
+{
+    json_t *id, *other;
+    size_t i, k;
+
+    json_array_foreach (json_object_get(row, "unreached"), i, id)
+        json_array_foreach (nodes, k, other)
+            if (json_equal(json_object_get(other, "node"), id) && vitals_number(other, "uptime_ms") != 0)
+                return json_integer_value(id);
+    return 0;
 }
 
 /* ---- the few that matter of many ---- */

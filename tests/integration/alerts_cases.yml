@@ -53,6 +53,21 @@ tests:
               description: "Check the other nodes and the network between them."
   - interval: 1m
     input_series:
+      - series: gomsg_cluster_nodes_unreached{job="gomsg", instance="a"}
+        values: 1x60
+      - series: gomsg_cluster_nodes_unreached{job="gomsg", instance="b"}
+        values: 0x60
+    alert_rule_test:
+      - alertname: GomsgNodesCutApart
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a does not reach a node that counts as alive"
+              description: "gomsgctl doctor on that node names it. Check the network between them."
+  - interval: 1m
+    input_series:
       - series: gomsg_cluster_partitions_offline{job="gomsg", instance="a"}
         values: 2x60
       - series: gomsg_cluster_partitions_offline{job="gomsg", instance="b"}
@@ -202,6 +217,21 @@ tests:
             exp_annotations:
               summary: "a refuses writes for lack of memory"
               description: "Delete keys, set an eviction policy, or raise node.memory_limit."
+  - interval: 1m
+    input_series:
+      - series: gomsg_connections_refused_total{job="gomsg", instance="a"}
+        values: 0+5x60
+      - series: gomsg_connections_refused_total{job="gomsg", instance="b"}
+        values: 7x60
+    alert_rule_test:
+      - alertname: GomsgConnectionsRefused
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a refuses new clients"
+              description: "gomsgctl why connections and the diagnostics name the limit."
   - interval: 1m
     input_series:
       - series: rabbitmq_process_open_fds{job="gomsg", instance="a"}
