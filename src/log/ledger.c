@@ -632,8 +632,11 @@ static int read_entry(struct loading *ld, struct reader *r)
     case L_START: {
         int64_t start = reader_varint(r);
 
-        if (l != NULL && !r->bad)
-            l->start = start;
+        if (l == NULL || r->bad)
+            break;
+        if (start == 0 && l->start > 0 && l->mark_seg < 0) /* it was discarded */
+            senders_forget(l);
+        l->start = start;
         break;
     }
     case L_DELETE:

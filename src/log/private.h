@@ -575,6 +575,7 @@ struct log_sender;
 void senders_load(struct log *l, const struct log_sender *sender); /* from the ledger */
 void senders_list(struct buf *b, const struct log *l);             /* as its entries; under the store's mutex */
 void senders_cut(struct log *l, int64_t end);                      /* what was cut off has not arrived */
+void senders_forget(struct log *l);                                /* under the store's mutex, or from the ledger */
 
 /* identity.c */
 int identity_write(struct log *l);

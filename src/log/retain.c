@@ -574,6 +574,9 @@ static int begin_anew(struct log *l, bool whole_too, void (*take_away)(struct lo
     if (err == 0) {
         take_away(l->store, l->dir);
         empty(l, 0);
+        mutex_lock(&l->store->mutex);
+        senders_forget(l);
+        mutex_unlock(&l->store->mutex);
         l->created = false;
         err = log_create_files(l);
     }

@@ -108,6 +108,14 @@ void senders_cut(struct log *l, int64_t end)
     mutex_unlock(&l->store->mutex);
 }
 
+void senders_forget(struct log *l)
+{
+    if (l->senders == NULL)
+        return;
+    l->senders->count = 0;
+    l->senders->saved_to = 0;
+}
+
 void log_senders_save(struct log *l, int64_t start)
 {
     if (ALOAD(&l->senders) == NULL || l->memory)

@@ -1,6 +1,7 @@
 /* What a topic's log remembers of outboxes whose batches its start has passed. */
 #include <criterion/criterion.h>
 
+#include "log/discard.h"
 #include "log/senders.h"
 #include "rig.h"
 
@@ -103,4 +104,26 @@ Test(senders, what_another_copy_has_told_is_kept)
     shut();
     open_again();
     cr_assert_eq(position_in(l), 10);
+}
+
+Test(senders, a_discarded_log_knows_none)
+{
+    note(l, 10, 5);
+    log_senders_save(l, 5);
+    cr_assert_eq(log_discard(l), 0);
+    cr_assert_eq(position_in(l), -1);
+}
+
+static void trim_and_discard(struct rig *r)
+{
+    trim_twice(r);
+    (void)log_discard(rig_log(r, LOG_TOPIC, DIR, 1));
+}
+
+Test(senders, a_discarded_log_knows_none_after_a_kill)
+{
+    shut();
+    rig_crash(&rig, trim_and_discard);
+    open_again();
+    cr_assert_eq(position_in(l), -1);
 }
