@@ -1009,6 +1009,7 @@ int plan_recover(const struct plan_input *in, uint32_t partition, struct topo_pa
 {
     const struct topo_partition *p = topo_partition_at(in->view, partition);
     struct topo_replica_set alive = {0};
+    bool any_known = false;
     uint32_t leader;
 
     if (p == NULL)
@@ -1021,6 +1022,10 @@ int plan_recover(const struct plan_input *in, uint32_t partition, struct topo_pa
             topo_set_add(&alive, ret->replicas.nodes[i]);
     if (alive.count == 0)
         return ERR_NOT_FOUND;
+    for (unsigned i = 0; i < alive.count; i++)
+        any_known |= topo_set_has(&ret->last_known, alive.nodes[i]);
+    if (!any_known)
+        ret->last_known = alive; /* all were left behind alike, so the snapshot of each counts */
     leader = alive.count == 1 ? alive.nodes[0] : greatest(in, ret, &alive);
     if (leader == 0)
         return ERR_AGAIN;

@@ -40,3 +40,50 @@ Test(people, a_recovery_waits_for_the_controllers_own_replica)
 {
     cr_assert_not(recovers(2, 2));
 }
+
+/* Node 2 has a snapshot and no batch behind it. */
+static bool ends(void *arg, uint32_t partition, uint32_t node, int32_t *ret_epoch, int64_t *ret_end)
+{
+    (void)arg, (void)partition;
+    *ret_epoch = node == 2 ? -1 : 1;
+    *ret_end = node == 2 ? 1000 : 5;
+    return true;
+}
+
+/* Node 1 has gone on without node 2, and is lost. */
+static uint32_t elected(bool node_3_is_last_known)
+{
+    struct member *m = surround(1, 1);
+    struct topo_partition_change c;
+    struct plan_input in;
+    struct buf b = {0};
+
+    world_place();
+    for (uint32_t id = 1; id <= 3; id++)
+        world_enter(id, "", true);
+    world_state(2, TOPO_NODE_ACTIVE);
+    world_state(3, TOPO_NODE_ACTIVE);
+    topo_change_of(&c, world_at(0));
+    c.last_known.count = 0;
+    topo_set_add(&c.last_known, 1);
+    if (node_3_is_last_known)
+        topo_set_add(&c.last_known, 3);
+    topo_cmd_partition_change(&b, 0, &c, 1);
+    cr_assert_eq(world_apply(&b), 0);
+    in = world_input();
+    in.ends.get = ends;
+    cr_assert_eq(plan_recover(&in, 0, &c), 0);
+    surround_end(m);
+    return c.leader;
+}
+
+Test(people, a_recovery_prefers_a_snapshot_to_a_log_that_ends_below_it)
+{
+    cr_assert_eq(elected(false), 2);
+}
+
+/* That snapshot stands for an earlier loss. */
+Test(people, a_recovery_prefers_a_last_known_log_to_a_forgotten_snapshot)
+{
+    cr_assert_eq(elected(true), 3);
+}
