@@ -21,6 +21,7 @@
 #define FOLLOW_BYTES (1u << 20)   /* a queue's log grown by this is followed (queue_follow); one of this size is, once, though it does not grow */
 #define FOLLOW_AGAIN_US 1000000   /* for a checkpoint of this queue that says enough to follow its leader's start */
 #define FOLLOW_KEPT_US 60000000   /* what is kept of a partition's queues is let go when they rest */
+#define UNKNOWN_EPOCH INT32_MAX   /* a leader counts a position with it only at its own start */
 
 static void fetched(struct bus_call *c, int err, struct slice payload);
 static void fetcher_kick(struct fetcher *f);
@@ -143,12 +144,31 @@ static bool has_failed(const struct rlog *l)
            (l->key.kind == LOG_MAIN && partition_state(l->part->p) == PARTITION_FAILED);
 }
 
+/* R13: an empty log has no epoch to show that it missed an accepted loss; only the sets can speak for it.
+ * This is decided before the leader has counted the log. Later the record here may be behind the leader's. */
+static void judge_past(struct rlog *l)
+{
+    const struct rpart *part = l->part;
+    const struct part_record *rec = &part->rec;
+
+    if (l->judged_epoch != part->epoch) {
+        int me = record_member(rec, part->r->node_id);
+
+        l->judged_epoch = part->epoch;
+        l->unproven = me >= 0 && !((rec->insync | rec->eligible | rec->last_known) >> me & 1);
+    }
+    l->unproven = l->unproven && log_start(l->log) > 0 && log_start(l->log) == log_end(l->log);
+}
+
 static void put_position(struct buf *b, struct rlog *l)
 {
     struct fetch_position p = {.key = l->key, .end = log_end(l->log), .durable = log_durable(l->log), .epoch = log_last_epoch(l->log)};
 
     if (log_start(l->log) == p.end)
         p.epoch = -1; /* all that it had was committed, and there is nothing to cut (R10) */
+    judge_past(l);
+    if (l->unproven)
+        p.epoch = UNKNOWN_EPOCH;
     if (has_failed(l)) {
         p.end = p.durable = 0;
         p.epoch = -1;
@@ -308,6 +328,22 @@ static void copy_again(struct rlog *l)
     metrics_add(METRIC_REPLICA_CUTS, 1);
     pieces_cancel(l);
     work_cut(l, 0);
+}
+
+/* True: nothing else of the answer is taken. */
+static bool settle_past(struct rlog *l, const struct fetch_log *a)
+{
+    if (a->start >= log_start(l->log)) {
+        l->unproven = false;
+        if (a->status != FETCH_RANGE || a->start > log_start(l->log))
+            return false;
+        fetcher_report(l, true);
+    } else if (l->key.kind == LOG_MAIN && a->start > 0) {
+        install_want(l, true); /* its keys stay until the leader's are here */
+    } else {
+        copy_again(l); /* a leader that starts at 0 may need this replica to commit a first snapshot */
+    }
+    return true;
 }
 
 static void out_of_range(struct rlog *l, const struct fetch_log *a)
@@ -577,6 +613,9 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
         }
         return;
     }
+    judge_past(l);
+    if (l->unproven && settle_past(l, a))
+        return;
     if (parts_below_start(l, a)) {
         copy_again(l);
         return;
@@ -592,6 +631,7 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
         break;
     case FETCH_DIVERGED:
         pieces_cancel(l);
+        l->judged_epoch = 0; /* the cut may leave it empty */
         follower_cut(l, a->diverged_epoch, a->end);
         break;
     case FETCH_RANGE:

@@ -244,11 +244,20 @@ static int install_checkpoint(struct install *i)
     return err;
 }
 
+/* A later snapshot here stands for what was lost (R13), and would be loaded in its place. */
+static int install_snapshot(struct install *i)
+{
+    struct partition *p = i->l->part->p;
+    int err = i->start < log_start(i->l->log) ? partition_prepare_cut(p, i->start) : 0;
+
+    return err != 0 ? err : partition_snapshot_install(p, i->start, i->fd);
+}
+
 int install_run(struct rlog *l)
 {
     struct install *i = l->install;
 
-    return i->key.kind == LOG_MAIN ? partition_snapshot_install(l->part->p, i->start, i->fd) : install_checkpoint(i);
+    return i->key.kind == LOG_MAIN ? install_snapshot(i) : install_checkpoint(i);
 }
 
 static void finish(struct install *i, int err)
@@ -258,6 +267,8 @@ static void finish(struct install *i, int err)
 
     if (err == 0)
         l->needs_checkpoint = false;
+    if (err == 0 && i->restart)
+        l->unproven = false;
     close_there(i);
     end(i);
     if (pulled)

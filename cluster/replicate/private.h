@@ -185,6 +185,8 @@ struct rlog {
     /* following */
     struct list report;   /* in the fetcher's list: its position is to be told */
     bool busy;            /* cut or installed by work: answers are dropped */
+    bool unproven;        /* empty, and what it has below its start may not be the leader's (R13) */
+    int32_t judged_epoch; /* in which that was decided; 0: none */
     int64_t told_durable;
     struct list cut_node;
     int64_t cut_to;       /* what work does to it */

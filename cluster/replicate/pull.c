@@ -310,6 +310,10 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
         pieces_take(l, it->node, a);
         return;
     case FETCH_DIVERGED:
+        if (l->key.kind == LOG_QUEUE && !p->gleans && a->end < log_start(l->log)) {
+            work_cut(l, 0); /* R13: no cut reaches the place where they part */
+            return;
+        }
         follower_cut(l, a->diverged_epoch, a->end);
         if (!l->busy)
             p->at++;
