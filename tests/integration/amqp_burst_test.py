@@ -42,6 +42,21 @@ def a_burst_takes_one_round():
             taken.append(rounds(node) - before)
 
 
+def a_burst_of_the_usual_length_waits_for_no_lull():
+    """Another client never rests, so the lull would come after twenty naps."""
+    with quiet_node() as node:
+        c, other, early = Publisher(node.start()), Amqp(node.ports["amqp"]), []
+        while early[-5:] != [True] * 5:  # a slow disk makes one late, a stall of this client one early
+            assert len(early) < 100, early
+            c.some(100)
+            turns = 0
+            while not select.select([c.sock], [], [], 0.004)[0]:
+                other.send(other.publish_bytes("nowhere", b"x") * 4)
+                turns += 1
+            c.wait_for_all()
+            early.append(turns < 30)
+
+
 def bursts_of_any_length_are_confirmed():
     for coalesce in ("0", "100us", "10ms"):
         with quiet_node(coalesce) as node:
@@ -94,6 +109,7 @@ if __name__ == "__main__":
     run_tests(
         [
             a_burst_takes_one_round,
+            a_burst_of_the_usual_length_waits_for_no_lull,
             bursts_of_any_length_are_confirmed,
             a_publisher_that_never_rests_is_confirmed_meanwhile,
             a_consumer_gets_the_burst_of_a_publisher_that_left,
