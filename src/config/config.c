@@ -42,7 +42,13 @@ void config_set_source(struct config *cfg, unsigned index, enum source_kind kind
     struct config_source *s = &cfg->sources[index];
 
     mem_free(s->file);
+    mem_free(s->note);
     *s = (struct config_source){.kind = kind, .line = line, .file = file == NULL ? NULL : mem_strdup(file)};
+}
+
+void config_set_note(struct config *cfg, unsigned index, struct slice note)
+{
+    cfg->sources[index].note = note.len == 0 ? NULL : mem_strdup_slice(note);
 }
 
 struct config *config_new(void)
@@ -70,6 +76,7 @@ void config_free(struct config *cfg)
 
         value_fini(&options[i], &v);
         mem_free(cfg->sources[i].file);
+        mem_free(cfg->sources[i].note);
     }
     mem_free(cfg->sources);
     mem_free(cfg);
@@ -109,6 +116,7 @@ static void read_argument(struct config *cfg, const char *arg, struct buf *error
     } else {
         value_store(&options[index], cfg, v);
         config_set_source(cfg, (unsigned)index, SOURCE_COMMAND_LINE, NULL, 0);
+        config_set_note(cfg, (unsigned)index, buf_slice(&why));
     }
     buf_fini(&why);
     mem_free(full);
@@ -363,11 +371,24 @@ static void note_readable_secret(const struct config *cfg, struct buf *out)
                    s->line, s->file);
 }
 
+static void note_values(const struct config *cfg, struct buf *out)
+{
+    char where[4200];
+
+    for (unsigned i = 0; i < option_count; i++) {
+        if (cfg->sources[i].note == NULL)
+            continue;
+        where_of(cfg, options[i].full, where, sizeof(where));
+        buf_printf(out, "%s: %s %s\n", where, options[i].full, cfg->sources[i].note);
+    }
+}
+
 void config_notes(const struct config *cfg, struct buf *out)
 {
     char where[4200];
 
     note_readable_secret(cfg, out);
+    note_values(cfg, out);
     for (unsigned i = 0; i < option_count; i++) {
         if (!options[i].cluster_only || cfg->sources[i].kind == SOURCE_DEFAULT ||
             cfg->cluster_seeds.count > 0)
@@ -697,6 +718,7 @@ static void share_changed(struct config *cfg, const struct config *next, struct 
 
 void config_reload(struct config *cfg, const struct config *next, struct buf *report)
 {
+    note_values(next, report);
     share_changed(cfg, next, report);
     mutex_lock(&apply_lock);
     mutex_lock(&change_lock);

@@ -45,6 +45,7 @@ struct config_source {
     enum source_kind kind;
     unsigned line;
     char *file; /* owned */
+    char *note; /* owned; value_parse's warning, or NULL */
     bool shared; /* the cluster's value is in force, */
     int64_t own; /* and this is the node's own; kind, line and file are its */
 };
@@ -63,7 +64,7 @@ const char *option_nearest(const char *full);
 const char *section_nearest(const char *section);
 bool section_exists(const char *section);
 
-/* value.c: 0, or ERR_INVALID with the reason (no newline) in why. */
+/* value.c: 0, or ERR_INVALID with the reason (no newline) in why. With 0, why may get a warning. */
 int value_parse(const struct option *o, const char *text, union value *ret, struct buf *why);
 /* A list from items; takes nothing. */
 int value_parse_items(const struct option *o, const char *const *items, unsigned count, union value *ret,
@@ -97,5 +98,7 @@ void config_error(struct buf *errors, unsigned *count, const char *where, const 
     __attribute__((format(printf, 4, 5)));
 void config_set_source(struct config *cfg, unsigned index, enum source_kind kind, const char *file,
                        unsigned line);
+/* After config_set_source; an empty note is none. */
+void config_set_note(struct config *cfg, unsigned index, struct slice note);
 
 #endif

@@ -90,6 +90,14 @@ static int parse_bool(const char *text, int64_t *ret, struct buf *why)
     return invalid(why, "is true or false, not \"%.40s\"", text);
 }
 
+static void note_rounded(const struct option *o, int64_t v, struct buf *why)
+{
+    buf_put_str(why, "is rounded down to ");
+    value_print(o, &(union value){.i = v}, why);
+    if (o->type == OPT_BYTES)
+        buf_put_str(why, ": a size is in bytes unless it has a unit, as in 1.5GiB");
+}
+
 /* "5", "1.5s", "64 KiB": a decimal number and a unit of the table. */
 static int parse_with_unit(const struct option *o, const char *text, int64_t *ret, struct buf *why)
 {
@@ -136,12 +144,28 @@ static int parse_with_unit(const struct option *o, const char *text, int64_t *re
         __builtin_add_overflow(v, part * u->factor / scale, &v))
         return invalid(why, "is too large");
     *ret = v;
-    return check_range(o, v, why);
+    if (check_range(o, v, why) < 0)
+        return ERR_INVALID;
+    /* The whole fraction is lost. 0.4 may be meant as a share, and 0 often stands for no limit. */
+    if (part != 0 && v == whole * u->factor)
+        note_rounded(o, v, why);
+    return 0;
 }
 
 int config_parse_size(const char *text, int64_t *ret, struct buf *why)
 {
     return parse_with_unit(&(struct option){.type = OPT_BYTES, .max = INT64_MAX}, text, ret, why);
+}
+
+bool config_is_rounded(const char *name, const char *text, struct buf *note)
+{
+    int index = option_find(name);
+    union value v;
+
+    if (index < 0 || value_parse(&options[index], text, &v, note) < 0)
+        return false;
+    value_fini(&options[index], &v);
+    return note->len != 0;
 }
 
 static int parse_word(const struct option *o, const char *text, int64_t *ret, struct buf *why)

@@ -189,6 +189,7 @@ static void store(struct reading *r, unsigned index, unsigned line, int err, uni
     } else {
         value_store(o, r->cfg, v);
         config_set_source(r->cfg, index, SOURCE_FILE, r->file, line);
+        config_set_note(r->cfg, index, slice_str((char *)why->data));
     }
 }
 

@@ -236,6 +236,30 @@ Test(config, options_without_effect_are_allowed_and_noted)
     config_free(cfg);
 }
 
+Test(config, a_fraction_that_is_dropped_is_noted_at_start_and_reload)
+{
+    const char *text = "node:\n  memory_limit: 0.4\nkv:\n  maxmemory: 0.4GiB\nlog:\n  disk_reserve: 8.0\n";
+    const char *said = "t.yaml:2: node.memory_limit is rounded down to 0: "
+                       "a size is in bytes unless it has a unit, as in 1.5GiB\n"
+                       "command line: resp.idle_timeout is rounded down to 1ms\n";
+    char *argv[] = {(char[]){"--resp.idle_timeout=1.5ms"}};
+    struct config *running = load(""), *cfg;
+    struct buf notes = {0};
+
+    cr_assert_eq(config_load_text("t.yaml", text, strlen(text), 1, argv, &cfg, &notes), 0);
+    cr_assert_eq(cfg->node_memory_limit, 0);
+    config_notes(cfg, &notes);
+    buf_put_u8(&notes, 0);
+    cr_assert_str_eq((char *)notes.data, said);
+    buf_clear(&notes);
+    config_reload(running, cfg, &notes);
+    buf_put_u8(&notes, 0);
+    cr_assert_not_null(strstr((char *)notes.data, said));
+    buf_fini(&notes);
+    config_free(cfg);
+    config_free(running);
+}
+
 Test(config, what_is_printed_reads_back_as_the_same)
 {
     struct config *cfg =
