@@ -4,6 +4,7 @@
 
 #include "base/slice.h"
 #include "config/size.h"
+#include "ctl/slips.h"
 
 static bool take_size(const struct flag *f, const char *text)
 {
@@ -12,6 +13,8 @@ static bool take_size(const struct flag *f, const char *text)
 
     if (!ok)
         fprintf(stderr, "gomsgctl: %s %.*s\n", f->name, (int)why.len, (const char *)why.data);
+    else
+        slips_tell_size(f->name, text);
     buf_fini(&why);
     return ok;
 }

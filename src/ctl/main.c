@@ -32,6 +32,7 @@
 #include "ctl/render.h"
 #include "ctl/schema.h"
 #include "ctl/sink_wait.h"
+#include "ctl/slips.h"
 #include "ctl/verbs.h"
 #include "ctl/watch.h"
 
@@ -249,7 +250,7 @@ static int run_verb(struct call *c)
 {
     const struct verb *v = c->verb;
     const struct ctl_options *o = c->options;
-    int count = c->argc - c->words;
+    int count = c->argc - c->words, code;
     char **arguments = c->argv + c->words;
 
     if (count < v->min || count > v->max)
@@ -288,7 +289,10 @@ static int run_verb(struct call *c)
         return schema_main(count, arguments);
     if (strstr(v->arguments, "[PASSWORD") != NULL && count == 1)
         return run_with_password(c);
-    return run_plainly(c);
+    code = run_plainly(c);
+    if (code == EXIT_DONE)
+        slips_tell(v, count, arguments);
+    return code;
 }
 
 /* The verb shows a value behind that option, as in "--rate MIB" and "--cancel [PARTITION]". */

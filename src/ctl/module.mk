@@ -5,7 +5,7 @@ gomsgctl_SOURCES = %D%/checksum.c %D%/checksum.h %D%/client.c %D%/client.h %D%/d
 	%D%/amqp_link.c %D%/amqp_link.h %D%/haul.c %D%/haul.h %D%/journal.c %D%/journal.h \
 	%D%/management.c %D%/management.h %D%/parcel.c %D%/parcel.h %D%/rabbit.c %D%/rabbit.h \
 	%D%/moves.c %D%/moves.h \
-	%D%/sink_wait.c %D%/sink_wait.h \
+	%D%/sink_wait.c %D%/sink_wait.h %D%/slips.c %D%/slips.h \
 	%D%/backup.c %D%/backup.h %D%/backup_nodes.c %D%/backup_nodes.h \
 	%D%/authority.c %D%/authority.h %D%/tunnel.c %D%/tunnel.h \
 	%D%/bench.c %D%/bench.h %D%/bench_amqp.c %D%/bench_kafka.c %D%/bench_link.c %D%/bench_resp.c \

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "ctl/client.h"
 #include "ctl/progress.h"
+#include "ctl/slips.h"
 
 enum { STILL_MS = 60000, ASK_AGAIN_MS = 200, STEP = 1000 /* what one move counts in the bar */ };
 
@@ -318,8 +319,10 @@ static int run_moves(const struct ctl_options *o, int argc, char **argv)
         option = "";
     if (strcmp(option, "--cancel") == 0)
         return run_listing(o, "cancel-moves", argument);
-    if (strcmp(option, "--throttle") == 0 && argument != NULL)
+    if (strcmp(option, "--throttle") == 0 && argument != NULL) {
+        slips_tell_size(option, argument);
         return run_listing(o, "throttle-moves", argument);
+    }
     return wrong_usage("cluster moves takes --cancel [PARTITION] or --throttle RATE");
 }
 

@@ -117,11 +117,28 @@ def typed(node, args, *lines):
     return shown.decode(), os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 
 
+def slips_are_taken_with_a_warning(node):
+    def said(line):
+        return subprocess.run([GOMSGCTL, "-d", node.data, *line.split()], capture_output=True, text=True, check=True).stderr
+
+    assert "password, not a tag" in said("user add cy administrator")
+    assert Resp(node.ports["resp"]).call("AUTH", "cy", "administrator") == b"OK"
+    swapped = said("user add cy monitoring,kafka s3cret")
+    assert "password, not a tag" in swapped and "unknown tag" in swapped and "s3cret" not in swapped, swapped
+    assert "unknown tag" in said("user tags cy kafka,admin")
+    assert "rounded down to 0" in said("config set node.memory_limit 0.4")
+    assert "--rate is rounded down to 0" in ctl(node, "import", "redis", "--rate", "0.5", code=2)
+    assert "--throttle is rounded down to 0" in said("cluster moves --throttle 0.5")
+    for meant in ("user add cy kafka,1883 Monitoring,kafka", "user tags cy", "user delete cy", "config set node.memory_limit 0"):
+        assert said(meant) == "", meant
+
+
 def users_are_let_in_and_kept_out():
     with Node() as node:
         node.start()
         port = ["-s", "127.0.0.1:%d" % node.ports["resp"]]
         resp = Resp(node.ports["resp"])
+        slips_are_taken_with_a_warning(node)
         # Any account of this machine may look after the node, but not make itself an administrator.
         assert "uptime" in ctl(None, *port, "status")
         ctl(None, *port, "snapshot")
