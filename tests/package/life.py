@@ -57,6 +57,9 @@ def install(machine):
 
 
 def edit(machine):
+    before = service(machine, "MainPID")
+    machine.run("sed -i 's/^  max_arguments: .*/  max_arguments: many/' %s; ! systemctl reload gomsgd" % CONFIG)
+    assert service(machine, "MainPID") == before
     machine.run("sed -i 's/^  max_arguments: .*/  max_arguments: 4242/' %s; systemctl reload gomsgd" % CONFIG)
     eventually(lambda: is_edited(machine), 60, 0.2)
 
