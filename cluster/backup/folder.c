@@ -154,8 +154,13 @@ static int open_dirs(struct backup_folder *f, bool write, struct buf *why)
 {
     int err;
 
-    if (write && mkdir(f->path, 0700) != 0 && errno != EEXIST)
-        return say_errno(f, "", why);
+    if (write && mkdir(f->path, 0700) != 0 && errno != EEXIST) {
+        if (errno != ENOENT)
+            return say_errno(f, "", why);
+        /* It is not made: it may be on a disk that is not mounted. */
+        buf_printf(why, "the folder above %s is missing: make or mount it first", f->path);
+        return ERR_NOT_FOUND;
+    }
     f->fd = open(f->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (f->fd < 0)
         return say_errno(f, "", why);

@@ -399,6 +399,7 @@ def damage_is_found():
         ctl("restore", folder, target)
         assert {path.stat().st_uid for path in target.rglob("*")} == {owner}
         assert "neither empty nor a backup" in back_up(node, target, code=1)
+        assert "make or mount it" in back_up(node, f"{target}/disk/gomsg", code=1)
 
         # As a restore leaves it that is killed before its last step.
         with Node(*SMALL) as new:
