@@ -136,6 +136,8 @@ static int load(const char *name, const char *text, size_t len, int argc, char *
         read_argument(cfg, argv[i], errors, &count);
     if (count == 0 && reach)
         config_reach(cfg);
+    for (unsigned i = 0; i < option_count; i++)
+        cfg->sources[i].loaded_default = config_is_default(cfg, i);
     if (count == 0 && config_check(cfg, errors) == 0) {
         *ret = cfg;
         return 0;
@@ -729,7 +731,7 @@ void config_reload(struct config *cfg, const struct config *next, struct buf *re
 
         if (value_equal(o, &was, &is) || cfg->sources[i].shared)
             continue;
-        if (cfg->sources[i].kind == SOURCE_DEFAULT && s->kind == SOURCE_DEFAULT)
+        if (cfg->sources[i].loaded_default && s->loaded_default)
             continue; /* found out at the start, as the node's name */
         buf_printf(report, "%s: ", o->full);
         value_print(o, &was, report);

@@ -46,6 +46,7 @@ struct config_source {
     unsigned line;
     char *file; /* owned */
     char *note; /* owned; value_parse's warning, or NULL */
+    bool loaded_default; /* it was loaded with its default, which a file may spell out */
     bool shared; /* the cluster's value is in force, */
     int64_t own; /* and this is the node's own; kind, line and file are its */
 };

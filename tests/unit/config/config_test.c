@@ -260,6 +260,19 @@ Test(config, a_fraction_that_is_dropped_is_noted_at_start_and_reload)
     config_free(running);
 }
 
+Test(config, an_empty_name_in_the_file_is_no_change_of_the_hosts)
+{
+    struct config *cfg = load("node:\n  name: ''\n"), *next = load("node:\n  name: ''\n");
+    struct buf report = {0};
+
+    mem_free(cfg->node_name);
+    cfg->node_name = mem_strdup("host");
+    config_reload(cfg, next, &report);
+    cr_assert_eq(report.len, 0);
+    config_free(next);
+    config_free(cfg);
+}
+
 Test(config, what_is_printed_reads_back_as_the_same)
 {
     struct config *cfg =
