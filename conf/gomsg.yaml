@@ -185,7 +185,7 @@ log:
   retention_bytes: -1
   # Free space kept for deletes, acknowledgements and trims: below it what grows data is refused
   disk_reserve: 64MiB
-  # Sealed segments are read again and compared with their checksums once in this time; 0: never. Reloadable
+  # Segments are read again and compared with their checksums once in this time; 0: never. Reloadable
   scrub_interval: 168h
   # Bytes a second read for it at most. Reloadable
   scrub_rate: 16MiB
