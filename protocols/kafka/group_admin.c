@@ -267,8 +267,8 @@ int kafka_handle_delete_groups(struct kafka_session *s, struct kafka_request *rq
         codes[i] = delete_group(s, &g, partition, id, (unsigned)i);
         if (kafka_group_leave(s->front, &g, partition, NULL) != 0)
             codes[i] = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
-        else if (g.wrote)
-            log_commit_add(&hold->commit, g.main, g.end);
+        else /* also without a write: a retry finds the group gone before that is committed */
+            log_commit_add(&hold->commit, g.main, partition_guard_end(&g));
     }
     (void)log_hold_arm(hold);
     o = kafka_reply_begin(s, rq, &r);

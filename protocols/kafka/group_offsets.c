@@ -466,8 +466,8 @@ int kafka_handle_offset_delete(struct kafka_session *s, struct kafka_request *rq
         buf_fini(&scratch);
         return ERR_IO; /* the partition has just failed: the client finds out by asking again */
     }
-    if (entered == 0 && g.wrote)
-        kafka_hold_for(s, g.main, g.end, g.mark);
+    if (entered == 0) /* also without a write: a retry finds the offsets gone before that is committed */
+        kafka_hold_for(s, g.main, partition_guard_end(&g), g.mark);
     conn_write(s->conn, scratch.data, scratch.len);
     buf_fini(&scratch);
     return KAFKA_DONE;
