@@ -40,15 +40,28 @@ static bool prepare_trim(struct exec *x, struct topic_use *u, const struct kv_st
     return true;
 }
 
-static int trim(struct topic_use *u, const struct kv_stream_trim *how, int64_t *ret_gone)
+/* No batch says where a log starts: the next sync round stores it, as it would one more record. */
+static void hold_for_start(struct exec *x, struct log *l)
+{
+    if (x->w->hold != NULL && !log_replicated(l))
+        hold_note(x->w, l, log_end(l) + 1, true);
+}
+
+static int trim(struct exec *x, struct topic_use *u, const struct kv_stream_trim *how, int64_t *ret_gone)
 {
     int64_t start = stream_start(u->stream), end = stream_last_stable(u->stream);
     int64_t to = how->by == KV_TRIM_ID ? u->entries.sought : end - (int64_t)how->length;
+    int err;
 
     *ret_gone = to <= start || (how->about && to - start < ABOUT) ? 0 : to - start;
     if (how->limit != 0)
         *ret_gone = MIN_OF(*ret_gone, (int64_t)how->limit);
-    return *ret_gone == 0 ? 0 : entries_trim(u->stream, start + *ret_gone, &start);
+    if (*ret_gone == 0)
+        return 0;
+    err = entries_trim(u->stream, start + *ret_gone, &start);
+    if (err == 0)
+        hold_for_start(x, stream_log(u->stream));
+    return err;
 }
 
 void topic_key_trim(struct exec *x, const struct kv_stream_trim *how)
@@ -59,7 +72,7 @@ void topic_key_trim(struct exec *x, const struct kv_stream_trim *how)
 
     if (!prepare_trim(x, u, how))
         return;
-    err = trim(u, how, &gone);
+    err = trim(x, u, how, &gone);
     if (err != 0)
         topic_key_fail(x, err);
     else
@@ -223,7 +236,7 @@ static void add_queued(struct exec *x, struct topic_use *u, const struct kv_stre
     for (; id.seq < (uint64_t)u->wrote; id.seq++)
         reply_stream_id(&x->r, id);
     if (m->trim.by != KV_TRIM_NONE)
-        (void)trim(u, &m->trim, &gone);
+        (void)trim(x, u, &m->trim, &gone);
 }
 
 void topic_key_add(struct exec *x, const struct kv_stream_add *how, uint32_t at)
@@ -253,5 +266,5 @@ void topic_key_add(struct exec *x, const struct kv_stream_add *how, uint32_t at)
     reply_stream_id(&x->r, id);
     answer_followers(x, u->all, followers, id);
     if (how->trim.by != KV_TRIM_NONE)
-        (void)trim(u, &how->trim, &gone); /* the entry is there; the next one trims again */
+        (void)trim(x, u, &how->trim, &gone); /* the entry is there; the next one trims again */
 }
