@@ -14,6 +14,7 @@ struct write_end {
     uint32_t cuts; /* the partition's, as is the epoch, at the first write that is not confirmed */
     int32_t epoch;
     bool confirmed; /* a wait has seen it committed, though perhaps on no disk */
+    bool synced;    /* that wait, or a later one, asked for a disk */
     int64_t end;
 };
 
@@ -170,12 +171,13 @@ static bool is_in_vain(const struct replica_wait *w)
     return false;
 }
 
-static void confirm(struct writes *writes, struct partitions *ps)
+static void confirm(struct writes *writes, struct partitions *ps, bool on_disk)
 {
     for (struct write_end *e = writes->ends; e < writes->ends + writes->count; e++) {
         struct partition *p = partitions_get(ps, e->partition);
 
         e->confirmed = e->confirmed || (log_hw(partition_main_log(p)) >= e->end && !may_be_lost(e, p));
+        e->synced = e->synced || (e->confirmed && on_disk);
     }
 }
 
@@ -200,7 +202,7 @@ static void write_counts(struct blocked_condition *c, struct reply *r)
     reply_int(r, n);
     /* Satisfied: the next WAIT covers what is written from now on. */
     if (met && c->session != NULL && c->session->writes != NULL)
-        confirm(c->session->writes, w->partitions);
+        confirm(c->session->writes, w->partitions, w->aof && (w->local || w->replicas != 0));
 }
 
 static void release(struct blocked_condition *c)
@@ -250,8 +252,10 @@ static void look_again(struct worker *worker, struct io_timer *t)
 
 static bool is_awaited(const struct resp_front *f, const struct write_end *e, bool aof)
 {
-    return !e->confirmed || (aof && cluster_answers_for(f, e->partition) &&
-                             !may_be_lost(e, partitions_get(f->o.partitions, e->partition)));
+    if (!aof)
+        return !e->confirmed;
+    return !e->synced || (cluster_answers_for(f, e->partition) &&
+                          !may_be_lost(e, partitions_get(f->o.partitions, e->partition)));
 }
 
 static void watch_end(struct replica_wait *w, struct worker *worker, struct write_end wrote)
@@ -302,12 +306,14 @@ static struct replica_wait *wait_new(struct exec *x, int64_t replicas, bool loca
 static void wait_for_disk(struct exec *x, struct replica_wait *w)
 {
     struct partitions *ps = x->w->front->o.partitions;
+    /* Entries of topics lie in other logs. An end that no log has reached asks for a round in any case. */
+    bool of_topics = x->s->topic_keys != NULL && w->may_block;
 
     for (uint32_t i = 0; i < partitions_count(ps); i++) {
         struct log *l = partition_main_log(partitions_get(ps, i));
 
-        if (partition_state(partitions_get(ps, i)) == PARTITION_OPEN && log_durable(l) < log_end(l))
-            log_commit_add(&w->commit, l, log_end(l));
+        if (partition_state(partitions_get(ps, i)) == PARTITION_OPEN && log_durable(l) < log_end(l) + of_topics)
+            log_commit_add_synced(&w->commit, l, log_end(l) + (of_topics && !log_replicated(l)));
     }
     w->committed = log_commit_arm(&w->commit);
 }
