@@ -30,6 +30,29 @@ bool cluster_answers_for(const struct resp_front *f, uint32_t partition)
     return partition_role(partitions_get(f->o.partitions, partition)) >= PARTITION_LEADER;
 }
 
+bool cluster_covers(const struct resp_front *f, uint32_t partition)
+{
+    const struct topo_partition *tp;
+
+    if (partition_role(partitions_get(f->o.partitions, partition)) >= PARTITION_OPENING)
+        return true;
+    tp = topo_partition_at(topology_view(f->o.topology), partition);
+    return tp != NULL && tp->leader != 0 && tp->leader == topology_node_id(f->o.topology);
+}
+
+bool cluster_await_opening(struct exec *x)
+{
+    const struct resp_front *f = x->w->front;
+
+    for (uint32_t i = 0; cluster_on(f) && i < partitions_count(f->o.partitions); i++) {
+        if (!cluster_answers_for(f, i) && cluster_covers(f, i)) {
+            cluster_refuse(x, CLUSTER_NO_SLOT, ERR_NOT_LEADER, true);
+            return true;
+        }
+    }
+    return false;
+}
+
 void cluster_partition_slots(uint32_t partition, uint32_t partitions, uint32_t *ret_first, uint32_t *ret_last)
 {
     /* partition = slot * P / 16384, rounded down */
@@ -133,7 +156,9 @@ static void refuse(struct exec *x, uint32_t slot, int err, bool may_wait)
     uint32_t partition, me = topology_node_id(f->o.topology);
 
     x->error_at = x->r.out->len;
-    if (err == ERR_AGAIN && may_wait && cluster_retry_later(x))
+    /* Without a slot there is no node to name: the next try takes the partitions that are led here then. */
+    if ((err == ERR_AGAIN || (err == ERR_NOT_LEADER && slot == CLUSTER_NO_SLOT)) && may_wait &&
+        cluster_retry_later(x))
         return;
     if ((err != ERR_NOT_LEADER && err != ERR_NO_LEADER) || slot == CLUSTER_NO_SLOT) {
         reply_err(&x->r, err);

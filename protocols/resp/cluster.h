@@ -29,6 +29,10 @@ bool cluster_leads(const struct resp_front *f, uint32_t partition);
 /* It leads the partition or is handing it over. No other node answers for it then, and the handover
  * may be given up. */
 bool cluster_answers_for(const struct resp_front *f, uint32_t partition);
+/* The same, or it is elected and has yet to open it. Commands over all keys must not leave these out. */
+bool cluster_covers(const struct resp_front *f, uint32_t partition);
+/* True: this node has yet to open a partition, and the command is parked or an error was written. */
+bool cluster_await_opening(struct exec *x);
 
 /* The slot of all keys of the command; false: "CROSSSLOT …" was written. */
 bool cluster_common_slot(struct exec *x, const struct command_keys *keys, uint32_t *ret_slot);

@@ -294,6 +294,8 @@ static void flush(struct exec *x, bool (*fn)(struct exec *x, struct kv_ctx *kv, 
         exec_syntax_error(x);
         return;
     }
+    if (!x->in_exec && cluster_await_opening(x)) /* before anything is gone */
+        return;
     /* Followers hear of it as of one command, so no write may come between two partitions. */
     if ((feed_wanted(x->w->front) || kv_taps_exist()) && !x->in_exec && !exec_enter_all(x))
         return;

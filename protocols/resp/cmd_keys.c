@@ -143,7 +143,7 @@ static int walk_slice(struct keys_job *j)
 
     while (err == 0 && j->index < partitions_count(f->o.partitions)) {
         /* In a cluster each node answers for what it leads; clients ask them all. */
-        err = cluster_on(f) && !cluster_answers_for(f, j->index)
+        err = cluster_on(f) && !cluster_covers(f, j->index)
                   ? ERR_NOT_LEADER
                   : walk_partition(j, began + SLICE_US, visited_max);
         if (err == ERR_NOT_LEADER && cluster_on(f)) {
@@ -325,6 +325,8 @@ void cmd_keys(struct exec *x)
         keys_in_exec(x);
         return;
     }
+    if (cluster_await_opening(x))
+        return;
     j = job_new(x);
     err = walk_slice(j);
     if (err == 0) {

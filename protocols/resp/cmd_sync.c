@@ -272,6 +272,11 @@ static int begin_round(struct sync_job *j)
     return copies ? 0 : ERR_CLOSED;
 }
 
+static bool is_elsewhere(const struct resp_front *f, uint32_t index)
+{
+    return partition_role(partitions_get(f->o.partitions, index)) < PARTITION_OPENING;
+}
+
 /* The cut: nothing changes between the last keys and the first command that the feed gathers. */
 static int last_round(struct sync_job *j)
 {
@@ -282,7 +287,7 @@ static int last_round(struct sync_job *j)
     int err;
 
     for (uint32_t i = 0; i < all; i++) {
-        if (cluster_on(f) && !cluster_answers_for(f, i))
+        if (cluster_on(f) && is_elsewhere(f, i))
             continue;
         indexes[n++] = i;
         places[i] = n;
@@ -340,7 +345,7 @@ static void run(struct bg_job *job)
             j->err = catch_up(j);
         else if (j->index == partitions_count(f->o.partitions))
             j->err = end_file(j);
-        else if (cluster_on(f) && j->ends[j->index].log == NULL && !cluster_answers_for(f, j->index))
+        else if (cluster_on(f) && j->ends[j->index].log == NULL && is_elsewhere(f, j->index))
             j->index++; /* each node answers for what it leads */
         else if (j->named && j->at == j->names.len)
             next_database(j);
@@ -370,7 +375,7 @@ static void answer(struct sync_job *j)
                 hold_note(j->w, j->ends[i].log, j->ends[i].end, false);
     }
     r = session_reply(j->s);
-    if (j->err == ERR_NOT_LEADER) {
+    if (j->err == ERR_NOT_LEADER || (j->err == ERR_AGAIN && cluster_on(j->w->front))) {
         reply_error(&r, "ERR a partition changed its leader meanwhile: try again");
     } else if (j->err != 0) {
         reply_err(&r, j->err);
@@ -439,6 +444,8 @@ void cmd_sync(struct exec *x)
         reply_error(&x->r, "ERR a follower needs a connection of its own on the port of RESP");
         return;
     }
+    if (!(x->s->rdb & RDB_NO_KEYS) && cluster_await_opening(x))
+        return;
     fd = file_open_unnamed(dir);
     if (fd < 0) {
         reply_err(&x->r, fd);

@@ -246,7 +246,7 @@ bool exec_enter_all(struct exec *x)
     uint32_t n = 0;
 
     for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++)
-        if (!cluster_on(f) || cluster_answers_for(f, i))
+        if (!cluster_on(f) || cluster_covers(f, i))
             n = exec_index_add(x, n, i);
     return n == 0 || exec_enter_indexes(x, n);
 }
@@ -323,7 +323,7 @@ bool exec_each_partition(struct exec *x, uint32_t from,
         int err;
 
         /* In a cluster each node answers for what it leads; clients ask them all. */
-        if (cluster && !cluster_answers_for(x->w->front, i))
+        if (cluster && !cluster_covers(x->w->front, i))
             continue;
         if (cluster && x->cmd->id == COMMAND_INFO && !cluster_leads(x->w->front, i))
             continue; /* monitors wait for no handover */
@@ -331,7 +331,7 @@ bool exec_each_partition(struct exec *x, uint32_t from,
             err = ERR_NO_REPLICAS;
         else
             err = enter_one(x, i, &g);
-        if (cluster && err == ERR_NOT_LEADER)
+        if (cluster && err == ERR_NOT_LEADER && !cluster_covers(x->w->front, i))
             continue;
         if (err != 0) {
             not_entered(x, err);

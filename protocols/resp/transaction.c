@@ -493,7 +493,7 @@ static uint32_t collect_indexes(struct exec *x, struct transaction *tx)
         /* In a cluster keys say where the others are, too. */
         if ((q->cmd->flags & CMD_SPAN) && !(cluster_on(x->w->front) && command_keys(q->cmd, q->argv, q->argc, &keys))) {
             for (uint32_t k = 0; k < all; k++)
-                if (!cluster_on(x->w->front) || cluster_answers_for(x->w->front, k))
+                if (!cluster_on(x->w->front) || cluster_covers(x->w->front, k))
                     n = exec_index_add(x, n, k);
             if (!cluster_on(x->w->front))
                 return n;

@@ -1,5 +1,6 @@
 """RESP in a cluster of three real nodes: redirects, CLUSTER, READONLY, transactions, publish and subscribe, blocked clients, WAIT; what clients that follow the
 cluster protocol rely on, byte for byte."""
+import contextlib
 import os
 import select
 import subprocess
@@ -448,6 +449,13 @@ def wait_covers_a_pop_that_waited(at, key, to):
     assert mover.call("WAIT", 2, 0) == 2 and mover.call("DEL", "{%s}l" % key) == 1
 
 
+def waitaof_covers_what_wait_has_confirmed(at, key, to):
+    c = at.resp()
+    with thread_held(to.pid, "sync"):
+        said = c.pipeline([("SET", key, "v"), ("DEL", key), ("WAIT", 2, 1000), ("WAITAOF", 0, 2, 20)])
+    assert said[3][1] < 2, said
+
+
 def a_partition_that_is_being_handed_over_is_not_left_out(at, key, to):
     def file_has_key(c):
         c.send(c.encode("SYNC"))
@@ -478,6 +486,37 @@ def a_partition_that_is_being_handed_over_is_not_left_out(at, key, to):
     assert all(held), held
 
 
+def a_partition_that_is_yet_to_be_opened_is_not_left_out(at, key, to):
+    def is_elected():
+        me, slots = c.pipeline([("CLUSTER", "MYID"), ("CLUSTER", "SLOTS")])  # an error while it has no lease
+        return isinstance(slots, list) and any(s[0] <= slot_of(key) <= s[1] and s[2][2] == me for s in slots)
+
+    asked = [[("DBSIZE",)], [("KEYS", "*")], [("SCAN", 0, "COUNT", 1000)], [("FLUSHALL",)], [("SYNC",)],
+             [("MULTI",), ("FLUSHALL",), ("EXEC",)], [("EVAL", "return redis.call('FLUSHALL')", 0)]]
+    writer, c = at.resp(), to.resp()
+    assert writer.pipeline([("SET", key, "v"), ("WAIT", 2, 0)]) == [b"OK", 2]
+    with contextlib.ExitStack() as unopened:
+        with thread_held(to.pid, "worker-1"):  # the control worker
+            admin = ask_for_handover(at, key, to)
+            eventually(lambda: refused(at.resp(), "GET", key).startswith("MOVED "))
+            unopened.enter_context(thread_held(to.pid, "worker-2"))  # the data worker
+        eventually(is_elected)
+        with ThreadPoolExecutor(len(asked)) as pool:
+            said = list(pool.map(lambda commands: first_line_of_last(to.resp(), commands), asked))
+        assert all(line.startswith(b"-") for line in said), said
+        assert b"# Keyspace" in c.call("INFO")
+    admin.close()
+    eventually(lambda: c.pipeline([("GETDEL", key)]) == [b"v"])
+    # WAIT has confirmed the write, but only its leader hears of disks.
+    assert refused(writer, "WAITAOF", 0, 1, 0).startswith("UNBLOCKED ")
+
+
+def first_line_of_last(c, commands):
+    c.pipeline(commands[:-1])
+    c.send(c.encode(*commands[-1]))
+    return c.line()
+
+
 def who_is_sent_to_a_successor_is_not_sent_back():
     """Clients follow MOVED at once and give up after five. So nobody is sent to a successor that has not heard of it yet, for a second."""
     with formed(node_threads=1, cluster_failure_timeout="20s", cluster_replica_lag_max="60s") as cluster:
@@ -499,8 +538,10 @@ def who_is_sent_to_a_successor_is_not_sent_back():
         eventually(lambda: c.send(c.encode("SET", key, "v")) or c.reply() == b"OK")
         served(cluster, key, "DEL", key)
         key = key_led_by(cluster, at)
+        a_partition_that_is_yet_to_be_opened_is_not_left_out(at, key, to)
+        key = key_led_by(cluster, at)
         for case in (wait_covers_a_pop_that_waited, a_pop_that_waited_is_answered_when_it_is_committed,
-                     a_partition_that_is_being_handed_over_is_not_left_out):
+                     waitaof_covers_what_wait_has_confirmed, a_partition_that_is_being_handed_over_is_not_left_out):
             case(at, key, to)
 
 
