@@ -34,6 +34,7 @@ integration_tests = \
 	%D%/cluster_recover_test.py \
 	%D%/dev_test.py \
 	%D%/crash_test.py \
+	%D%/commit_test.py \
 	%D%/amqp_crash_test.py \
 	%D%/capture_test.py \
 	%D%/cluster_capture_test.py \
