@@ -297,14 +297,17 @@ def what_is_named_again_and_again_is_not_answered_without_end():
             (9, 7, lambda n: ("o", [("t", [0] * 2 * n)], b"\0")),
             (9, 8, lambda n: ([("o", None)] * 2 * n, b"\0")),
         ):
-            if SHORT and api in (3, 69):  # millions of fields
+            if SHORT and api == 69:  # millions of fields
                 continue
             k = Client(node)
             k.sock.settimeout(120)
             k.request(api, version, b"\0" + flexible(fields(2)))
-            assert 2000 < len(k.response()) < 300_000, api
+            assert 2000 < (size := len(k.response())) < 300_000, api
             k.request(api, version, b"\0" + flexible(fields(20000)))
-            assert k.sock.recv(1) == b"", api
+            if api == 3:  # Metadata tells a topic once
+                assert len(k.response()) == size
+            else:
+                assert k.sock.recv(1) == b"", api
         assert "the answer to its request is too long" in node.log()
 
 
