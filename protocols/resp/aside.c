@@ -172,7 +172,7 @@ static void note_logs(struct aside *a)
         if (cluster_on(a->w->front) && g->wrote)
             wait_note_write(a->s, partition_index(g->p), g->end);
         if (holds)
-            hold_note(a->w, g->main, partition_guard_end(g), g->wrote);
+            exec_hold_for(&a->x, g);
     }
 }
 
@@ -301,7 +301,8 @@ static void start(struct exec *x, struct aside *a, uint32_t argc, uint32_t slot)
                       .argv = a->argv,
                       .argc = argc,
                       .r = {.out = &a->out, .proto = x->r.proto, .refusable = !(x->cmd->flags & CMD_WRITE)},
-                      .slot = slot};
+                      .slot = slot,
+                      .ran = x->ran | x->cmd->flags};
     io_timer_init(&a->later, look_again);
     a->job.run = run;
     a->job.done = done;

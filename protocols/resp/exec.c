@@ -270,6 +270,12 @@ static void prefetch_keys(struct exec *x, const struct command_keys *keys)
         kv_prefetch_chained(kv[__builtin_ctz(chained)], x->s->db, hash[__builtin_ctz(chained)]);
 }
 
+void exec_hold_for(const struct exec *x, const struct partition_guard *g)
+{
+    /* A retry may find all done and write nothing: its answer vouches for the first attempt. */
+    hold_note(x->w, g->main, partition_guard_end(g), g->wrote || (x->ran & (CMD_WRITE | CMD_MAY_REPLICATE)));
+}
+
 int exec_leave(struct exec *x)
 {
     struct resp_worker *w = x->w;
@@ -291,7 +297,7 @@ int exec_leave(struct exec *x)
                 wait_note_write(x->s, partition_index(x->guards[i].p), x->guards[i].end);
     if (w->hold != NULL && err == 0)
         for (uint32_t i = 0; i < n; i++)
-            hold_note(w, x->guards[i].main, partition_guard_end(&x->guards[i]), x->guards[i].wrote);
+            exec_hold_for(x, &x->guards[i]);
     x->guards = NULL;
     x->guards_count = 0;
     return err;
@@ -348,7 +354,7 @@ bool exec_each_partition(struct exec *x, uint32_t from,
         if (cluster && g.wrote)
             wait_note_write(x->s, i, g.end);
         if (x->w->hold != NULL)
-            hold_note(x->w, g.main, partition_guard_end(&g), g.wrote);
+            exec_hold_for(x, &g);
         if (!more)
             break;
     }
@@ -462,6 +468,7 @@ uint64_t exec_call(struct exec *x, uint64_t began)
     size_t mark = x->r.out->len;
     uint64_t ended;
 
+    x->ran |= x->cmd->flags;
     x->r.refusable = !(x->cmd->flags & CMD_WRITE);
     exec_note_reads(x);
     exec_run_handler(x);

@@ -35,6 +35,7 @@ struct exec {
     enum exec_outcome outcome;
     size_t error_at; /* exec_each_partition: where its error begins */
     uint32_t slot;   /* in a cluster: of its keys */
+    uint32_t ran;    /* the flags of all commands so far: several may share one acquisition */
     const struct outbox_visit *outbox; /* of a CMD_OUTBOX within EXEC or a script (cmd_outbox.h) */
 };
 
@@ -71,6 +72,8 @@ bool exec_lacks_replicas(const struct exec *x, uint32_t index);
 bool exec_all_lack_followers(const struct exec *x);
 /* Leaves what was entered; the error of the append. */
 int exec_leave(struct exec *x);
+/* Adds a partition that the command has left to the worker's hold, which has begun. */
+void exec_hold_for(const struct exec *x, const struct partition_guard *g);
 /* Adds the partition of a key to w->indexes[0..n) when it is missing, keeping order; the new n. Room for all
  * partitions is made. */
 uint32_t exec_index_add(struct exec *x, uint32_t n, uint32_t index);

@@ -950,6 +950,7 @@ void cmd_exec(struct exec *x)
         return;
     }
     tx = transaction_of(s);
+    x->ran |= tx->flags;
     n = collect_indexes(x, tx);
     if ((GM_UNLIKELY(tx->flags & CMD_OUTBOX) && !find_home(x, tx, &n)) || refuse_whole(x, tx, n)) {
         transaction_drop(s);

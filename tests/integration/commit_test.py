@@ -37,7 +37,7 @@ KEYS = {
     "@p": "PFADD @p a",
     "@x": "XADD @x 1 a 1, XADD @x 2 a 1, XGROUP CREATE @x g 0, XREADGROUP GROUP g c COUNT 1 STREAMS @x >",
 }
-# Each changes something: one that does not is answered at once, and fails the test.
+# Each changes something.
 WRITES = f"""
 DEL @s @l; UNLINK @s; EXPIRE @s 999; PEXPIRE @s 999999; EXPIREAT @s {FAR}; PEXPIREAT @s {FAR}000; PERSIST @s
 EXPIRE @s -1; COPY @s @new; COPY @s @new DB 9; MOVE @s 9; RENAME @s @new; RENAMENX @s @new; SORT @l STORE @new
@@ -88,6 +88,10 @@ def plain(words):
 
 def behind_a_read(words):
     return [], [["EXISTS", with_keys(words)[1]], words]
+
+
+def before_a_read(words):
+    return [], [words, ["STRLEN", words[1]]]
 
 
 def in_a_transaction(words):
@@ -198,6 +202,15 @@ def blocked_clients(sweep):
     sweep.served(waits)
 
 
+def retries(sweep):
+    """One of the two finds all done and writes nothing."""
+    cases = []
+    for value, way in itertools.product(("a", "$large"), (plain, before_a_read, in_a_transaction, in_a_script)):
+        before, held = way(*sweep.spell(f"SETNX @new {value}", next(numbers)))
+        cases += [(f"{way.__name__}: {value}", sweep.connect(before), held, len(held)) for _ in range(2)]
+    sweep.must_wait(cases)
+
+
 def shared_streams(sweep):
     sweep.run([["XADD", "shared", "*", "a", 1]])
     for group in "abcdef":
@@ -229,6 +242,7 @@ def redis_answers_wait():
         sweep.writes(["SET @s 2", "RENAME @s @new"], in_pieces)
         sweep.writes(rows(LARGE_WRITES), plain, in_a_transaction)
         blocked_clients(sweep)
+        retries(sweep)
         shared_streams(sweep)
         sweep.db = 3
         sweep.writes(rows(WRITES), behind_a_read, in_a_function)
