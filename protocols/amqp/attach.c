@@ -146,6 +146,11 @@ bool amqp_remote_is_led(const struct amqp_attachment *a)
     return remote_target(a->remote, &epoch) != 0 && partitions_lease_ok(a->remote->aw->front->o.partitions);
 }
 
+bool amqp_remote_deduplicates(const struct amqp_attachment *a)
+{
+    return a->remote->deduplicates;
+}
+
 void amqp_remote_wait(struct amqp_attachment *a, struct amqp_round *round)
 {
     struct amqp_remote *q = a->remote;
@@ -616,16 +621,6 @@ void attach_queue_is_gone(struct amqp_remote *q)
 
 /* ---- what sessions do ---------------------------------------------------------------------------------- */
 
-/* When the leadership has just left, a session forwards its publishes before the settlements in front of them. */
-static void hold_publishes_for(struct amqp_remote *q, const struct remote_op *op)
-{
-    struct remote_batch *last = list_empty(&q->batches) ? NULL : LIST_ENTRY(q->batches.prev, struct remote_batch, node);
-
-    q->frees_keys = op->seq;
-    if (last != NULL && !last->closed)
-        last->after = op->seq;
-}
-
 void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_settle how, const struct queue_handle *h)
 {
     struct amqp_attachment *a = ch->sources[source].attachment;
@@ -640,7 +635,7 @@ void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_set
     }
     op->settles[op->settle_count++] = (struct remote_settle){a->id, *h, how};
     if (q->deduplicates)
-        hold_publishes_for(q, op);
+        q->frees_keys = op->seq;
     amqp_source_settled(ch, source, 1, true);
 }
 

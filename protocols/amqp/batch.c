@@ -129,6 +129,16 @@ static inline bool goes_elsewhere(struct amqp_session *s, struct amqp_batch *b, 
     return amqp_is_remote_slow(s->aw, b->view, t->partition, t->home, t->queue_id);
 }
 
+/* A publish must not overtake a settlement that waits in the batch: that may free its key of deduplication. */
+static bool may_settle_in(const struct amqp_batch *b, uint32_t partition)
+{
+    for (uint32_t i = 0; b->handle_count != 0 && i < b->part_count; i++) {
+        if (b->parts[i].partition == partition)
+            return true;
+    }
+    return false;
+}
+
 void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, const struct amqp_route *route,
                         struct buf *body)
 {
@@ -149,7 +159,7 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
         bool remote = goes_elsewhere(s, b, t);
 
         s->fills_memory |= !t->durable;
-        b->forwards |= remote && route->count > FORWARD_AT_ONCE;
+        b->forwards |= remote && (route->count > FORWARD_AT_ONCE || may_settle_in(b, t->partition));
         if (t->stream || (remote && !b->forwards)) {
             bool wait = p->confirm != 0 || b->transaction;
 
@@ -163,7 +173,7 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
         }
         part = part_of(b, t->partition);
         op = add_op(b, part, t->queue_id);
-        part->commit |= (p->confirm != 0 || b->transaction) && p->persistent && route->targets[i].durable;
+        part->commit |= !remote && (p->confirm != 0 || b->transaction) && p->persistent && route->targets[i].durable;
         op->kind = remote ? AMQP_OP_FORWARD : AMQP_OP_PUBLISH;
         op->is_long = !remote && p->body.len >= AMQP_LONG_BODY;
         b->has_long |= op->is_long;
@@ -236,6 +246,11 @@ unsigned amqp_batch_settle_up_to(struct amqp_channel *ch, enum queue_settle how,
 }
 
 /* ---- running ------------------------------------------------------------------------------------------- */
+
+static inline bool needs_partition(const struct amqp_op *op)
+{
+    return op->kind == AMQP_OP_PUBLISH || op->kind == AMQP_OP_SETTLE;
+}
 
 /* Copies what borrows from the input buffer. */
 static void batch_own(struct amqp_batch *b)
@@ -326,7 +341,20 @@ static void run_publish(struct amqp_session *s, struct amqp_batch *b, const stru
         amqp_publish_failed(b, op, err);
 }
 
-static void run_settle(struct amqp_batch *b, const struct amqp_op *op, struct queue *q, bool clustered)
+/* The part's publishes from op `from` on are for whoever leads, and follow the settlements of their stretch. */
+static void pass_on(struct amqp_session *s, struct amqp_batch *b, struct amqp_batch_part *part, uint32_t from)
+{
+    part->passed_on = b->forwards = true;
+    for (uint32_t i = from; i != 0; i = b->ops[i].next) {
+        struct amqp_op *op = &b->ops[i];
+        const struct topo_queue *q = op->kind == AMQP_OP_PUBLISH ? topo_queue_by_id(amqp_session_view(s), op->queue_id) : NULL;
+
+        if (q != NULL && !q->exclusive) /* else deleted meanwhile; or ours, whoever leads */
+            op->kind = AMQP_OP_FORWARD;
+    }
+}
+
+static void run_settle(struct amqp_batch *b, struct amqp_batch_part *part, const struct amqp_op *op, struct queue *q, bool clustered)
 {
     struct amqp_channel *ch = op->channel;
     struct amqp_consumer *c = ch->sources[op->source].consumer;
@@ -334,6 +362,8 @@ static void run_settle(struct amqp_batch *b, const struct amqp_op *op, struct qu
     /* Led elsewhere in between: what the engine knew of these deliveries is gone, they must be claimed. */
     if (GM_UNLIKELY(clustered && !ch->sources[op->source].home && (q == NULL || ch->sources[op->source].opened != queue_opened(q)))) {
         amqp_remote_adopt(ch, op->source);
+        if (!part->passed_on && amqp_remote_deduplicates(ch->sources[op->source].attachment))
+            pass_on(ch->session, b, part, op->next);
         for (uint32_t i = 0; i < op->count; i++)
             amqp_remote_settle(ch, op->source, op->how, &b->handles[op->item + i]);
         return;
@@ -386,7 +416,7 @@ static int begin_whole(struct amqp_session *s, const struct amqp_batch *b, const
     return queue_whole_begin(q, &bodies, room);
 }
 
-static void run_part(struct amqp_session *s, struct amqp_batch *b, const struct amqp_batch_part *part,
+static void run_part(struct amqp_session *s, struct amqp_batch *b, struct amqp_batch_part *part,
                      struct partition_guard *g)
 {
     struct queue_table *t = partition_queues(g->p);
@@ -406,7 +436,7 @@ static void run_part(struct amqp_session *s, struct amqp_batch *b, const struct 
     for (uint32_t i = part->first; i != 0; i = b->ops[i].next) {
         const struct amqp_op *op = &b->ops[i];
 
-        if (GM_UNLIKELY(op->kind == AMQP_OP_DONE))
+        if (GM_UNLIKELY(!needs_partition(op)))
             continue;
         if (op->queue_id != last_id || q == NULL) {
             last_id = op->queue_id;
@@ -417,7 +447,7 @@ static void run_part(struct amqp_session *s, struct amqp_batch *b, const struct 
                 amqp_publish_failed(b, op, err);
         }
         if (op->kind == AMQP_OP_SETTLE)
-            run_settle(b, op, q, s->front->o.bus != NULL);
+            run_settle(b, part, op, q, s->front->o.bus != NULL);
         else if (q != NULL && short_of_replicas && b->publishes[op->item].persistent && (b->publishes[op->item].confirm != 0 || b->transaction))
             amqp_publish_failed(b, op, ERR_NO_REPLICAS);
         else if (q != NULL)
@@ -504,7 +534,7 @@ static void report_failures(struct amqp_session *s, struct amqp_batch *b)
 static bool all_done(const struct amqp_batch *b, const struct amqp_batch_part *part)
 {
     for (uint32_t i = part->first; i != 0; i = b->ops[i].next) {
-        if (b->ops[i].kind != AMQP_OP_DONE)
+        if (needs_partition(&b->ops[i]))
             return false;
     }
     return true;
@@ -671,20 +701,15 @@ int amqp_batch_flush(struct amqp_session *s)
 
         if (!part->cut)
             cut_stretch(b, part);
-        if (GM_UNLIKELY(b->forwards)) {
-            amqp_remote_take_part(s, b, part, AMQP_OP_FORWARD);
-            if (all_done(b, part))
-                goto next;
-        }
-        if (GM_UNLIKELY(b->has_long) && all_done(b, part))
+        if (GM_UNLIKELY(b->forwards || b->has_long) && all_done(b, part))
             goto next;
         err = GM_UNLIKELY(part->passed_on) ? ERR_NOT_LEADER : amqp_session_enter(s, part->partition, &g);
         if (err < 0 && b->whole != 0 && amqp_is_role_error(s->aw, err))
             split_whole(b, part);
         if (err < 0 && b->whole == 0 && amqp_is_role_error(s->aw, err)) {
-            /* Led elsewhere, or not for the moment: whoever leads answers. What is left are exclusive queues of this node. */
-            amqp_remote_take_part(s, b, part, AMQP_OP_PUBLISH);
-            part->passed_on = true;
+            /* Led elsewhere, or not for the moment: whoever leads answers. What is left are exclusive queues of this node,
+             * and settlements: without a lease the engine still has what they are of, and where it has not, run_settle finds out. */
+            pass_on(s, b, part, part->first);
             if (all_done(b, part))
                 goto next;
             led = false;
@@ -718,6 +743,8 @@ int amqp_batch_flush(struct amqp_session *s)
         if (err < 0)
             part_failed(b, part, err);
     next:
+        if (GM_UNLIKELY(b->forwards))
+            amqp_remote_take_part(s, b, part);
         if (next_stretch(b, &began_us)) {
             batch_own(b);
             amqp_session_rest(s);

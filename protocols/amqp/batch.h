@@ -66,7 +66,7 @@ struct amqp_batch_part {
     bool mixed;           /* has ops of several queues */
     bool grouped;         /* the ops of each queue stand together */
     bool commit;          /* has a publish whose confirm waits for the disk */
-    bool passed_on;       /* a stretch found no leader here: the later ones go the same way */
+    bool passed_on;       /* a stretch was forwarded after all: the later ones go the same way */
 };
 
 struct amqp_batch {

@@ -278,27 +278,24 @@ static void publish_done(struct bus_call *call, int err, struct slice payload)
     remote_mark_dirty(q);
 }
 
-void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const struct amqp_batch_part *part, enum amqp_op_kind kind)
+void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const struct amqp_batch_part *part)
 {
     for (uint32_t i = part->first; i != 0; i = b->ops[i].next) {
         struct amqp_op *op = &b->ops[i];
 
-        if (op->kind == kind) {
+        if (op->kind == AMQP_OP_FORWARD) {
             const struct topo_queue *q = topo_queue_by_id(amqp_session_view(s), op->queue_id);
             const struct amqp_publish *p = &b->publishes[op->item];
             struct amqp_target target;
 
-            if (q == NULL && kind == AMQP_OP_FORWARD)
-                op->kind = AMQP_OP_DONE;
-            if (q == NULL || (q->exclusive && q->owner_node == topology_node_id(s->front->o.topology)))
-                continue; /* deleted meanwhile; or ours, whoever leads */
+            op->kind = AMQP_OP_DONE;
+            if (q == NULL)
+                continue; /* deleted meanwhile */
             if ((p->confirm != 0 || b->transaction) && b->round == NULL)
                 b->round = amqp_round_new(s);
             target = amqp_target_of(q, op->filter);
             amqp_remote_publish(s, p, &target, p->confirm != 0 || b->transaction ? b->round : NULL);
-            op->kind = AMQP_OP_DONE;
         }
-        /* Settlements stay: without a lease the engine still has what they are of, and where it has not, run_settle finds out. */
     }
 }
 

@@ -33,8 +33,8 @@ static inline bool amqp_is_role_error(const struct amqp_worker *aw, int err)
 
 /* Copies one publish into the queue's batch of this turn. `round` (may be NULL) waits for its answer. */
 void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, const struct amqp_target *t, struct amqp_round *round);
-/* The publishes of this kind in a partition's part: AMQP_OP_FORWARD, or AMQP_OP_PUBLISH when it could not be entered. */
-void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const struct amqp_batch_part *part, enum amqp_op_kind kind);
+/* The same for each AMQP_OP_FORWARD of the part's stretch in hand. */
+void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const struct amqp_batch_part *part);
 /* Settles a delivery of a source that is attached. */
 void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_settle how, const struct queue_handle *h);
 /* The source's queue is led elsewhere from now on. */
@@ -42,6 +42,7 @@ void amqp_remote_adopt(struct amqp_channel *ch, uint16_t source);
 /* The round waits until the operations so far of the source's queue are answered. */
 void amqp_remote_wait(struct amqp_attachment *a, struct amqp_round *round);
 bool amqp_remote_is_led(const struct amqp_attachment *a); /* somebody will answer soon */
+bool amqp_remote_deduplicates(const struct amqp_attachment *a); /* its queue does */
 void amqp_remote_round_forget(struct amqp_round *r); /* it goes */
 
 /* A question that a handler waits for: the first time it is asked and the session parked (AMQP_AGAIN); when the handler runs again, 0 with *ret_err (0, or ERR_NOT_FOUND, ERR_LOCKED, ERR_TIMEOUT, what the queue said) and
