@@ -270,13 +270,12 @@ static void send_op(struct amqp_remote *q, struct remote_op *op, uint32_t node, 
 
 /* ---- attaching ----------------------------------------------------------------------------------------- */
 
-/* Those that the session's batch settles. */
-static uint32_t put_settled(const struct amqp_channel *ch, uint16_t source, struct buf *out)
+static uint32_t put_settled_from(const struct amqp_channel *ch, uint16_t source, uint32_t first, struct buf *out)
 {
     const struct amqp_batch *b = ch->session->batch;
     uint32_t n = 0;
 
-    for (uint32_t i = 1; b != NULL && i < b->op_count; i++) {
+    for (uint32_t i = first; i != 0; i = b->ops[i].next) {
         const struct amqp_op *op = &b->ops[i];
 
         if (op->kind != AMQP_OP_SETTLE || op->channel != ch || op->source != source)
@@ -284,6 +283,22 @@ static uint32_t put_settled(const struct amqp_channel *ch, uint16_t source, stru
         for (uint32_t k = 0; k < op->count; k++)
             forward_put_handle(out, &b->handles[op->item + k]);
         n += op->count;
+    }
+    return n;
+}
+
+/* Those that the session's batch has yet to settle. One that it has given back would stay claimed, with nobody to settle it. */
+static uint32_t put_settled(const struct amqp_channel *ch, uint16_t source, struct buf *out)
+{
+    const struct amqp_batch *b = ch->session->batch;
+    uint32_t n = 0;
+
+    if (b == NULL)
+        return 0;
+    for (uint32_t i = b->done_parts; i < b->part_count; i++) {
+        n += put_settled_from(ch, source, b->parts[i].first, out);
+        if (b->parts[i].cut)
+            n += put_settled_from(ch, source, b->parts[i].rest, out);
     }
     return n;
 }
