@@ -154,23 +154,19 @@ bool amqp_may_end_remote_queue(const struct amqp_consumer *c)
 }
 
 /* A consumer goes and gives back in one hold of the lock, or the next one could begin behind what it held. */
-static int end_consumers(struct amqp_channel *ch, const struct unsettled *u, bool asked)
+static int end_local_consumers(struct amqp_channel *ch, const struct unsettled *u, bool asked)
 {
     struct amqp_session *s = ch->session;
 
-    while (!list_empty(&ch->consumers)) {
-        struct amqp_consumer *c = LIST_ENTRY(ch->consumers.next, struct amqp_consumer, node);
+    LIST_FOREACH_SAFE (n, &ch->consumers) {
+        struct amqp_consumer *c = LIST_ENTRY(n, struct amqp_consumer, node);
         uint16_t source = c->source;
         struct partition_guard g;
         const struct queue *q;
         int err;
 
-        if (c->remote != NULL) {
-            if (asked && amqp_may_end_remote_queue(c))
-                ch->sources[c->source].dirty = true; /* kept for drain_remote, which waits */
-            amqp_remote_consumer_end(c);
+        if (c->remote != NULL)
             continue;
-        }
         err = amqp_session_enter_upkeep(s, c->partition, &g);
         if (err == ERR_PARKED)
             return err;
@@ -189,6 +185,18 @@ static int end_consumers(struct amqp_channel *ch, const struct unsettled *u, boo
     return 0;
 }
 
+/* No wait may come between this and drain_remote: their leaders would hear of the end alone. */
+static void end_remote_consumers(struct amqp_channel *ch, bool asked)
+{
+    LIST_FOREACH_SAFE (n, &ch->consumers) {
+        struct amqp_consumer *c = LIST_ENTRY(n, struct amqp_consumer, node);
+
+        if (asked && amqp_may_end_remote_queue(c))
+            ch->sources[c->source].dirty = true; /* kept for drain_remote, which waits */
+        amqp_remote_consumer_end(c);
+    }
+}
+
 int amqp_channel_drain(struct amqp_channel *ch)
 {
     bool asked = ch->state == AMQP_CHANNEL_OPEN; /* by its client; no close-ok follows a failure */
@@ -199,8 +207,9 @@ int amqp_channel_drain(struct amqp_channel *ch)
     amqp_tx_rollback(ch);
     amqp_reply_free(ch);
     u = unsettled_by_source(ch);
-    err = end_consumers(ch, &u, asked);
+    err = end_local_consumers(ch, &u, asked);
     if (err == 0) {
+        end_remote_consumers(ch, asked);
         drain_remote(ch);
         err = requeue_rest(ch, &u);
     }
