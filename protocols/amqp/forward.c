@@ -104,7 +104,7 @@ void forward_get_delivery(struct reader *r, struct queue_delivery *ret)
 {
     uint8_t redelivered;
 
-    *ret = (struct queue_delivery){.timestamp_ms = 0};
+    *ret = (struct queue_delivery){0};
     forward_get_handle(r, &ret->handle);
     redelivered = reader_u8(r);
     if (redelivered > 1)

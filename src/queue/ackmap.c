@@ -356,12 +356,6 @@ uint64_t ackmap_cut(struct ackmap *m, int64_t end)
     return gone;
 }
 
-void ackmap_trim(struct ackmap *m)
-{
-    if (m->live == 0)
-        ackmap_fini(m);
-}
-
 size_t ackmap_memory(const struct ackmap *m)
 {
     size_t n = m->cap * sizeof(*m->chunks);

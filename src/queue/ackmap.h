@@ -41,8 +41,6 @@ int64_t ackmap_next_live(const struct ackmap *m, int64_t from);           /* m->
 uint64_t ackmap_count_live(const struct ackmap *m, int64_t from, int64_t to); /* in [from, to) */
 /* Forgets everything at and above end, as if never added. Returns how many live offsets went. */
 uint64_t ackmap_cut(struct ackmap *m, int64_t end);
-/* Frees what an empty map need not keep. */
-void ackmap_trim(struct ackmap *m);
 size_t ackmap_memory(const struct ackmap *m);
 
 #endif

@@ -371,7 +371,6 @@ struct queue_delivery {
     struct queue_handle handle;                           /* keep it (not for no_ack) */
     struct slice exchange, routing_key, properties, body; /* valid during the callback */
     struct queue_copy *copy; /* in which they lie: valid as long as it is counted; NULL: they are the callback's */
-    int64_t timestamp_ms;                                 /* of publishing */
     uint32_t delivery_count; /* earlier deliveries, at most 127 counted; after a restart unknown (1 when
                                 redelivered) */
     uint32_t returns, failures; /* with queue_spec.counts_returns: how often it came back, and as a failure */

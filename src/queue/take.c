@@ -141,7 +141,6 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
         d.properties = m.properties;
         d.body = m.body;
         d.copy = r.copied ? take->copy : NULL;
-        d.timestamp_ms = record.timestamp;
         d.delivery_count = before;
         d.returns = d.failures = 0;
         if (GM_UNLIKELY(d.redelivered) && q->spec.counts_returns)

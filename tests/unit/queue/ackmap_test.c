@@ -67,7 +67,7 @@ Test(ackmap, a_million_live_messages_cost_next_to_nothing_and_acknowledged_ones_
     for (int64_t o = 1; o < 1000000; o += 2)
         ackmap_settle(&m, o);
     cr_assert_eq(m.live, 0);
-    ackmap_trim(&m);
+    ackmap_fini(&m);
     cr_assert_eq(ackmap_memory(&m), 0);
     cr_assert_eq(m.end, 1000000);
     ackmap_add_live(&m, 1000000);
