@@ -32,7 +32,8 @@ def node_id(cluster, node):
 
 
 def queue_led_by(cluster, node, prefix="q"):
-    led = {x["partition"] for x in node.ctl("cluster", "partitions") if x["leader"] == node_id(cluster, node)}
+    leader = node_id(cluster, node)
+    led = {x["partition"] for x in node.ctl("cluster", "partitions") if x["leader"] == leader}
     return next(q for q in ("%s%d" % (prefix, i) for i in range(10000)) if partition_of_queue(q) in led)
 
 

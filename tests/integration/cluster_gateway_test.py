@@ -1,5 +1,6 @@
 """A client of a gateway sees what a client of the queue's leader sees. One cluster serves most tests."""
 
+import contextlib
 import functools
 import itertools
 import struct
@@ -7,9 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 from amqp_cluster import amqp, confirmed_to, formed, move_leader, queue_led_by, roles
 from dead_letter_test import count, into, publish, table
+from load_resp import slot_of
 from node import eventually, run_tests
-from rig import partition_of_queue
-from wire import longstr, shortstr
+from rig import QUEUE_PARTITIONS, partition_of_queue
+from wire import RespError, longstr, shortstr
 
 
 def through_each_node(test):
@@ -22,6 +24,55 @@ def through_each_node(test):
             c.expect(50, 41)
 
     return each
+
+
+@contextlib.contextmanager
+def partition_held(node, queue):
+    """Whoever needs the partition of this queue waits meanwhile: a script within EXEC keeps it."""
+    holder, killer = node.resp(), node.resp()
+    key = next(k for k in map(str, itertools.count()) if partition_of_key(k) == partition_of_queue(queue))
+    holder.call("MULTI")
+    holder.call("EVAL", "redis.call('GET', KEYS[1]) while true do end", 1, key)
+    holder.send(holder.encode("EXEC"))
+    eventually(lambda: isinstance(killer.pipeline([["GET", key]])[0], RespError))
+    try:
+        yield
+    finally:
+        killer.call("SCRIPT", "KILL")
+        holder.reply()
+
+
+def partition_of_key(key):
+    return slot_of(key) * QUEUE_PARTITIONS // 16384
+
+
+def two_partitions(prefix):
+    """A node that `cluster` puts no questions to, another, and queues in two partitions that the first leads."""
+    _, node, other = cluster.living()
+    queue = queue_led_by(cluster, node, prefix)
+    candidates = (queue_led_by(cluster, node, f"beside{n}-") for n in itertools.count())
+    beside = next(q for q in candidates if partition_of_queue(q) != partition_of_queue(queue))
+    amqp(node).declare(beside)
+    return node, other, queue, beside
+
+
+def have_read(c, frames):
+    """The return of an unroutable message shows that the frames before it were read."""
+    c.send(frames + c.publish_bytes("nowhere", b"", mandatory=True))
+    while not c.returns:
+        c.step()
+    c.returns.clear()
+
+
+def ack_bytes(c, tag):
+    return c.frame(1, 1, struct.pack(">HHQB", 60, 80, tag, 0))
+
+
+def job_bytes(c, queue, size=0, channel=1):
+    """Up to the body of a message whose key of deduplication is always the same."""
+    method = struct.pack(">HHH", 60, 40, 0) + shortstr("") + shortstr(queue) + b"\0"
+    header = struct.pack(">HHQH", 60, 0, size, 0x3000) + longstr(table(x_deduplication_header="job")) + b"\2"
+    return c.frame(1, channel, method) + c.frame(2, channel, header)
 
 
 @through_each_node
@@ -81,11 +132,9 @@ def a_message_is_no_duplicate_of_one_that_was_acknowledged_before_it(node, queue
     c.declare(queue, arguments=table(x_message_deduplication="true"))
     c.consume(queue)
     assert publish(c, [0], key=queue, headers=lambda _: header) == 0
-    again = c.frame(1, 1, struct.pack(">HHH", 60, 40, 0) + shortstr("") + shortstr(queue) + b"\0")
-    again += c.frame(2, 1, struct.pack(">HHQH", 60, 0, 0, 0x3000) + longstr(header) + b"\2")
     tag = c.delivery()[0]
     for number in 2, 3:
-        c.send(c.frame(1, 1, struct.pack(">HHQB", 60, 80, tag, 0)) + again)
+        c.send(ack_bytes(c, tag) + job_bytes(c, queue))
         assert confirmed_to(c, number) == []
         tag = c.delivery()[0]
         move_leader(cluster, queue, node)  # then its acknowledgements alone go over the bus
@@ -157,6 +206,69 @@ def publishes_keep_their_order_when_the_leader_changes_amid_a_read():
         assert got == list(range(sent)), got
 
 
+def holder_of_a_job(node, queue):
+    c = amqp(node)
+    c.declare(queue, arguments=table(x_message_deduplication="true"))
+    c.send(job_bytes(c, queue))
+    return c, ack_bytes(c, eventually(lambda: c.get(queue))[0])
+
+
+def a_forwarded_message_stays_behind_an_acknowledgement_that_waits():
+    node, other, queue, beside = two_partitions("left")
+    c, ack = holder_of_a_job(node, queue)
+    move_leader(cluster, queue, other)
+    with partition_held(node, beside):
+        have_read(c, c.publish_bytes(beside, b"") + ack + job_bytes(c, queue))
+        assert count(amqp(other), queue) == 0
+    assert count(c, queue) == 1
+
+
+def a_message_stays_behind_an_acknowledgement_when_the_leadership_has_come_back():
+    """A long one is written apart from the rest of its batch."""
+    for frames in 0, 11:
+        node, other, queue, beside = two_partitions(f"back{frames}-")
+        c, ack = holder_of_a_job(node, queue)
+        c.open_channel(2)
+        c.send(job_bytes(c, queue, frames * 100000 + 1, 2) + c.frame(3, 2, bytes(100000)) * frames)
+        c.sync()
+        with partition_held(node, beside):
+            have_read(c, c.publish_bytes(beside, b"") + ack + c.frame(3, 2, b"m"))
+            for to in other, node:
+                move_leader(cluster, queue, to)
+            assert count(amqp(other), queue) == 0
+        assert count(c, queue) == 1, frames
+
+
+def a_message_that_a_waiting_batch_gave_back_is_ready_at_the_next_leader():
+    node, other, queue, beside = two_partitions("returned")
+    c, watcher = amqp(node), amqp(other)
+    c.declare(queue)
+    assert publish(c, range(2), key=queue) == 0
+    tags = [c.get(queue)[0] for _ in range(2)]
+    with partition_held(node, beside):
+        have_read(c, c.frame(1, 1, struct.pack(">HHQB", 60, 90, tags[0], 1)) + c.publish_bytes(beside, b""))
+        eventually(lambda: count(watcher, queue) == 1)
+        move_leader(cluster, queue, other)
+        assert count(watcher, queue) == 1
+
+
+def the_next_single_consumer_does_not_skip_ahead_while_an_ending_channel_waits():
+    node, other, _, beside = two_partitions("unused")
+    first, second, queue = amqp(node), amqp(other), queue_led_by(cluster, other, "single")
+    first.declare(queue, arguments=shortstr("x-single-active-consumer") + b"t\1")
+    first.purge(beside)
+    for c in first, second:
+        c.qos(1)
+        c.consume(queue)
+    first.consume(beside)
+    assert publish(second, range(2), key=queue) == 0
+    first.delivery()
+    with partition_held(node, beside):
+        first.close()
+        count(amqp(node), queue)  # time for the leader to hear of it
+    assert int(second.delivery()[2]) == 0
+
+
 def counts_and_refusals_do_not_wait_for_missing_replicas():
     with formed(cluster_min_insync=3) as strict:
         queue, leader, others = roles(strict)
@@ -171,13 +283,13 @@ def counts_and_refusals_do_not_wait_for_missing_replicas():
         assert count(far, queue) in (1, 2)
         index = partition_of_queue(queue)
         eventually(lambda: leader.ctl("cluster", "partitions")[index]["health"] == "below min_insync")
-        near.send(near.frame(1, 1, struct.pack(">HHQB", 60, 80, tag, 0)) + near.publish_bytes(queue, b"m"))
+        near.send(ack_bytes(near, tag) + near.publish_bytes(queue, b"m"))
         assert confirmed_to(near, 2) == [2]
         missing.resume()
 
 
 if __name__ == "__main__":
-    cluster = formed()  # it ends with the process
+    cluster = formed(resp_busy_reply_threshold="100ms")  # it ends with the process
     run_tests(
         [
             a_message_that_kills_its_consumers_reaches_the_delivery_limit,
@@ -188,6 +300,10 @@ if __name__ == "__main__":
             the_last_of_many_changes_of_a_shared_prefetch_holds,
             the_next_single_consumer_does_not_skip_ahead_while_a_crowded_channel_ends,
             publishes_keep_their_order_when_the_leader_changes_amid_a_read,
+            a_forwarded_message_stays_behind_an_acknowledgement_that_waits,
+            a_message_stays_behind_an_acknowledgement_when_the_leadership_has_come_back,
+            a_message_that_a_waiting_batch_gave_back_is_ready_at_the_next_leader,
+            the_next_single_consumer_does_not_skip_ahead_while_an_ending_channel_waits,
             counts_and_refusals_do_not_wait_for_missing_replicas,
         ]
     )
