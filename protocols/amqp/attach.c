@@ -146,6 +146,11 @@ bool amqp_remote_is_led(const struct amqp_attachment *a)
     return remote_target(a->remote, &epoch) != 0 && partitions_lease_ok(a->remote->aw->front->o.partitions);
 }
 
+bool amqp_remote_deduplicates(const struct amqp_attachment *a)
+{
+    return a->remote->deduplicates;
+}
+
 void amqp_remote_wait(struct amqp_attachment *a, struct amqp_round *round)
 {
     struct amqp_remote *q = a->remote;
@@ -265,13 +270,12 @@ static void send_op(struct amqp_remote *q, struct remote_op *op, uint32_t node, 
 
 /* ---- attaching ----------------------------------------------------------------------------------------- */
 
-/* Those that the session's batch settles. */
-static uint32_t put_settled(const struct amqp_channel *ch, uint16_t source, struct buf *out)
+static uint32_t put_settled_from(const struct amqp_channel *ch, uint16_t source, uint32_t first, struct buf *out)
 {
     const struct amqp_batch *b = ch->session->batch;
     uint32_t n = 0;
 
-    for (uint32_t i = 1; b != NULL && i < b->op_count; i++) {
+    for (uint32_t i = first; i != 0; i = b->ops[i].next) {
         const struct amqp_op *op = &b->ops[i];
 
         if (op->kind != AMQP_OP_SETTLE || op->channel != ch || op->source != source)
@@ -279,6 +283,22 @@ static uint32_t put_settled(const struct amqp_channel *ch, uint16_t source, stru
         for (uint32_t k = 0; k < op->count; k++)
             forward_put_handle(out, &b->handles[op->item + k]);
         n += op->count;
+    }
+    return n;
+}
+
+/* Those that the session's batch has yet to settle. One that it has given back would stay claimed, with nobody to settle it. */
+static uint32_t put_settled(const struct amqp_channel *ch, uint16_t source, struct buf *out)
+{
+    const struct amqp_batch *b = ch->session->batch;
+    uint32_t n = 0;
+
+    if (b == NULL)
+        return 0;
+    for (uint32_t i = b->done_parts; i < b->part_count; i++) {
+        n += put_settled_from(ch, source, b->parts[i].first, out);
+        if (b->parts[i].cut)
+            n += put_settled_from(ch, source, b->parts[i].rest, out);
     }
     return n;
 }
@@ -616,16 +636,6 @@ void attach_queue_is_gone(struct amqp_remote *q)
 
 /* ---- what sessions do ---------------------------------------------------------------------------------- */
 
-/* When the leadership has just left, a session forwards its publishes before the settlements in front of them. */
-static void hold_publishes_for(struct amqp_remote *q, const struct remote_op *op)
-{
-    struct remote_batch *last = list_empty(&q->batches) ? NULL : LIST_ENTRY(q->batches.prev, struct remote_batch, node);
-
-    q->frees_keys = op->seq;
-    if (last != NULL && !last->closed)
-        last->after = op->seq;
-}
-
 void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_settle how, const struct queue_handle *h)
 {
     struct amqp_attachment *a = ch->sources[source].attachment;
@@ -640,7 +650,7 @@ void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_set
     }
     op->settles[op->settle_count++] = (struct remote_settle){a->id, *h, how};
     if (q->deduplicates)
-        hold_publishes_for(q, op);
+        q->frees_keys = op->seq;
     amqp_source_settled(ch, source, 1, true);
 }
 
