@@ -9,6 +9,8 @@ Words = list[bytes]
 Value = tuple[str, Any]  # a reply: its sign and its content
 Alike = Callable[[Value, Value], bool]
 MARK = b"the end of the answers"
+# of XINFO STREAM: what a later Redis tells of XADD IDMP and XNACK, which are not served
+UNSERVED = b"idmp-duration idmp-maxsize pids-tracked iids-tracked iids-added iids-duplicates nacked-count".split()
 
 
 def read(data: bytes, at: int) -> tuple[Value, int]:
@@ -81,11 +83,15 @@ def same_scored_scan(a: Value, b: Value) -> bool:
 
 def close(a: Value, b: Value) -> bool:
     """Times are those of two clocks, read one after the other."""
+    if are_lists(a, b):
+        return len(a[1]) == len(b[1]) and all(map(close, a[1], b[1]))
     return a == b or (a[0] == b[0] == ":" and int(a[1]) >= 0 <= int(b[1]) and abs(int(a[1]) - int(b[1])) < 5000)
 
 
 def same_stream(a: Value, b: Value) -> bool:
     """Times stand behind their names, and in the midst of what is pending; a stream has its own nodes in Redis."""
+    if are_lists(a, b):
+        a = (a[0], [v for pair in pairs(a[1]) if pair[0][1] not in UNSERVED for v in pair])
     if a == b or not are_lists(a, b) or len(a[1]) != len(b[1]):
         return a == b
     pending = len(a[1]) in (3, 4) and a[1][-1][0] == a[1][-2][0] == ":"
@@ -107,7 +113,7 @@ ALLOWED: list[tuple[str, Alike, str]] = [
     ("zscan", same_scored_scan, "the same; and Redis writes the scores of a large set with 17 digits here alone"),
     ("spop srandmember hrandfield zrandmember randomkey time", same_shape, "taken at random"),
     ("dbsize", close, "Redis counts keys that have expired until it sweeps them away"),
-    ("ttl pttl expiretime pexpiretime", close, "the clock goes on"),
+    ("ttl pttl expiretime pexpiretime httl hpttl hexpiretime hpexpiretime", close, "the clock goes on"),
     ("xpending xinfo|consumers xinfo|stream", same_stream,
      "the clock goes on; a stream is kept in nodes of the server's own"),
     ("object|encoding object|refcount object|idletime memory|usage", same_kind,
@@ -129,8 +135,10 @@ def how(words: Words) -> Alike:
         return same_kind if b"LIMIT" in words else same_set
     if names[0].startswith("sort") and b"ALPHA" in words:
         return same_text_order
-    if names[0] in ("expire", "pexpire") and (b"GT" in words or b"LT" in words):
+    if names[0] in ("expire", "pexpire", "hexpire", "hpexpire") and (b"GT" in words or b"LT" in words):
         return same_kind  # the same span as before is a later time only in a later millisecond
+    if names[0].endswith("scan") and words[1 if names[0] == "scan" else 2].startswith(b"-"):
+        return lambda a, b: a == ("-", b"ERR invalid cursor") or same_kind(a, b)  # Redis 7.2 takes it, 8.8 does not
     if names[0].endswith("scan") and words[1 if names[0] == "scan" else 2] not in (b"0", b"-0", b"+0", b""):
         return same_kind
     return HOW.get("|".join(names)) or HOW.get(names[0] if names else "") or (lambda a, b: a == b)
