@@ -116,7 +116,7 @@ int log_store_id_on_disk(struct log_store *s, const char *dir, uint64_t *ret);
 /* Of those that it knows, those that failed since the start, with their errors. */
 void log_store_each_failed(struct log_store *s, void (*fn)(void *arg, const char *dir, uint64_t log_id, int err), void *arg);
 
-/* Every sealed segment is read and compared with its checksum once in `interval_ms` (0: never), at most `bytes_per_s` of them a second. Off until this is called. Any thread. */
+/* Every segment is read and compared with its checksums once in `interval_ms` (0: never), at most `bytes_per_s` of them a second. Off until this is called. Any thread. */
 void log_store_set_scrub(struct log_store *s, uint64_t interval_ms, uint64_t bytes_per_s);
 /* How many logs are suspect now (log_suspect). Any thread, cheap. */
 uint32_t log_store_suspects(const struct log_store *s);
@@ -391,7 +391,7 @@ struct log_walk_batch {
 /* Walks one segment file: every batch, sound or not, in order; `fn` returns 0 to go on. Behind a batch whose end cannot be told the walk ends. `verify`: CRCs and records too. Zeros at the end
  * are a tail written ahead. 0, what `fn` returned, ERR_CORRUPT when there was a defect, ERR_*. */
 int log_file_walk(const char *path, bool verify, int (*fn)(void *arg, const struct log_walk_batch *b), void *arg);
-/* Reads the sealed segments again and compares them with the checksums taken when they were sealed, now and as fast as it can. Background. ERR_CORRUPT (the log is suspect), ERR_*. */
+/* Reads the segments again and compares them with their checksums, now and as fast as it can. Background. ERR_CORRUPT (the log is suspect), ERR_*. */
 int log_verify(struct log *l);
 
 #endif
