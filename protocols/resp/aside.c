@@ -14,9 +14,9 @@
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
 
-#define COPY_MAX 65536  /* longer replies are sent from where they are */
-#define AGAIN_US 200 /* somebody else has the partition */
-#define HELD_LOOK_MS 2  /* somebody holds all commands */
+#define COPY_MAX 65536 /* longer replies are sent from where they are */
+#define AGAIN_US 200   /* somebody else has the partition */
+#define HELD_LOOK_MS 2 /* somebody holds all commands */
 
 struct aside {
     struct bg_job job;
