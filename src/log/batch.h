@@ -90,7 +90,8 @@ int record_iter_next(struct record_iter *it, struct record *ret);
 int batch_validate(const uint8_t *data, size_t len, size_t max_bytes, struct batch_header *ret);
 /* Decompresses the records area into out; BATCH_NONE copies. */
 int batch_decompress(enum batch_codec codec, struct slice in, size_t max_bytes, struct buf *out);
-/* The same; ERR_MALFORMED when padding or a further stream of gzip, lz4 or snappy follows the first. */
+/* The same; ERR_MALFORMED when some consumers could not read it: padding or a further stream of gzip, lz4 or
+ * snappy follows the first, or Java does not know its form. */
 int batch_decompress_one(enum batch_codec codec, struct slice in, size_t max_bytes, struct buf *out);
 /* `level` is the codec's own, as Kafka's compression.*.level has it. */
 int batch_compress(enum batch_codec codec, int level, struct slice in, struct buf *out);

@@ -313,12 +313,22 @@ int batch_decompress(enum batch_codec codec, struct slice in, size_t max_bytes, 
     return decompress(codec, in, max_bytes, out, &more);
 }
 
+/* Of a sound stream. Java reads neither zlib's wrapper nor lz4 with linked blocks or a dictionary. */
+static bool java_reads(enum batch_codec codec, struct slice in)
+{
+    enum { LZ4_INDEPENDENT = 0x20, LZ4_DICTIONARY = 0x01 };
+
+    if (codec == BATCH_GZIP)
+        return begins_with(in.data, in.len, gzip_magic, sizeof(gzip_magic));
+    return codec != BATCH_LZ4 || (in.data[4] & (LZ4_INDEPENDENT | LZ4_DICTIONARY)) == LZ4_INDEPENDENT;
+}
+
 int batch_decompress_one(enum batch_codec codec, struct slice in, size_t max_bytes, struct buf *out)
 {
     bool more = false;
     int err = decompress(codec, in, max_bytes, out, &more);
 
-    return err == 0 && more ? ERR_MALFORMED : err;
+    return err == 0 && (more || !java_reads(codec, in)) ? ERR_MALFORMED : err;
 }
 
 int batch_compress(enum batch_codec codec, int level, struct slice in, struct buf *out)

@@ -1,7 +1,10 @@
 #include <criterion/criterion.h>
+#include <lz4frame.h>
 #include <stdio.h>
 #include <string.h>
+#include <zlib.h>
 
+#include "base/check.h"
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/rand.h"
@@ -160,6 +163,33 @@ Test(batch, raw_snappy_of_librdkafka_is_read_too)
     cr_assert_eq(batch_decompress(BATCH_SNAPPY, slice_of(raw, sizeof(raw)), 100, &out), 0);
     cr_assert(slice_eq(buf_slice(&out), lit("aaaaaaaaaaaaaaaaaaaa")));
     buf_fini(&out);
+}
+
+static int unpack_one(enum batch_codec codec, const uint8_t *packed, size_t len)
+{
+    struct buf out = {0};
+    int err;
+
+    cr_assert_eq(batch_decompress(codec, slice_of(packed, len), 1 << 20, &out), 0);
+    err = batch_decompress_one(codec, slice_of(packed, len), 1 << 20, &out);
+    buf_fini(&out);
+    return err;
+}
+
+Test(batch, forms_that_java_cannot_read_are_told)
+{
+    static uint8_t plain[70000], packed[140000];
+    static const LZ4F_preferences_t forms[] = {{.frameInfo = {.blockMode = LZ4F_blockIndependent}},
+                                               {.frameInfo = {.blockMode = LZ4F_blockLinked}},
+                                               {.frameInfo = {.blockMode = LZ4F_blockIndependent, .dictID = 5}}};
+    uLongf len = sizeof(packed);
+
+    cr_assert_eq(compress(packed, &len, plain, sizeof(plain)), Z_OK);
+    cr_assert_eq(unpack_one(BATCH_GZIP, packed, len), ERR_MALFORMED);
+    for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
+        len = LZ4F_compressFrame(packed, sizeof(packed), plain, sizeof(plain), &forms[i]);
+        cr_assert_eq(unpack_one(BATCH_LZ4, packed, len), i == 0 ? 0 : ERR_MALFORMED);
+    }
 }
 
 Test(batch, a_bomb_stops_at_the_bound)
