@@ -287,16 +287,6 @@ static bool flush_every(struct exec *x, struct kv_ctx *kv, uint32_t index, void 
     return true;
 }
 
-static bool holds_all_that_is_led(const struct exec *x)
-{
-    const struct resp_front *f = x->w->front;
-
-    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++)
-        if (cluster_answers_for(f, i) && exec_held(x, i) == NULL)
-            return false;
-    return true;
-}
-
 static void flush(struct exec *x, bool (*fn)(struct exec *x, struct kv_ctx *kv, uint32_t index, void *arg))
 {
     /* ASYNC and SYNC are one: the tables are swapped now and freed in the background. */
@@ -306,11 +296,6 @@ static void flush(struct exec *x, bool (*fn)(struct exec *x, struct kv_ctx *kv, 
     }
     if (!x->in_exec && cluster_await_opening(x)) /* before anything is gone */
         return;
-    if (x->in_exec && !holds_all_that_is_led(x)) {
-        reply_errorf(&x->r, "ERR '%s' needs all partitions of the node: call it from a script without keys",
-                     x->cmd->fullname);
-        return;
-    }
     /* Followers hear of it as of one command, so no write may come between two partitions. */
     if ((feed_wanted(x->w->front) || kv_taps_exist()) && !x->in_exec && !exec_enter_all(x))
         return;

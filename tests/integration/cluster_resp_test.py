@@ -449,14 +449,6 @@ def wait_covers_a_pop_that_waited(at, key, to):
     assert mover.call("WAIT", 2, 0) == 2 and mover.call("DEL", "{%s}l" % key) == 1
 
 
-def a_script_with_keys_flushes_no_part_of_a_node(at, key, _):
-    c = at.resp()
-    c.call("SET", key, "v")
-    for command in ("FLUSHALL", "FLUSHDB"):
-        assert "without keys" in refused(c, "EVAL", "return redis.call(ARGV[1])", 1, key, command)
-    assert c.call("DEL", key) == 1
-
-
 def waitaof_covers_what_wait_has_confirmed(at, key, to):
     c = at.resp()
     with thread_held(to.pid, "sync"):
@@ -549,7 +541,6 @@ def who_is_sent_to_a_successor_is_not_sent_back():
         a_partition_that_is_yet_to_be_opened_is_not_left_out(at, key, to)
         key = key_led_by(cluster, at)
         for case in (wait_covers_a_pop_that_waited, a_pop_that_waited_is_answered_when_it_is_committed,
-                     a_script_with_keys_flushes_no_part_of_a_node,
                      waitaof_covers_what_wait_has_confirmed, a_partition_that_is_being_handed_over_is_not_left_out):
             case(at, key, to)
 
