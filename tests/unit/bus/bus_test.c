@@ -484,8 +484,10 @@ Test(bus, more_than_may_wait_on_the_control_channel_is_refused_and_the_connectio
     began = clock_mono_us();
     n = send_notes(BUS_RAFT, 200, 1000000);
     s.may_go = true;
-    if (clock_mono_us() - began > 1000000) /* TCP gives a peer up that does not read for 1.5 s (rule 24) */
+    if (clock_mono_us() - began > 1000000) { /* TCP gives a peer up that does not read for 1.5 s (rule 24) */
+        stop_nodes(2);                       /* one of them still looks at `s` */
         cr_skip_test("this machine is too slow for it now");
+    }
     cr_assert(n >= 64 && n < 100, "%u were taken", n);
     all_arrived(n);
     stop_nodes(2);
