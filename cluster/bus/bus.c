@@ -96,7 +96,7 @@ static void do_on_data(struct bus *b, void (*fn)(struct bus *b, enum bus_channel
 {
     struct data_mail *t = mem_alloc(sizeof(*t));
 
-    *t = (struct data_mail){{NULL, deliver_to_data}, b, fn};
+    *t = (struct data_mail){{.deliver = deliver_to_data}, b, fn};
     worker_post(b->workers[BUS_DATA], &t->mail);
 }
 

@@ -387,7 +387,7 @@ static void move_to_data(struct link *l)
     l->channel = BUS_DATA;
     l->worker = l->bus->workers[BUS_DATA];
     v = mem_alloc(sizeof(*v));
-    *v = (struct move){{NULL, arrive}, l, socket};
+    *v = (struct move){{.deliver = arrive}, l, socket};
     worker_post(l->worker, &v->mail);
 }
 

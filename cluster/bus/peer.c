@@ -48,7 +48,7 @@ static void on_link(struct link *l, void (*fn)(struct link *l))
 {
     struct errand *e = mem_alloc(sizeof(*e));
 
-    *e = (struct errand){{NULL, run_errand}, link_ref(l), fn};
+    *e = (struct errand){{.deliver = run_errand}, link_ref(l), fn};
     worker_post(l->worker, &e->mail);
 }
 

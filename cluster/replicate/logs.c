@@ -364,7 +364,6 @@ void rlogs_adopt(struct replication *r)
         mutex_lock(&r->opened_mutex);
         n = list_pop_front(&r->opened);
         if (n == NULL) {
-            r->opened_posted = false;
             r->opened_waiting = !list_empty(&later);
             list_splice(&r->opened, &later); /* taken up again when their partitions' work is done */
             mutex_unlock(&r->opened_mutex);
@@ -385,8 +384,13 @@ void rlogs_adopt(struct replication *r)
 
 static void deliver_opened(struct worker *w, struct mail *m)
 {
+    struct replication *r = CONTAINER_OF(m, struct replication, opened_mail);
+
     (void)w;
-    rlogs_adopt(CONTAINER_OF(m, struct replication, opened_mail));
+    mutex_lock(&r->opened_mutex);
+    r->opened_posted = false; /* here alone: other callers of rlogs_adopt may find the mail in the box */
+    mutex_unlock(&r->opened_mutex);
+    rlogs_adopt(r);
 }
 
 /* ---- start, stop, sweeping ------------------------------------------------------------------------------------------------------ */

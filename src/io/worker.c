@@ -111,6 +111,8 @@ void worker_post(struct worker *to, struct mail *m)
     struct mail *head = atomic_load_explicit(&to->mailbox, memory_order_relaxed);
 
     MAGIC_CHECK(to, WORKER_MAGIC);
+    CHECK(m->under_way != m); /* a second post would cut other mails out of the box */
+    m->under_way = m;
     do {
         m->next = head;
     } while (!atomic_compare_exchange_weak_explicit(&to->mailbox, &head, m, memory_order_release,
@@ -146,6 +148,7 @@ static void worker_drain_mail(struct worker *w)
         m = in_order;
         in_order = m->next;
         m->next = NULL;
+        m->under_way = NULL;
         m->deliver(w, m);
         n++;
     }
@@ -518,7 +521,7 @@ void workers_run_each(struct workers *ws, void (*fn)(struct worker *w, void *arg
     mails = mem_calloc(ws->count, sizeof(mails[0]));
     CHECK(sem_init(&done, 0, 0) == 0);
     for (unsigned i = 0; i < ws->count; i++) {
-        mails[i] = (struct each_mail){{NULL, deliver_each}, fn, arg, &done};
+        mails[i] = (struct each_mail){{.deliver = deliver_each}, fn, arg, &done};
         worker_post(&ws->list[i], &mails[i].mail);
     }
     for (unsigned i = 0; i < ws->count; i++) {
@@ -531,7 +534,7 @@ void workers_run_each(struct workers *ws, void (*fn)(struct worker *w, void *arg
 
 void worker_run(struct worker *w, void (*fn)(struct worker *w, void *arg), void *arg)
 {
-    struct each_mail mail = {{NULL, deliver_each}, fn, arg, NULL};
+    struct each_mail mail = {{.deliver = deliver_each}, fn, arg, NULL};
     sem_t done;
 
     CHECK(current == NULL || current->set != w->set);

@@ -88,7 +88,7 @@ static void deliver_ball(struct worker *w, struct mail *m)
 Test(worker, workers_wake_each_other_and_themselves)
 {
     struct workers *ws = start(2);
-    struct mail ball = {NULL, deliver_ball};
+    struct mail ball = {.deliver = deliver_ball};
 
     worker_post(workers_get(ws, 0), &ball);
     wait_for(&hops, 1000);
@@ -289,7 +289,7 @@ static void be_busy(struct worker *w, struct mail *m)
 Test(worker, a_grace_period_waits_for_who_is_inside_a_turn_and_not_for_sleepers)
 {
     struct workers *ws = start(2);
-    struct mail m = {NULL, be_busy};
+    struct mail m = {.deliver = be_busy};
 
     usleep(10000);
     workers_after_grace(ws, grace_over, NULL);
