@@ -672,6 +672,7 @@ Test(replica, the_holes_of_a_queue_log_are_its_followers_too)
             cr_assert_eq(log_end(b), 100);
         follow(a, b, 100, 1 << 20);
         cr_assert_eq(rig_check(b, 0, 100), rig_check(a, 0, 100));
+        cr_assert(log_verify(a) == 0 && log_verify(b) == 0);
         expect_epoch(b, 1, 1, 70); /* what the leader dropped was the first of epoch 2 */
         log_close(a);
         log_close(b);
@@ -728,6 +729,7 @@ Test(replica, a_queue_log_may_begin_behind_a_hole)
         if (synced == 1)
             cr_assert_eq(log_end(b), 20);
         cr_assert_eq(log_end(b), log_start(b) + rig_check(b, log_start(b), 20));
+        cr_assert_eq(log_verify(b), 0);
         log_close(b);
         rig_fini(&r);
     }
