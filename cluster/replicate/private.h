@@ -284,6 +284,8 @@ struct replication {
     /* the topology changed */
     struct mail topology_mail;
     bool topology_posted; /* atomic */
+    struct mail disks_mail;
+    bool disks_posted; /* atomic */
     struct mail start_mail; /* and stop */
     bool stopped;          /* atomic */
     struct list proposals; /* of struct insync, in flight */
@@ -439,6 +441,7 @@ bool synced_may_look(const struct follower *f, uint64_t now); /* whether it has 
 bool synced_enough(struct rpart *part, struct follower *f, uint64_t now); /* to join the in-sync set */
 bool synced_is_promised(const struct rlog *l); /* its answers wait for a sync */
 bool synced_lacks(struct rpart *part, uint32_t node); /* leading: its disk may lack what was answered as synced */
+int64_t synced_end_at(const struct rlog *l, uint32_t node); /* of a log led here, at a follower or this node */
 bool synced_fears_a_tail(const struct rlog *l); /* leading: it commits nothing until insync_vouch is through */
 
 /* discard.c */
@@ -556,6 +559,10 @@ void repair_done(struct rpart *part, int err);
 /* The scrubber suspects logs of this node (log_suspect): one of this partition is given up while others have it whole; a leader hands over first. */
 void repair_suspects(struct rpart *part, uint64_t now);
 void repairs_free(struct replication *r);
+
+/* disks.c */
+void disks_ask(struct replication *r); /* any thread: a waiter of topics has come */
+void disks_look(struct rpart *part);
 
 /* wait.c */
 void waiters_notify(struct rpart *part);

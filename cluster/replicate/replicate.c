@@ -124,6 +124,7 @@ static void fire_soon(struct worker *w, struct io_timer *t)
         if (part->apply_wanted)
             work_kick(part);
         handover_progress(part);
+        disks_look(part);
         if (part->held) {
             part->held = false;
             watermark_update_all(part);

@@ -42,6 +42,8 @@ void replication_wait(struct replication *r, struct partition *p, struct replica
     }
     mutex_unlock(&r->wait_mutex);
     fence_publish();
+    if (w->of_topics)
+        disks_ask(r);
 }
 
 void replication_unwait(struct replication *r, struct replication_waiter *w)
@@ -50,6 +52,7 @@ void replication_unwait(struct replication *r, struct replication_waiter *w)
     if (w->node.next != NULL) {
         list_remove(&w->node);
         __atomic_sub_fetch(w->count, 1, __ATOMIC_SEQ_CST);
+        buf_fini(&w->goals);
     }
     mutex_unlock(&r->wait_mutex);
 }

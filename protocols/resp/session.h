@@ -202,7 +202,7 @@ struct resp_front {
     uint8_t databases[KV_DATABASES];   /* atomic; databases.h */
     uint32_t monitors;                 /* atomic; connections that said MONITOR */
     uint64_t pause_until_us;           /* atomic */
-    struct mutex rare;                 /* for changes of the six above */
+    struct mutex rare;                 /* for changes of look_ns and of the pause, and for `codes` */
     bool over_memory;                  /* atomic; front_check_memory */
     bool debug_in_scripts;             /* atomic; DEBUG SET-DISABLE-DENY-SCRIPTS */
     uint64_t memory_peak;              /* atomic */

@@ -1,8 +1,10 @@
 /* XADD and XTRIM of a topic. The XADDs of a pipeline are one batch. In a replicated log the reply waits for
  * the commit whatever kv.ack says: readers get nothing before it, and WAIT knows of main logs only. */
 #include "config/config.h"
+#include "protocols/resp/cluster.h"
 #include "protocols/resp/streams.h"
 #include "protocols/resp/topic_key_private.h"
+#include "protocols/resp/wait.h"
 
 enum {
     ABOUT = 100,             /* MAXLEN ~ moves the start by at least so many */
@@ -144,6 +146,8 @@ static int append(struct exec *x, struct topic_use *u, struct kv_stream_id *ret_
         log_commit_add_synced(&x->w->hold->commit, l, done.next);
     log_store_sync_within(x->w->front->o.store, topo_topic_flush_ms(u->topic));
     u->wrote = done.next;
+    if (cluster_on(x->w->front))
+        wait_note_entry(x->s, exec_index_of_key(x, u->topic->name));
     metrics_add(METRIC_STREAM_MESSAGES_IN, (uint64_t)h.record_count);
     metrics_add(METRIC_STREAM_BYTES_IN, h.length);
     *ret_first = stream_entry_id(batch.data);

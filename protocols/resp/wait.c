@@ -15,6 +15,7 @@ struct write_end {
     int32_t epoch;
     bool confirmed; /* a wait has seen it committed, though perhaps on no disk */
     bool synced;    /* that wait, or a later one, asked for a disk */
+    bool entries;   /* it has added to topics there, too */
     int64_t end;
 };
 
@@ -35,10 +36,12 @@ static struct write_end write_end_of(const struct session *s, uint32_t partition
 
 static void move_end(const struct session *s, struct write_end *e, int64_t end)
 {
+    bool entries = e->entries;
+
     if (e->confirmed)
         *e = write_end_of(s, e->partition, end);
-    else
-        e->end = end;
+    e->end = end;
+    e->entries = entries;
 }
 
 /* Another leader's records may stand at its offsets. To be asked after a look at the log. */
@@ -48,17 +51,16 @@ static bool may_be_lost(const struct write_end *e, const struct partition *p)
            (partition_cuts(p) != e->cuts && partition_epoch(p) != e->epoch);
 }
 
-void wait_note_write(struct session *s, uint32_t partition, int64_t end)
+/* A new one has nothing to wait for. */
+static struct write_end *end_in(struct session *s, uint32_t partition)
 {
     struct writes *w = s->writes;
     uint32_t low = 0, high;
 
     if (w == NULL)
         w = s->writes = mem_zalloc(sizeof(*w));
-    if (w->latest < w->count && w->ends[w->latest].partition == partition) {
-        move_end(s, &w->ends[w->latest], end);
-        return;
-    }
+    if (w->latest < w->count && w->ends[w->latest].partition == partition)
+        return &w->ends[w->latest];
     high = w->count;
     while (low < high) {
         uint32_t mid = (low + high) / 2;
@@ -69,17 +71,31 @@ void wait_note_write(struct session *s, uint32_t partition, int64_t end)
             high = mid;
     }
     w->latest = low;
-    if (low < w->count && w->ends[low].partition == partition) {
-        move_end(s, &w->ends[low], end);
-        return;
-    }
+    if (low < w->count && w->ends[low].partition == partition)
+        return &w->ends[low];
     if (w->count == w->cap) {
         w->cap = MAX_OF(w->cap * 2, 4u);
         w->ends = mem_realloc(w->ends, w->cap * sizeof(w->ends[0]));
     }
     memmove(w->ends + low + 1, w->ends + low, (w->count - low) * sizeof(w->ends[0]));
-    w->ends[low] = write_end_of(s, partition, end);
+    w->ends[low] = (struct write_end){.partition = partition, .confirmed = true};
     w->count++;
+    return &w->ends[low];
+}
+
+void wait_note_write(struct session *s, uint32_t partition, int64_t end)
+{
+    move_end(s, end_in(s, partition), end);
+}
+
+void wait_note_entry(struct session *s, uint32_t partition)
+{
+    struct write_end *e = end_in(s, partition);
+    bool confirmed = e->confirmed;
+
+    move_end(s, e, e->end);
+    e->confirmed = confirmed;
+    e->entries = true;
 }
 
 void wait_forget(struct session *s)
@@ -142,6 +158,12 @@ static uint32_t count_acked(const struct replica_wait *w, bool *ret_local)
 
         least = MIN_OF(least, count_copies(w, wp));
         *ret_local = *ret_local && log_durable(partition_main_log(wp->p)) >= wp->wrote.end;
+        if (wp->waiter.of_topics) {
+            struct replication_disks topics = replication_topic_disks(w->replication, &wp->waiter);
+
+            least = MIN_OF(least, topics.followers);
+            *ret_local = *ret_local && topics.local;
+        }
         if (may_be_lost(&wp->wrote, wp->p)) {
             *ret_local = false;
             return 0;
@@ -155,17 +177,20 @@ static bool is_met(const struct replica_wait *w)
     bool local;
     uint32_t n = count_acked(w, &local);
 
+    for (const struct watched_partition *wp = w->watched; wp < w->watched + w->count; wp++)
+        if (wp->waiter.of_topics && !replication_topic_disks(w->replication, &wp->waiter).known)
+            return false; /* also WAITAOF 0 0 gets the true counts */
     return n >= w->replicas && (!w->local || local);
 }
 
-/* This node will never know the answer. Only a leader hears of the disks of others. */
+/* This node will never know the answer. Only a leader hears of the disks of others, or looks at topics. */
 static bool is_in_vain(const struct replica_wait *w)
 {
     for (uint32_t i = 0; i < w->count; i++) {
         const struct watched_partition *wp = &w->watched[i];
+        bool needs_lead = wp->waiter.of_topics || (w->aof && w->replicas != 0);
 
-        if (may_be_lost(&wp->wrote, wp->p) ||
-            (w->aof && w->replicas != 0 && partition_role(wp->p) == PARTITION_FOLLOWER))
+        if (may_be_lost(&wp->wrote, wp->p) || (needs_lead && partition_role(wp->p) == PARTITION_FOLLOWER))
             return true;
     }
     return false;
@@ -267,6 +292,7 @@ static void watch_end(struct replica_wait *w, struct worker *worker, struct writ
     wp->wrote = wrote;
     wp->waiter.worker = worker;
     wp->waiter.changed = moved;
+    wp->waiter.of_topics = w->aof && wrote.entries;
 }
 
 /* What there is to wait for: the partitions written to, or, when nothing was, all that are led here, from their beginning. */

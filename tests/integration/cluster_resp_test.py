@@ -3,6 +3,7 @@ cluster protocol rely on, byte for byte."""
 import contextlib
 import os
 import select
+import socket
 import subprocess
 import sys
 import tempfile
@@ -456,6 +457,21 @@ def waitaof_covers_what_wait_has_confirmed(at, key, to):
     assert said[3][1] < 2, said
 
 
+def waitaof_covers_entries_of_a_shared_stream(cluster, at, to):
+    key = next(k for k in map("shared%d".__mod__, range(10000)) if node_of(cluster, k) is at)
+    at.ctl("topics", "create", key, "--redis-stream")
+    served(cluster, key, "XADD", key, "*", "a", 1)
+    c = at.resp(timeout=20 * PATIENCE)
+    for held, asked in ((to, (0, 2)), (at, (1, 0))):
+        with thread_held(held.pid, "sync"):
+            c.send(c.encode("XADD", key, "*", "a", 1) + c.encode("WAIT", 2, 0) + c.encode("WAITAOF", *asked, 0))
+            time.sleep(0.3)
+            early = c.sock.recv(999, socket.MSG_PEEK) if select.select([c.sock], [], [], 0)[0] else b""
+        assert b"*2" not in early, early
+        assert b"-" in c.reply() and c.reply() == 2 and all(n >= least for n, least in zip(c.reply(), asked))
+        assert c.call("WAITAOF", 1, 2, 0) == c.call("WAITAOF", 0, 0, 0) == [1, 2]
+
+
 def a_partition_that_is_being_handed_over_is_not_left_out(at, key, to):
     def file_has_key(c):
         c.send(c.encode("SYNC"))
@@ -540,6 +556,7 @@ def who_is_sent_to_a_successor_is_not_sent_back():
         key = key_led_by(cluster, at)
         a_partition_that_is_yet_to_be_opened_is_not_left_out(at, key, to)
         key = key_led_by(cluster, at)
+        waitaof_covers_entries_of_a_shared_stream(cluster, at, to)
         for case in (wait_covers_a_pop_that_waited, a_pop_that_waited_is_answered_when_it_is_committed,
                      waitaof_covers_what_wait_has_confirmed, a_partition_that_is_being_handed_over_is_not_left_out):
             case(at, key, to)
