@@ -1,6 +1,8 @@
 #include <pthread.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -97,6 +99,57 @@ Test(worker, workers_wake_each_other_and_themselves)
     worker_post(workers_get(ws, 1), &ball);
     wait_for(&hops, 1000);
     finish(ws);
+}
+
+/* Its thread never starts, so mail stays in the box until workers_stop delivers it. */
+static struct worker *idle_worker(void)
+{
+    struct workers *ws;
+
+    cr_assert_eq(workers_new(&(struct workers_options){.count = 1}, &ws), 0);
+    return workers_get(ws, 0);
+}
+
+static void deliver_counted(struct worker *w, struct mail *m)
+{
+    (void)w;
+    (void)m;
+    delivered++;
+}
+
+Test(worker, second_post_of_a_mail_in_the_box_asserts, .signal = SIGABRT)
+{
+    struct worker *w = idle_worker();
+    struct mail mail = {.deliver = deliver_counted};
+
+    setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
+    worker_post(w, &mail);
+    worker_post(w, &mail);
+}
+
+Test(worker, copy_of_a_mail_in_the_box_may_be_posted)
+{
+    struct worker *w = idle_worker();
+    struct mail mail = {.deliver = deliver_counted}, copy;
+
+    worker_post(w, &mail);
+    copy = mail;
+    worker_post(w, &copy);
+    finish(worker_set(w));
+    cr_assert_eq(delivered, 2);
+}
+
+Test(worker, mail_may_be_posted_again_from_its_delivery)
+{
+    struct worker *w = idle_worker();
+    struct mail ball = {.deliver = deliver_ball}, behind = {.deliver = deliver_counted};
+
+    to_self = true;
+    worker_post(w, &ball);
+    worker_post(w, &behind);
+    finish(worker_set(w));
+    cr_assert_eq(hops, 1000);
+    cr_assert_eq(delivered, 1);
 }
 
 struct timed {
