@@ -114,7 +114,7 @@ static void hand_out(struct listener *l, int fd, const struct sockaddr_storage *
     if (to == l->worker) {
         conn_accept(to, fd, l, &l->options, peer);
     } else {
-        struct handover *h = mem_alloc(sizeof(*h));
+        struct handover *h = mem_zalloc(sizeof(*h));
 
         h->mail.deliver = deliver_handover;
         h->listener = l;
