@@ -286,7 +286,7 @@ struct replication {
     bool topology_posted; /* atomic */
     struct mail disks_mail;
     bool disks_posted; /* atomic */
-    struct mail start_mail; /* and stop */
+    struct mail start_mail, stop_mail;
     bool stopped;          /* atomic */
     struct list proposals; /* of struct insync, in flight */
     uint32_t unnamed;      /* logs the topology does not name yet */

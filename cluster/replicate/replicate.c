@@ -258,7 +258,7 @@ void replication_start(struct replication *r)
 
 static void deliver_stop(struct worker *w, struct mail *m)
 {
-    struct replication *r = CONTAINER_OF(m, struct replication, start_mail);
+    struct replication *r = CONTAINER_OF(m, struct replication, stop_mail);
 
     io_timer_stop(w, &r->tick);
     io_timer_stop(w, &r->soon);
@@ -272,8 +272,8 @@ void replication_stop(struct replication *r)
 {
     if (r == NULL || ALOAD(&r->stopped))
         return;
-    r->start_mail.deliver = deliver_stop;
-    worker_post(r->w, &r->start_mail);
+    r->stop_mail.deliver = deliver_stop;
+    worker_post(r->w, &r->stop_mail);
     while (!ALOAD(&r->stopped) || ALOAD(&r->jobs) != 0)
         thread_sleep_ms(1);
 }

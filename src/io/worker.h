@@ -27,7 +27,7 @@ struct workers;
 struct mail {
     struct mail *next;
     void (*deliver)(struct worker *w, struct mail *m);
-    const struct mail *under_way; /* private: itself while it is; so neither a copy nor fresh memory is */
+    const struct mail *under_way; /* private, NULL at first: itself while it is, so that a copy is not */
 };
 
 /* Any thread, also not a worker. From a worker, the wake-up is sent at its turn's end, once a target (P4). */
