@@ -284,8 +284,9 @@ struct replication {
     /* the topology changed */
     struct mail topology_mail;
     bool topology_posted; /* atomic */
-    struct mail disks_mail;
-    bool disks_posted; /* atomic */
+    struct mail count_mail; /* wait_topics.c */
+    bool count_posted;      /* atomic */
+    uint32_t topic_waiters; /* atomic; those with goals */
     struct mail start_mail, stop_mail;
     bool stopped;          /* atomic */
     struct list proposals; /* of struct insync, in flight */
@@ -441,7 +442,6 @@ bool synced_may_look(const struct follower *f, uint64_t now); /* whether it has 
 bool synced_enough(struct rpart *part, struct follower *f, uint64_t now); /* to join the in-sync set */
 bool synced_is_promised(const struct rlog *l); /* its answers wait for a sync */
 bool synced_lacks(struct rpart *part, uint32_t node); /* leading: its disk may lack what was answered as synced */
-int64_t synced_end_at(const struct rlog *l, uint32_t node); /* of a log led here, at a follower or this node */
 bool synced_fears_a_tail(const struct rlog *l); /* leading: it commits nothing until insync_vouch is through */
 
 /* discard.c */
@@ -560,9 +560,8 @@ void repair_done(struct rpart *part, int err);
 void repair_suspects(struct rpart *part, uint64_t now);
 void repairs_free(struct replication *r);
 
-/* disks.c */
-void disks_ask(struct replication *r); /* any thread: a waiter of topics has come */
-void disks_look(struct rpart *part);
+/* wait_topics.c */
+void waiters_count_topics(struct replication *r); /* soon, if anybody has goals; any thread */
 
 /* wait.c */
 void waiters_notify(struct rpart *part);

@@ -51,6 +51,8 @@ static void take_news(struct rlog *l)
         watermark_update(l);
         if (l->key.kind == LOG_MAIN)
             waiters_notify(part); /* WAITAOF looks at this node's disk too */
+        else if (l->key.kind == LOG_TOPIC)
+            waiters_count_topics(part->r);
         handover_progress(part);
     } else if (part->role == PARTITION_FOLLOWER && log_durable(l->log) > l->told_durable) {
         fetcher_report(l, part->r->single_copies); /* commits wait for it then */
@@ -124,7 +126,6 @@ static void fire_soon(struct worker *w, struct io_timer *t)
         if (part->apply_wanted)
             work_kick(part);
         handover_progress(part);
-        disks_look(part);
         if (part->held) {
             part->held = false;
             watermark_update_all(part);
@@ -164,6 +165,7 @@ static void fire_tick(struct worker *w, struct io_timer *t)
     sessions_tick(r, now);
     fetchers_tick(r, now);
     ships_tick(r, now);
+    waiters_count_topics(r);
     installs_tick(r);
     pulls_tick(r);
     rlogs_sweep(r, 512);

@@ -57,9 +57,15 @@ uint32_t replication_age_ms(const struct replication *r); /* since its last pass
 /* ---- WAIT and WAITAOF ----------------------------------------------------------------------------------------------- */
 /* How many in-sync followers have this log up to `end` (durably: synced there), 0 until the high watermark covers it (rule 13). Any worker. */
 uint32_t replication_acked(struct replication *r, struct partition *p, int64_t end, bool durable);
-struct replication_disks {
-    bool known, local;
+struct replication_copies {
+    bool local;         /* on this node's disk */
     uint32_t followers; /* in sync */
+};
+/* The records below `end` of a topic's first partition. */
+struct replication_goal {
+    uint64_t topic_id;
+    uint8_t topic_uuid[16];
+    int64_t end;
 };
 /* Calls `changed` by mail on `worker` whenever positions of followers of this partition moved, until it is taken away: WAIT looks again then. */
 struct replication_waiter {
@@ -69,16 +75,16 @@ struct replication_waiter {
     void (*changed)(struct replication_waiter *w);
     bool posted; /* private, atomic: a mail is under way; the memory stays until it arrived */
     uint32_t *count; /* private */
-    bool of_topics;  /* it asks replication_topic_disks; the rest is private, and zero at first */
-    bool admitted;
-    int32_t goals_epoch;
-    struct buf goals;
-    struct replication_disks disks;
+    const struct replication_goal *goals; /* borrowed and unchanged until replication_unwait */
+    uint32_t goal_count;
+    bool durable; /* followers count when they have synced the goals */
+    bool counted; /* private, as `copies`; zero at first */
+    struct replication_copies copies;
 };
 void replication_wait(struct replication *r, struct partition *p, struct replication_waiter *w);
 void replication_unwait(struct replication *r, struct replication_waiter *w);
-/* Who has synced all that the partition's topics held when the wait began. Known only while this node leads. */
-struct replication_disks replication_topic_disks(struct replication *r, const struct replication_waiter *w);
+/* Who has the waiter's goals; nobody until they are committed. False: not counted yet, which only a leader does. */
+bool replication_topic_copies(struct replication *r, const struct replication_waiter *w, struct replication_copies *ret);
 
 /* ---- for people; any thread ---- */
 struct replica_info {

@@ -230,6 +230,8 @@ static void take_position(struct rlog *l, struct follower *f, struct rpos *pos, 
     watermark_update(l);
     if (l->key.kind == LOG_MAIN)
         waiters_notify(l->part); /* behind the watermark, which they look at */
+    else if (l->key.kind == LOG_TOPIC)
+        waiters_count_topics(l->part->r);
     consider(l, pos);
     if (pos->known)
         insync_joined(l->part, f);

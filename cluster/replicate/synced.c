@@ -82,11 +82,11 @@ bool synced_is_promised(const struct rlog *l)
     return log_store_sync_always(r->o.logs) || (t != NULL && topo_topic_config(t, "flush.messages").len != 0);
 }
 
-int64_t synced_end_at(const struct rlog *l, uint32_t node)
+static int64_t durable_at(const struct rlog *l, uint32_t node)
 {
     for (unsigned i = 0; i < l->part->follower_count; i++) {
         if (l->part->followers[i].node_id == node)
-            return l->pos != NULL && l->pos[i].known ? l->pos[i].durable : 0;
+            return l->pos[i].known ? l->pos[i].durable : 0;
     }
     return log_durable(l->log);
 }
@@ -98,7 +98,7 @@ bool synced_lacks(struct rpart *part, uint32_t node)
 
         if (l->log == NULL || l->pos == NULL || log_failed(l->log) != 0)
             continue;
-        if (synced_end_at(l, node) < log_end(l->log) && synced_is_promised(l))
+        if (durable_at(l, node) < log_end(l->log) && synced_is_promised(l))
             return true;
     }
     return false;

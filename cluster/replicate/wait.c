@@ -38,12 +38,13 @@ void replication_wait(struct replication *r, struct partition *p, struct replica
     if (w->node.next == NULL) {
         list_push_back(&r->parts[partition_index(p)].waiters, &w->node);
         __atomic_add_fetch(&r->parts[partition_index(p)].waiter_count, 1, __ATOMIC_SEQ_CST);
+        __atomic_add_fetch(&r->topic_waiters, w->goal_count != 0, __ATOMIC_SEQ_CST);
         w->count = &r->parts[partition_index(p)].waiter_count;
     }
     mutex_unlock(&r->wait_mutex);
     fence_publish();
-    if (w->of_topics)
-        disks_ask(r);
+    if (w->goal_count != 0)
+        waiters_count_topics(r);
 }
 
 void replication_unwait(struct replication *r, struct replication_waiter *w)
@@ -52,7 +53,7 @@ void replication_unwait(struct replication *r, struct replication_waiter *w)
     if (w->node.next != NULL) {
         list_remove(&w->node);
         __atomic_sub_fetch(w->count, 1, __ATOMIC_SEQ_CST);
-        buf_fini(&w->goals);
+        __atomic_sub_fetch(&r->topic_waiters, w->goal_count != 0, __ATOMIC_SEQ_CST);
     }
     mutex_unlock(&r->wait_mutex);
 }

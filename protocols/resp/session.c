@@ -121,8 +121,8 @@ static void session_closed(struct conn *c, int reason)
     tracking_end(s);
     log_holds_drop(&s->holds);
     cluster_retry_free(s);
-    wait_forget(s);
     blocked_abandon(s);
+    wait_forget(s); /* a wait borrowed from it */
     if (s->topic_keys != NULL)
         topic_key_close(s);
     keys_abandon(s);

@@ -1,5 +1,5 @@
 /* XADD and XTRIM of a topic. The XADDs of a pipeline are one batch. In a replicated log the reply waits for
- * the commit whatever kv.ack says: readers get nothing before it, and WAIT knows of main logs only. */
+ * the commit whatever kv.ack says: readers get nothing before it. */
 #include "config/config.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/streams.h"
@@ -147,7 +147,7 @@ static int append(struct exec *x, struct topic_use *u, struct kv_stream_id *ret_
     log_store_sync_within(x->w->front->o.store, topo_topic_flush_ms(u->topic));
     u->wrote = done.next;
     if (cluster_on(x->w->front))
-        wait_note_entry(x->s, exec_index_of_key(x, u->topic->name));
+        wait_note_entry(x->s, exec_index_of_key(x, u->topic->name), u->topic, done.next);
     metrics_add(METRIC_STREAM_MESSAGES_IN, (uint64_t)h.record_count);
     metrics_add(METRIC_STREAM_BYTES_IN, h.length);
     *ret_first = stream_entry_id(batch.data);

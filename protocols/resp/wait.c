@@ -9,14 +9,25 @@
 
 enum { LOOK_MS = 100 }; /* nothing tells a wait of a partition that is led elsewhere by now */
 
+static const struct replication_copies everybody = {.local = true, .followers = UINT32_MAX};
+
+/* What a session added to the topics of a partition. A failover cannot take it: an entry is answered when it
+ * is committed, or the connection ends. */
+struct added {
+    struct replication_goal *goals; /* owned: one a topic */
+    uint32_t count;
+    bool confirmed;
+    struct replication_copies synced;
+};
+
 struct write_end {
     uint32_t partition;
     uint32_t cuts; /* the partition's, as is the epoch, at the first write that is not confirmed */
     int32_t epoch;
-    bool confirmed; /* a wait has seen it committed, though perhaps on no disk */
-    bool synced;    /* that wait, or a later one, asked for a disk */
-    bool entries;   /* it has added to topics there, too */
+    bool confirmed;                   /* a wait has seen it committed, though perhaps on no disk */
+    struct replication_copies synced; /* what waits have counted; it stays true when another node leads */
     int64_t end;
+    struct added added;
 };
 
 /* What a session wrote, in ascending order of partitions. */
@@ -36,12 +47,13 @@ static struct write_end write_end_of(const struct session *s, uint32_t partition
 
 static void move_end(const struct session *s, struct write_end *e, int64_t end)
 {
-    bool entries = e->entries;
+    if (e->confirmed) {
+        struct added added = e->added;
 
-    if (e->confirmed)
         *e = write_end_of(s, e->partition, end);
+        e->added = added;
+    }
     e->end = end;
-    e->entries = entries;
 }
 
 /* Another leader's records may stand at its offsets. To be asked after a look at the log. */
@@ -78,7 +90,9 @@ static struct write_end *end_in(struct session *s, uint32_t partition)
         w->ends = mem_realloc(w->ends, w->cap * sizeof(w->ends[0]));
     }
     memmove(w->ends + low + 1, w->ends + low, (w->count - low) * sizeof(w->ends[0]));
-    w->ends[low] = (struct write_end){.partition = partition, .confirmed = true};
+    w->ends[low] = write_end_of(s, partition, 0);
+    w->ends[low].confirmed = true;
+    w->ends[low].synced = everybody;
     w->count++;
     return &w->ends[low];
 }
@@ -88,20 +102,42 @@ void wait_note_write(struct session *s, uint32_t partition, int64_t end)
     move_end(s, end_in(s, partition), end);
 }
 
-void wait_note_entry(struct session *s, uint32_t partition)
+/* Room grows by doubling, and only when no deleted topic gives its place. */
+static struct replication_goal *new_goal(struct added *a, const struct topology *v)
 {
-    struct write_end *e = end_in(s, partition);
-    bool confirmed = e->confirmed;
+    if ((a->count & (a->count - 1)) == 0) {
+        uint32_t room = MAX_OF(2 * a->count, 1u), kept = 0;
 
-    move_end(s, e, e->end);
-    e->confirmed = confirmed;
-    e->entries = true;
+        for (uint32_t i = 0; i < a->count; i++)
+            if (topo_topic_by_uuid(v, a->goals[i].topic_uuid) != NULL)
+                a->goals[kept++] = a->goals[i];
+        if (kept == a->count)
+            a->goals = mem_realloc(a->goals, room * sizeof(a->goals[0]));
+        a->count = kept;
+    }
+    return &a->goals[a->count++];
+}
+
+void wait_note_entry(struct session *s, uint32_t partition, const struct topo_topic *t, int64_t end)
+{
+    struct added *a = &end_in(s, partition)->added;
+    struct replication_goal *g;
+    uint32_t i = 0;
+
+    while (i < a->count && a->goals[i].topic_id != t->id)
+        i++;
+    g = i < a->count ? &a->goals[i] : new_goal(a, topology_view(s->w->front->o.topology));
+    *g = (struct replication_goal){.topic_id = t->id, .end = end};
+    memcpy(g->topic_uuid, t->uuid, sizeof(g->topic_uuid));
+    *a = (struct added){.goals = a->goals, .count = a->count};
 }
 
 void wait_forget(struct session *s)
 {
     if (s->writes == NULL)
         return;
+    for (uint32_t i = 0; i < s->writes->count; i++)
+        mem_free(s->writes->ends[i].added.goals);
     mem_free(s->writes->ends);
     mem_free(s->writes);
     s->writes = NULL;
@@ -147,71 +183,112 @@ static uint32_t count_copies(const struct replica_wait *w, const struct watched_
     return MAX_OF((uint32_t)topo_insync(record).count, 1u) - 1;
 }
 
-/* How many replicas have everything (on disk); *ret_local: whether this node's disk has. */
-static uint32_t count_acked(const struct replica_wait *w, bool *ret_local)
+static bool has_left(const struct partition *p)
 {
-    uint32_t least = UINT32_MAX;
+    enum partition_role role = partition_role(p);
 
-    *ret_local = w->count > 0 || w->committed;
-    for (uint32_t i = 0; i < w->count; i++) {
-        const struct watched_partition *wp = &w->watched[i];
+    return role == PARTITION_NONE || role == PARTITION_FOLLOWER;
+}
 
-        least = MIN_OF(least, count_copies(w, wp));
-        *ret_local = *ret_local && log_durable(partition_main_log(wp->p)) >= wp->wrote.end;
-        if (wp->waiter.of_topics) {
-            struct replication_disks topics = replication_topic_disks(w->replication, &wp->waiter);
+static struct replication_copies most(struct replication_copies a, struct replication_copies b)
+{
+    return (struct replication_copies){a.local || b.local, MAX_OF(a.followers, b.followers)};
+}
 
-            least = MIN_OF(least, topics.followers);
-            *ret_local = *ret_local && topics.local;
-        }
-        if (may_be_lost(&wp->wrote, wp->p)) {
-            *ret_local = false;
-            return 0;
-        }
-    }
-    return least == UINT32_MAX ? 0 : least;
+static struct replication_copies least(struct replication_copies a, struct replication_copies b)
+{
+    return (struct replication_copies){a.local && b.local, MIN_OF(a.followers, b.followers)};
+}
+
+static struct replication_copies copies_of_keys(const struct replica_wait *w, const struct watched_partition *wp)
+{
+    struct replication_copies seen = w->aof ? wp->wrote.synced : (struct replication_copies){0};
+    struct replication_copies now = {log_durable(partition_main_log(wp->p)) >= wp->wrote.end, count_copies(w, wp)};
+
+    if (may_be_lost(&wp->wrote, wp->p))
+        return seen;
+    return has_left(wp->p) ? most(now, seen) : now;
+}
+
+static struct replication_copies copies_of_entries(const struct replica_wait *w, const struct watched_partition *wp)
+{
+    struct replication_copies now;
+
+    if (wp->waiter.goal_count == 0 || (!w->aof && has_left(wp->p)))
+        return everybody; /* who is in sync, as copies_of_keys counts them */
+    (void)replication_topic_copies(w->replication, &wp->waiter, &now);
+    return w->aof ? most(now, wp->wrote.added.synced) : now;
+}
+
+/* Who has everything (on disk). */
+static struct replication_copies count_acked(const struct replica_wait *w)
+{
+    struct replication_copies all = w->count > 0 ? everybody : (struct replication_copies){.local = w->committed};
+
+    for (const struct watched_partition *wp = w->watched; wp < w->watched + w->count; wp++)
+        all = least(all, least(copies_of_keys(w, wp), copies_of_entries(w, wp)));
+    return all;
+}
+
+static bool is_enough(const struct replica_wait *w, struct replication_copies c)
+{
+    return c.followers >= w->replicas && (!w->local || c.local);
 }
 
 static bool is_met(const struct replica_wait *w)
 {
-    bool local;
-    uint32_t n = count_acked(w, &local);
+    struct replication_copies c;
 
     for (const struct watched_partition *wp = w->watched; wp < w->watched + w->count; wp++)
-        if (wp->waiter.of_topics && !replication_topic_disks(w->replication, &wp->waiter).known)
-            return false; /* also WAITAOF 0 0 gets the true counts */
-    return n >= w->replicas && (!w->local || local);
+        if (wp->waiter.goal_count != 0 && !has_left(wp->p) && !replication_topic_copies(w->replication, &wp->waiter, &c))
+            return false; /* who asks for no copy gets the true counts, too */
+    return is_enough(w, count_acked(w));
 }
 
 /* This node will never know the answer. Only a leader hears of the disks of others, or looks at topics. */
 static bool is_in_vain(const struct replica_wait *w)
 {
-    for (uint32_t i = 0; i < w->count; i++) {
-        const struct watched_partition *wp = &w->watched[i];
-        bool needs_lead = wp->waiter.of_topics || (w->aof && w->replicas != 0);
-
-        if (may_be_lost(&wp->wrote, wp->p) || (needs_lead && partition_role(wp->p) == PARTITION_FOLLOWER))
+    for (const struct watched_partition *wp = w->watched; wp < w->watched + w->count; wp++) {
+        if (may_be_lost(&wp->wrote, wp->p) && !is_enough(w, copies_of_keys(w, wp)))
+            return true;
+        if (w->aof && has_left(wp->p) &&
+            (copies_of_keys(w, wp).followers < w->replicas || !is_enough(w, copies_of_entries(w, wp))))
             return true;
     }
     return false;
 }
 
-static void confirm(struct writes *writes, struct partitions *ps, bool on_disk)
+static void confirm(struct writes *writes, struct partitions *ps)
 {
     for (struct write_end *e = writes->ends; e < writes->ends + writes->count; e++) {
         struct partition *p = partitions_get(ps, e->partition);
 
         e->confirmed = e->confirmed || (log_hw(partition_main_log(p)) >= e->end && !may_be_lost(e, p));
-        e->synced = e->synced || (e->confirmed && on_disk);
+    }
+}
+
+static void remember_counts(struct session *s, const struct replica_wait *w)
+{
+    for (const struct watched_partition *wp = w->watched; wp < w->watched + w->count; wp++) {
+        struct replication_copies entries = copies_of_entries(w, wp);
+        struct write_end *e;
+
+        if (!w->aof && wp->waiter.goal_count == 0)
+            continue;
+        e = end_in(s, wp->wrote.partition);
+        e->added.confirmed |= entries.followers != 0;
+        if (w->aof)
+            e->added.synced = entries;
+        if (w->aof && e->confirmed)
+            e->synced = most(e->synced, copies_of_keys(w, wp));
     }
 }
 
 static void write_counts(struct blocked_condition *c, struct reply *r)
 {
     struct replica_wait *w = CONTAINER_OF(c, struct replica_wait, condition);
-    bool local;
-    uint32_t n = count_acked(w, &local);
-    bool met = n >= w->replicas && (!w->local || local);
+    struct replication_copies all = count_acked(w);
+    bool met = is_enough(w, all);
 
     /* No later wait of this connection could be met either. Redis, too, ends a connection that waits at
      * a former master (blocked.c, disconnectAllBlockedClients). */
@@ -222,12 +299,14 @@ static void write_counts(struct blocked_condition *c, struct reply *r)
     }
     if (w->aof) {
         reply_array(r, 2);
-        reply_int(r, local);
+        reply_int(r, all.local);
     }
-    reply_int(r, n);
-    /* Satisfied: the next WAIT covers what is written from now on. */
-    if (met && c->session != NULL && c->session->writes != NULL)
-        confirm(c->session->writes, w->partitions, w->aof && (w->local || w->replicas != 0));
+    reply_int(r, all.followers);
+    if (c->session == NULL || c->session->writes == NULL)
+        return;
+    if (met) /* the next WAIT covers what is written from now on */
+        confirm(c->session->writes, w->partitions);
+    remember_counts(c->session, w);
 }
 
 static void release(struct blocked_condition *c)
@@ -275,12 +354,18 @@ static void look_again(struct worker *worker, struct io_timer *t)
         io_timer_start(worker, t, LOOK_MS, 0);
 }
 
-static bool is_awaited(const struct resp_front *f, const struct write_end *e, bool aof)
+/* Within EXEC nobody can ask the data worker. */
+static bool awaits_entries(const struct exec *x, const struct write_end *e)
 {
-    if (!aof)
-        return !e->confirmed;
-    return !e->synced || (cluster_answers_for(f, e->partition) &&
-                          !may_be_lost(e, partitions_get(f->o.partitions, e->partition)));
+    return e->added.count != 0 && !e->added.confirmed && !x->in_exec && cluster_answers_for(x->w->front, e->partition);
+}
+
+/* False: nothing of the partition is left to wait for. */
+static bool awaited_of(const struct exec *x, const struct write_end *e, bool aof, struct write_end *ret)
+{
+    *ret = aof || !e->confirmed ? *e : write_end_of(x->s, e->partition, 0);
+    ret->added = aof || awaits_entries(x, e) ? e->added : (struct added){0};
+    return aof || !e->confirmed || ret->added.count != 0;
 }
 
 static void watch_end(struct replica_wait *w, struct worker *worker, struct write_end wrote)
@@ -292,7 +377,9 @@ static void watch_end(struct replica_wait *w, struct worker *worker, struct writ
     wp->wrote = wrote;
     wp->waiter.worker = worker;
     wp->waiter.changed = moved;
-    wp->waiter.of_topics = w->aof && wrote.entries;
+    wp->waiter.goals = wrote.added.goals;
+    wp->waiter.goal_count = wrote.added.count;
+    wp->waiter.durable = w->aof;
 }
 
 /* What there is to wait for: the partitions written to, or, when nothing was, all that are led here, from their beginning. */
@@ -302,10 +389,11 @@ static struct replica_wait *wait_new(struct exec *x, int64_t replicas, bool loca
     const struct writes *writes = x->s->writes;
     uint32_t written = writes != NULL ? writes->count : 0, all = partitions_count(f->o.partitions);
     uint32_t awaited = 0, room;
+    struct write_end e;
     struct replica_wait *w;
 
     for (uint32_t i = 0; i < written; i++)
-        awaited += is_awaited(f, &writes->ends[i], aof);
+        awaited += awaited_of(x, &writes->ends[i], aof, &e);
     room = !cluster_on(f) ? 0 : awaited != 0 ? written : all;
     w = mem_zalloc(sizeof(*w) + sizeof(w->watched[0]) * room);
     w->condition.reply = write_counts;
@@ -320,8 +408,8 @@ static struct replica_wait *wait_new(struct exec *x, int64_t replicas, bool loca
     io_timer_init(&w->look, look_again);
     log_commit_init(&w->commit, x->w->worker, synced);
     for (uint32_t i = 0; i < written && awaited != 0 && cluster_on(f); i++)
-        if (is_awaited(f, &writes->ends[i], aof))
-            watch_end(w, x->w->worker, writes->ends[i]);
+        if (awaited_of(x, &writes->ends[i], aof, &e))
+            watch_end(w, x->w->worker, e);
     for (uint32_t i = 0; i < all && awaited == 0 && cluster_on(f); i++)
         if (cluster_answers_for(f, i))
             watch_end(w, x->w->worker, write_end_of(x->s, i, 0));

@@ -9,8 +9,8 @@ struct writes;
 
 /* The connection wrote to the main log of a partition, which ended there. */
 void wait_note_write(struct session *s, uint32_t partition, int64_t end);
-/* It added to a topic in that partition. The reply waits for the commit, so only WAITAOF cares. */
-void wait_note_entry(struct session *s, uint32_t partition);
+/* The same for a topic that is a Redis stream. */
+void wait_note_entry(struct session *s, uint32_t partition, const struct topo_topic *t, int64_t end);
 void wait_forget(struct session *s); /* the session goes away */
 
 #endif

@@ -470,6 +470,12 @@ def waitaof_covers_entries_of_a_shared_stream(cluster, at, to):
         assert b"*2" not in early, early
         assert b"-" in c.reply() and c.reply() == 2 and all(n >= least for n, least in zip(c.reply(), asked))
         assert c.call("WAITAOF", 1, 2, 0) == c.call("WAITAOF", 0, 0, 0) == [1, 2]
+    with thread_held(to.pid, "worker-2"):  # the data worker
+        other = at.resp(timeout=20 * PATIENCE)
+        other.send(other.encode("XADD", key, "*", "a", 1) + other.encode("WAIT", 2, 20) + other.encode("PUBLISH", key, 1))
+        eventually(lambda: b"cmd=publish" in c.call("CLIENT", "LIST"))
+        assert c.call("WAITAOF", 0, 0, 0) == [1, 2]  # another's entry does not count
+    assert b"-" in other.reply() and other.reply() == 0 and other.reply() == 0 and other.call("WAIT", 2, 0) == 2
 
 
 def a_partition_that_is_being_handed_over_is_not_left_out(at, key, to):
@@ -511,6 +517,10 @@ def a_partition_that_is_yet_to_be_opened_is_not_left_out(at, key, to):
              [("MULTI",), ("FLUSHALL",), ("EXEC",)], [("EVAL", "return redis.call('FLUSHALL')", 0)]]
     writer, c = at.resp(), to.resp()
     assert writer.pipeline([("SET", key, "v"), ("WAIT", 2, 0)]) == [b"OK", 2]
+    patient, hasty = at.resp(timeout=20 * PATIENCE), at.resp(timeout=20 * PATIENCE)
+    assert patient.pipeline([("SET", key, "v"), ("WAITAOF", 1, 2, 0)]) == [b"OK", [1, 2]]
+    with thread_held(to.pid, "sync"):
+        assert hasty.pipeline([("SET", key, "v"), ("WAIT", 2, 1000), ("WAITAOF", 1, 0, 0)])[2][1] < 2
     with contextlib.ExitStack() as unopened:
         with thread_held(to.pid, "worker-1"):  # the control worker
             admin = ask_for_handover(at, key, to)
@@ -525,6 +535,8 @@ def a_partition_that_is_yet_to_be_opened_is_not_left_out(at, key, to):
     eventually(lambda: c.pipeline([("GETDEL", key)]) == [b"v"])
     # WAIT has confirmed the write, but only its leader hears of disks.
     assert refused(writer, "WAITAOF", 0, 1, 0).startswith("UNBLOCKED ")
+    assert patient.call("WAITAOF", 1, 2, 0) == [1, 2]
+    assert hasty.call("WAITAOF", 1, 0, 0)[0] == 1 and refused(hasty, "WAITAOF", 1, 2, 0).startswith("UNBLOCKED ")
 
 
 def first_line_of_last(c, commands):
