@@ -622,6 +622,8 @@ void topology_close(struct topology_store *t)
         return;
     if (t->own_workers != NULL)
         workers_stop(t->own_workers);
+    if (t->own_workers != NULL && t->o.workers != NULL)
+        bg_await(t->o.workers); /* views that it replaced after those had stopped: freeing them looks at the pins */
     __atomic_store_n(&t->started, false, __ATOMIC_RELEASE); /* whoever wakes it from another thread does nothing any more */
     if (t->raft != NULL && t->o.bus == NULL && t->failed == 0)
         store_turn(t); /* what was proposed before this call is still done */

@@ -86,6 +86,29 @@ Test(store, what_was_answered_is_there_after_a_restart_and_the_node_is_the_same,
     topology_close(t);
 }
 
+static void slow_grace(void *over)
+{
+    usleep(200000);
+    *(_Atomic bool *)over = true;
+}
+
+Test(store, closing_waits_until_former_views_are_freed, .init = setup, .fini = teardown)
+{
+    struct topology_options o = options();
+    struct topology_store *t;
+    _Atomic bool over = false;
+    uint64_t id;
+
+    cr_assert_eq(workers_new(&(struct workers_options){.count = 1}, &o.workers), 0);
+    cr_assert_eq(topology_open(&o, why, sizeof(why), &t), 0, "%s", why);
+    cr_assert_eq(topology_start(t), 0);
+    workers_after_grace(o.workers, slow_grace, (void *)&over); /* the view's turn comes behind it */
+    cr_assert_eq(declare(t, "q", true, &id), 0);
+    topology_close(t);
+    cr_assert(over);
+    workers_free(o.workers);
+}
+
 Test(store, the_directory_says_a_level_only_once_the_topology_has_it, .init = setup, .fini = teardown)
 {
     struct identity id;
