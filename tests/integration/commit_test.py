@@ -10,6 +10,7 @@ import contextlib
 import itertools
 import re
 import selectors
+import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -90,6 +91,11 @@ def behind_a_read(words):
     return [], [["EXISTS", with_keys(words)[1]], words]
 
 
+def only_the_read(commands, answered):
+    """The answer of a read ahead of the write may leave alone."""
+    return commands and commands[0][0] == "EXISTS" and answered in (b":0\r\n", b":1\r\n")
+
+
 def before_a_read(words):
     return [], [words, ["STRLEN", words[1]]]
 
@@ -150,11 +156,12 @@ class Sweep:
             c.send(data[:-1024])
             tails[c] = data[-1024:]
         with selectors.DefaultSelector() as answers, thread_held(self.node.pid, "sync"):
-            for name, c, _, _ in cases:
-                answers.register(c.sock, selectors.EVENT_READ, name)
+            for name, c, commands, _ in cases:
+                answers.register(c.sock, selectors.EVENT_READ, (name, commands))
                 c.send(tails[c])
             time.sleep(HELD_S)
-            early = [key.data for key, _ in answers.select(0)]
+            came = [(*key.data, key.fileobj.recv(256, socket.MSG_PEEK)) for key, _ in answers.select(0)]
+        early = [(name, data) for name, commands, data in came if not only_the_read(commands, data)]
         for name, c, _, count in cases:
             said = [c.reply() for _ in range(count)]
             assert not failed(said), (name, said)
