@@ -14,6 +14,7 @@ from wire import Amqp, AmqpClosed, Resp, RespError
 
 UNKNOWN = object()
 SHORT = os.environ.get("GOMSG_TEST_SHORT") == "1"
+LEASE = f"--cluster.lease={2 * PATIENCE:.0f}s", f"--cluster.failure_timeout={3 * PATIENCE:.0f}s"  # time to write alone
 
 
 class Client:
@@ -216,7 +217,7 @@ def a_value_of_any_size_survives_its_leader():
 
 def who_is_the_last_waits_for_no_snapshot_when_it_stops():
     """A snapshot is valid when others have what it shows; nobody is there any more."""
-    with Cluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=1mb") as c:
+    with Cluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=1mb", *LEASE) as c:
         client = Client(c)
         client.call("a", "SET", "a", "small")
         last = client.last["a"]
@@ -232,7 +233,7 @@ def who_is_the_last_waits_for_no_snapshot_when_it_stops():
                 break
         client.close()
         conn.close()
-        time.sleep(1)
+        time.sleep(2 * PATIENCE)  # the lease is over
         begin = time.monotonic()
         last.stop()
         assert time.monotonic() - begin < 15 * PATIENCE, time.monotonic() - begin

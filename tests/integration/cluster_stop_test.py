@@ -11,14 +11,13 @@ import time
 from pathlib import Path
 
 from cluster_kafka_test import KafkaCluster
-from cluster_replicate_test import Client
+from cluster_replicate_test import LEASE, Client
 from kafka_producer_test import delete_topic
-from node import PATIENCE, eventually, run_tests
+from node import eventually, run_tests
 from wire import Kafka, Resp, RespError, batch
 
 KEYS = [f"key:{i}" for i in range(24)]
 PARTITIONS, RECORD = 8, batch([b"r"])
-LEASE = f"--cluster.lease={2 * PATIENCE:.0f}s", f"--cluster.failure_timeout={3 * PATIENCE:.0f}s"  # time to write alone
 ROUNDS = 25 if "--long" in sys.argv else 3
 
 
