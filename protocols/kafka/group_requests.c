@@ -685,6 +685,9 @@ static void put_left(struct kafka_session *s, const struct kafka_request *rq, in
     kafka_reply_end(s, &r);
 }
 
+/* librdkafka may hang in close() after an answer that comes at once (docs/decisions.md). */
+enum { LIBRDKAFKA_LEAVE_VERSION = 1, LEAVE_DELAY_MS = 20 };
+
 int kafka_handle_leave_group(struct kafka_session *s, struct kafka_request *rq)
 {
     struct partition_guard g;
@@ -720,6 +723,8 @@ int kafka_handle_leave_group(struct kafka_session *s, struct kafka_request *rq)
             }
         }
     }
+    if (rq->version <= LIBRDKAFKA_LEAVE_VERSION)
+        kafka_delay_answer(s, LEAVE_DELAY_MS);
     put_left(s, rq, code, codes);
     mem_free(codes);
     return KAFKA_DONE;

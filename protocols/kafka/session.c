@@ -130,6 +130,23 @@ void kafka_hold_at_most(struct kafka_session *s, struct log_hold *h, uint32_t ms
 
 /* ---- later and again ---------------------------------------------------------------------------------- */
 
+static void end_delay(struct worker *w, struct io_timer *t)
+{
+    struct kafka_session *s = CONTAINER_OF(t, struct kafka_session, delay_timer);
+
+    io_timer_stop(w, t);
+    conn_hold_release(s->conn, s->delay_hold);
+}
+
+void kafka_delay_answer(struct kafka_session *s, uint32_t ms)
+{
+    if (io_timer_active(&s->delay_timer))
+        return;
+    s->delay_hold = conn_hold(s->conn);
+    /* It repeats, so that it is still active between falling due and firing. */
+    io_timer_start(s->conn->worker, &s->delay_timer, ms, ms);
+}
+
 void kafka_async_begin(struct kafka_async *a, struct kafka_session *s, const struct kafka_request *rq,
                        bool keep_body)
 {
@@ -526,6 +543,7 @@ static int session_open(struct conn *c)
     list_init(&s->holds);
     list_push_back(&kafka_scratch_of(s)->sessions, &s->node);
     io_timer_init(&s->hold_timer, hold_time);
+    io_timer_init(&s->delay_timer, end_delay);
     c->session = s;
     return 0;
 }
@@ -539,6 +557,7 @@ static void session_closed(struct conn *c, int reason)
     partition_park_cancel(&s->park);
     log_holds_drop(&s->holds);
     io_timer_stop(c->worker, &s->hold_timer);
+    io_timer_stop(c->worker, &s->delay_timer);
     if (s->async != NULL) {
         struct kafka_async *a = s->async;
 

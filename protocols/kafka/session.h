@@ -76,6 +76,8 @@ struct kafka_session {
     struct list node;                    /* of its worker's sessions */
     struct list holds;                   /* log_hold.node: answers that wait for the log */
     struct io_timer hold_timer;          /* runs while one of them has a deadline */
+    struct io_timer delay_timer;         /* runs while kafka_delay_answer ... */
+    uint64_t delay_hold;                 /* ... has this hold on the connection */
     struct partition_park park;
     struct login login;
     enum kafka_sasl sasl;
@@ -219,6 +221,9 @@ void kafka_hold_at_most(struct kafka_session *s, struct log_hold *h, uint32_t ms
 int kafka_wait_answers(struct kafka_session *s);
 
 /* ---- answering later ---------------------------------------------------------------------------------- */
+/* Before the reply is begun: it leaves after so long, or with an earlier one that is still delayed. */
+void kafka_delay_answer(struct kafka_session *s, uint32_t ms);
+
 struct kafka_async {
     struct kafka_session
         *session; /* NULL once the connection is gone: whoever finishes then only cleans up */

@@ -86,6 +86,26 @@ def fetch(k, group, member=None, epoch=-1):
     return code or [t[0] for t in topics]
 
 
+def the_answer_to_leaving_waits_for_librdkafkas_callbacks():
+    with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0", "--log.fsync=never").start() as node:
+        k, hasty = Client(node), Client(node)
+        k.create_topic("t", 1)
+        member = Classic(k, [0])
+        hasty.request(13, 1, pack("g", member.id))
+        hasty.close()
+        eventually(lambda: member.beat() == UNKNOWN_MEMBER)
+        began = time.monotonic()
+        for _ in range(10):
+            assert k.code(13, 1, "i", "g", Classic(k, [0]).id) == 0
+        assert time.monotonic() - began > 0.1  # a slow machine cannot fail this
+        first = k.correlation + 1
+        for _ in range(300):  # some come as a delay ends
+            k.request(13, 1, pack("g", "nobody"))
+            time.sleep(0.0005)
+        for k.correlation in range(first, first + 300):
+            assert unpack("ih", k.response()) == [0, UNKNOWN_MEMBER]
+
+
 def groups_go_on_and_do_not_grow_without_memory():
     def store(index, metadata=""):
         return k.code(8, 2, "isii", "offsets", -1, "", i64(-1), [("t", [(index, i64(8), metadata)])])
@@ -360,5 +380,6 @@ if __name__ == "__main__":
         a_group_migrates_there_and_back_while_it_runs,
         silent_members_offsets_and_groups_end_by_themselves,
         the_first_rebalance_waits_for_further_members,
+        the_answer_to_leaving_waits_for_librdkafkas_callbacks,
         the_next_coordinator_goes_on_with_the_members,
     ])  # fmt: skip
