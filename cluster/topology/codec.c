@@ -5,7 +5,8 @@
  * From level 2 on (rule 10: written only when the topology is there): 'n' instead of 'N', 'S' the cluster's settings, 'R' a partition's record. From level 3 on 'u': a
  * user with rules; 'v': the verifiers of the user in front; 'A': a rule of the table (rule.h); 'p': a parameter.
  * 'F' instead of 'V', also from level 3 on: a virtual host whose firehose is on.
- * 'c', from level 3 on: the user in front is confined. 'h', from level 4 on: its foreign hash. */
+ * 'c', from level 3 on: the user in front is confined. 'h', from level 4 on: its foreign hash.
+ * 'L', from level 8 on: the level at which the cluster was formed. */
 #include "base/err.h"
 #include "cluster/topology/state_private.h"
 #include "log/effect.h"
@@ -177,6 +178,10 @@ void topo_state_encode(const struct topology *v, struct buf *out)
     pmap_each_prefix(&v->nodes, SLICE_NONE, v->level < 2 ? encode_nodes_of_level_1 : encode_nodes, out);
     if (v->level >= 2)
         encode_level_2(v, out);
+    if (v->formed_level != 0) {
+        buf_put_u8(out, 'L');
+        buf_put_be32(out, v->formed_level);
+    }
     pmap_each_prefix(&v->vhosts, SLICE_NONE, encode_vhosts, out);
     pmap_each_prefix(&v->users, SLICE_NONE, encode_users, out);
     pmap_each_prefix(&v->permissions, SLICE_NONE, encode_permissions, out);
@@ -278,6 +283,12 @@ static bool partitions_whole(const struct topology *v)
         if (v->partitions->chunks[i / TOPO_CHUNK] == NULL || topo_partition_at(v, i)->replica_count == 0)
             return false;
     return true;
+}
+
+static int decode_formed_level(struct topo_state *s, struct reader *r)
+{
+    s->v.formed_level = reader_be32(r);
+    return r->bad || s->v.formed_level > s->v.level ? ERR_CORRUPT : 0;
 }
 
 static int decode_node_of_level_1(struct topo_state *s, struct reader *r)
@@ -512,6 +523,7 @@ static int decode_config(struct topo_state *s, struct reader *r)
 static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
     ['A'] = decode_rule,
     ['p'] = decode_parameter,
+    ['L'] = decode_formed_level,
     ['t'] = decode_node_with_tls,
     ['F'] = decode_vhost_with_firehose,
     ['N'] = decode_node_of_level_1, ['n'] = decode_node,       ['R'] = decode_partition, ['S'] = decode_settings,

@@ -194,6 +194,7 @@ int topo_apply_form(struct topo_state *s, struct reader *r, struct topo_result *
     memcpy(s->v.cluster_id, cluster_id, 16);
     s->v.total_partitions = partitions;
     s->v.level = level;
+    s->v.formed_level = level >= TOPO_FORMED_LEVEL_SINCE ? level : 0;
     s->v.next_id = 1;
     s->v.next_node_id = 1;
     CHECK(topo_add_vhost(s, SLICE_LIT("/"), &id) == 0);

@@ -156,6 +156,7 @@ bool topo_topic_is_compacted(const struct topo_topic *t);
 enum topo_listener { TOPO_RESP, TOPO_KAFKA, TOPO_AMQP, TOPO_HTTP, TOPO_BUS, TOPO_RESP_TLS, TOPO_KAFKA_TLS, TOPO_AMQP_TLS, TOPO_HTTP_TLS };
 #define TOPO_LISTENERS 9
 #define TOPO_PLAIN_LISTENERS 5 /* the first; the others are known from level 3 on, by a command of their own */
+#define TOPO_FORMED_LEVEL_SINCE 8
 struct topo_endpoint {
     struct slice host; /* as advertised; empty: none */
     uint16_t port;     /* 0: that listener is off */
@@ -237,6 +238,7 @@ struct topology {
     uint64_t index; /* of the last applied command: the view's version */
     uint8_t cluster_id[16];
     uint32_t level;            /* feature level, rule 10 */
+    uint32_t formed_level;     /* the level at which the cluster was formed, which selects its defaults; 0: below TOPO_FORMED_LEVEL_SINCE */
     uint32_t total_partitions; /* fixed when the cluster formed */
     uint64_t next_id;
     int64_t next_producer_id;

@@ -18,6 +18,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/engine_budget.h"
 #include "base/list.h"
 #include "io/worker.h"
 #include "log/batch.h"
@@ -71,6 +72,10 @@ void log_store_close(struct log_store *s);
 /* False while free space is below the reserve: commands that grow data are refused, deletes, acks and trims go on. Any thread; cheap
  * (an atomic refreshed by a statvfs a second, and at once after an ENOSPC). */
 bool log_store_may_grow(const struct log_store *s);
+/* The same, and the engine's disk budget is not exhausted. */
+bool log_store_engine_may_grow(const struct log_store *s, enum engine e);
+/* log_store_disk_left, or what is left of the engine's disk budget if that is less. */
+uint64_t log_store_engine_disk_left(const struct log_store *s, enum engine e);
 /* Before anything of a data directory is opened: on a full disk it gives back the space that is kept for that (spare.c). */
 void log_spare_give(const char *data_dir);
 /* Whether a follower may copy so many bytes: half of the reserve stays. */

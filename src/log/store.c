@@ -173,6 +173,16 @@ bool log_store_may_grow(const struct log_store *s)
     return ALOADX(&s->may_grow);
 }
 
+bool log_store_engine_may_grow(const struct log_store *s, enum engine e)
+{
+    return log_store_may_grow(s) && !engine_budget_exhausted(e, ENGINE_DISK);
+}
+
+uint64_t log_store_engine_disk_left(const struct log_store *s, enum engine e)
+{
+    return MIN_OF(log_store_disk_left(s), engine_budget_left(e, ENGINE_DISK));
+}
+
 bool log_store_may_copy(const struct log_store *s, uint64_t bytes)
 {
     return s->opt.disk_reserve_bytes == 0 || ALOADX(&s->disk_free) >= s->opt.disk_reserve_bytes / 2 + bytes;
