@@ -18,6 +18,8 @@ node:
   threads: 0
   # Memory the node takes at most, for data, requests and output: then clients are refused; 0: what the machine or its cgroup has, less an eighth (2 GiB at most)
   memory_limit: 0
+  # Percentage of memory and of disk space reserved for each of keys, queues and topics; 0: none; -1: 5, but 0 in a cluster created before feature level 8. Reloadable
+  engine_reserve: -1
 
 # The Redis protocol (RESP2 and RESP3).
 resp:
@@ -64,6 +66,10 @@ kafka:
   listeners: []
   # Connections at most
   max_connections: 10000
+  # Memory for groups, offsets and producer state before new ones are refused; 0: all that node.engine_reserve leaves. Reloadable
+  memory_budget: 0
+  # Disk space for topics before writes to them are refused; 0: all that node.engine_reserve leaves. Reloadable
+  disk_budget: 0
   # Longest request
   max_request_bytes: 100MiB
   # A client that is silent for so long, and waits for no answer, is closed; 0: never. Reloadable
@@ -99,6 +105,10 @@ amqp:
   tls_listen: []
   # Connections at most
   max_connections: 10000
+  # Memory for queues before publishers are blocked; 0: all that node.engine_reserve leaves. Reloadable
+  memory_budget: 0
+  # Disk space for queues before publishers are blocked; 0: all that node.engine_reserve leaves. Reloadable
+  disk_budget: 0
   # Heartbeat offered to clients; 0: none. Reloadable
   heartbeat: 1m
   # Largest frame offered to clients. Reloadable
@@ -158,10 +168,16 @@ tls:
 kv:
   # When a write is answered: none, leader, quorum. Reloadable, the same on all nodes
   ack: leader
-  # Memory that may be in use before keys are evicted or writes are refused; 0: no limit. Reloadable
+  # Memory that Redis data may use before keys are evicted or writes are refused; 0: no limit. Reloadable
   maxmemory: 0
   # What goes when there is no room for more, as Redis' maxmemory-policy; noeviction: writes are refused. Reloadable, the same on all nodes
   maxmemory_policy: noeviction
+  # Keys that count against kv.maxmemory; leader: those that the node leads, as in Redis Cluster; node: its replicas, too; auto: leader, but node in a cluster created before feature level 8. Reloadable
+  maxmemory_scope: auto
+  # Memory for keys, replicas included, before keys are evicted or writes are refused; 0: all that node.engine_reserve leaves. Reloadable
+  memory_budget: 0
+  # Disk space for keys before Redis writes are refused; 0: all that node.engine_reserve leaves. Reloadable
+  disk_budget: 0
   # What may wait in a partition's outbox for one queue or topic partition: then more is refused. Reloadable
   outbox_max_bytes: 16MiB
   # Captures that this node enables where the cluster lacks them, as gomsgctl cdc enable does: --match user:* --topic users; --match cart:* --exchange carts

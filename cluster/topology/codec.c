@@ -178,7 +178,7 @@ void topo_state_encode(const struct topology *v, struct buf *out)
     pmap_each_prefix(&v->nodes, SLICE_NONE, v->level < 2 ? encode_nodes_of_level_1 : encode_nodes, out);
     if (v->level >= 2)
         encode_level_2(v, out);
-    if (v->formed_level != 0) {
+    if (v->level >= TOPO_FORMED_LEVEL_SINCE && v->formed_level != 0) {
         buf_put_u8(out, 'L');
         buf_put_be32(out, v->formed_level);
     }

@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes for lack of memory"
           description: "Delete keys, set an eviction policy, or raise node.memory_limit."
+      - alert: GomsgBudgetExhausted
+        expr: gomsg_engine_budget_exhausted == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No {{ $labels.resource }} left for {{ $labels.engine }} on {{ $labels.instance }}"
+          description: "gomsgctl why shows the usage of each engine and what to do."
       - alert: GomsgConnectionsRefused
         expr: rate(gomsg_connections_refused_total[5m]) > 0
         for: 5m

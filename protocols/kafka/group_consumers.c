@@ -4,12 +4,12 @@
  * coordinators): the next coordinator must know of every partition that a member was told of. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/group_configs.h"
+#include "protocols/kafka/memory.h"
 #include "protocols/kafka/share.h"
 #include "protocols/kafka/turns.h"
 
 #include <stdio.h>
 
-#include "base/budget.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
@@ -318,7 +318,8 @@ static int beat(struct kafka_session *s, const struct kafka_request *rq, struct 
     q->h.session_timeout_ms = q->times.session_ms;
     group = kafka_group_get(s, &g, partition, q->group);
     if (q->h.epoch == CONSUMER_EPOCH_JOIN &&
-        (group == NULL ? budget_is_spent() : !kafka_member_fits(group, q->h.member_id, q->h.instance)))
+        (group == NULL ? kafka_memory_refuses_new()
+                       : !kafka_member_fits(group, q->h.member_id, q->h.instance)))
         err = GROUP_ERR_NOT_AVAILABLE;
     else if (group == NULL && q->h.epoch == CONSUMER_EPOCH_JOIN)
         group = group_add(groups, q->group);

@@ -4,10 +4,10 @@
 
 #include <stdlib.h>
 
-#include "base/budget.h"
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/kafka/memory.h"
 #include "stream/group_consumer.h"
 #include "stream/txn_offsets.h"
 
@@ -46,7 +46,7 @@ bool kafka_offsets_fit(struct kafka_session *s, const struct kafka_request *rq, 
     struct kafka_walk w;
     struct group_offset o, was;
 
-    if (!budget_is_exceeded())
+    if (!kafka_memory_refuses_growth())
         return true;
     kafka_walk_request(&w, rq, kafka_view(s), NULL);
     while (kafka_walk_next(&w)) {
@@ -128,7 +128,7 @@ int kafka_handle_offset_commit(struct kafka_session *s, struct kafka_request *rq
     group = kafka_group_get(s, &g, partition, id);
     if (group == NULL && generation >= 0) {
         err = GROUP_ERR_ILLEGAL_GENERATION;
-    } else if (group == NULL && budget_is_spent()) {
+    } else if (group == NULL && kafka_memory_refuses_new()) {
         err = GROUP_ERR_NOT_AVAILABLE;
     } else {
         if (group == NULL) { /* a consumer that only keeps its offsets here */

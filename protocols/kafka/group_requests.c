@@ -9,11 +9,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/budget.h"
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "protocols/kafka/memory.h"
 #include "stream/group_consumer.h"
 
 struct kafka_group_wait {
@@ -457,7 +457,7 @@ bool kafka_member_fits(const struct group *g, struct slice member_id, struct sli
     enum { FEW = 8 };
     uint32_t count = g->member_count;
 
-    if (!budget_is_exceeded())
+    if (!kafka_memory_refuses_growth())
         return true;
     for (const struct list *n = g->pending.next; n != &g->pending && count < FEW; n = n->next)
         count++;
@@ -485,7 +485,7 @@ static int join_group(struct kafka_session *s, struct kafka_request *rq, struct 
         return refuse_join(s, rq, KAFKA_ERR_UNKNOWN_MEMBER_ID, q->join.member_id);
     }
     /* One that names its id was admitted when it got that. */
-    if (group == NULL ? budget_is_spent()
+    if (group == NULL ? kafka_memory_refuses_new()
                       : q->join.member_id.len == 0 && !kafka_member_fits(group, q->join.member_id, q->join.instance)) {
         (void)kafka_group_leave(s->front, &g, partition, NULL);
         return refuse_join(s, rq, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE, q->join.member_id);

@@ -14,7 +14,7 @@ libkafka_a_SOURCES = \
 	%D%/messages/share_group_heartbeat.c %D%/messages/share_group_describe.c %D%/messages/share_fetch.c \
 	%D%/messages/share_acknowledge.c %D%/messages/describe_share_group_offsets.c \
 	%D%/messages/alter_share_group_offsets.c %D%/messages/delete_share_group_offsets.c \
-	%D%/group_admin.c %D%/group_offsets.c %D%/group_requests.c %D%/message.c %D%/message.h %D%/metadata.c %D%/offsets.c %D%/produce.c \
+	%D%/group_admin.c %D%/group_offsets.c %D%/group_requests.c %D%/memory.h %D%/message.c %D%/message.h %D%/metadata.c %D%/offsets.c %D%/produce.c \
 	%D%/producer_ids.c %D%/remake.c %D%/remake.h %D%/sasl.c %D%/session.c %D%/session.h %D%/topic_access.c %D%/topic_configs.def %D%/topics.c %D%/turns.c %D%/turns.h %D%/upkeep.c %D%/walk.c %D%/walk.h \
 	%D%/messages/alter_configs.c %D%/messages/api_versions.c %D%/messages/create_partitions.c %D%/messages/create_topics.c \
 	%D%/messages/delete_groups.c %D%/messages/delete_records.c %D%/messages/delete_topics.c %D%/messages/describe_cluster.c \

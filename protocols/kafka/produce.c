@@ -293,8 +293,9 @@ static void append_part(const struct kafka_front *f, int version, const struct p
         refuse(part, KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED, "a batch of a transaction comes with its transactional id");
         return;
     }
-    if (!log_store_may_grow(f->options.logs)) {
-        refuse(part, KAFKA_ERR_KAFKA_STORAGE_ERROR, "the disk is full");
+    if (!log_store_engine_may_grow(f->options.logs, ENGINE_TOPICS)) {
+        refuse(part, KAFKA_ERR_KAFKA_STORAGE_ERROR,
+               log_store_may_grow(f->options.logs) ? "the disk budget of topics is exhausted" : "the disk is full");
         return;
     }
     if (!part->enough) {

@@ -84,7 +84,10 @@ int kafka_handle_init_producer_id(struct kafka_session *s, struct kafka_request 
     kin_init(&in, rq->api->request, rq->version, rq->body);
     if (kin_string(&in, "TransactionalId").data != NULL)
         return kafka_txn_init(s, rq);
-    if ((code = kafka_idempotence_refusal(s)) == 0) {
+    code = kafka_idempotence_refusal(s);
+    if (code == 0 && engine_budget_exhausted(ENGINE_TOPICS, ENGINE_MEMORY))
+        code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
+    if (code == 0) {
         id = kafka_take_producer_id(s->front);
         if (id < 0 && kafka_ask_producer_ids(s) != 0)
             return KAFKA_RETRY;

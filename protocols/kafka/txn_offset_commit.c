@@ -2,9 +2,9 @@
  * as for the first batch in a topic partition: offsets that no marker ends would keep the group's
  * consumers waiting for ever. From version 5 on that adds the group to the transaction (KIP-890). */
 #include "protocols/kafka/access.h"
+#include "protocols/kafka/memory.h"
 #include "protocols/kafka/txn.h"
 
-#include "base/budget.h"
 #include "stream/group_consumer.h"
 #include "stream/txn_offsets.h"
 
@@ -66,7 +66,7 @@ static int16_t commit(struct kafka_session *s, const struct kafka_request *rq, s
     struct group *group = kafka_group_get(s, g, partition, id);
     int16_t code = KAFKA_ERR_ILLEGAL_GENERATION;
 
-    if (group == NULL && c->generation < 0 && budget_is_spent()) {
+    if (group == NULL && c->generation < 0 && kafka_memory_refuses_new()) {
         code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     } else if (group == NULL && c->generation < 0) {
         group = group_add(gs, id);

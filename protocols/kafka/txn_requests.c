@@ -5,9 +5,9 @@
  * EndTxn is answered when the markers are committed, too, unless they take seconds: the producer's
  * next transaction is then not turned away, and consumers see this one at once. */
 #include "protocols/kafka/access.h"
+#include "protocols/kafka/memory.h"
 #include "protocols/kafka/txn.h"
 
-#include "base/budget.h"
 #include "base/err.h"
 
 int16_t kafka_txn_code(enum txn_error err)
@@ -119,7 +119,7 @@ static int init_producer(struct visit *v, int32_t timeout_ms, bool may_end)
         return KAFKA_RETRY;
     if (v->code != 0)
         return 0;
-    if (v->t.producer.id < 0 && budget_is_spent()) {
+    if (v->t.producer.id < 0 && kafka_memory_refuses_new()) {
         (void)partition_leave(&v->g);
         v->code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
         return 0;

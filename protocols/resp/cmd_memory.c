@@ -7,20 +7,15 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 
-struct totals {
-    uint64_t keys, data; /* data: entries and tables of what is led here */
-};
-
-static bool add_totals(struct exec *x, struct kv_ctx *kv, uint32_t index, void *arg)
+static bool count_keys(struct exec *x, struct kv_ctx *kv, uint32_t index, void *arg)
 {
-    struct totals *t = arg;
+    uint64_t *keys = arg;
     struct kv_stats s;
 
     (void)x;
     (void)index;
-    kv_stats(kv->kv, &s);
-    t->keys += s.keys;
-    t->data += s.entry_bytes + s.table_bytes;
+    kv_stats_counts(kv->kv, &s);
+    *keys += s.keys;
     return true;
 }
 
@@ -40,31 +35,33 @@ static void put_part(struct exec *x, const char *name, uint64_t part, uint64_t o
 void cmd_memory_stats(struct exec *x)
 {
     struct resp_front *f = x->w->front;
-    struct totals t = {0};
-    uint64_t used, rss, peak, net;
+    struct maxmemory_usage usage;
+    uint64_t keys = 0, used, allocated, rss, peak, net;
     size_t mark = x->r.out->len;
 
-    if (!exec_each_partition(x, 0, add_totals, &t))
+    if (!exec_each_partition(x, 0, count_keys, &keys))
         return;
     x->r.out->len = mark;
-    used = mem_allocated();
+    usage = maxmemory_usage(f);
+    used = usage.used;
+    peak = usage.peak;
+    allocated = mem_allocated();
     rss = mem_rss();
-    peak = MAX_OF(__atomic_load_n(&f->memory_peak, __ATOMIC_RELAXED), used);
     net = used - MIN_OF(used, f->memory_start);
     reply_map(&x->r, 12);
     put_int(x, "peak.allocated", peak);
     put_int(x, "total.allocated", used);
     put_int(x, "startup.allocated", f->memory_start);
-    put_int(x, "overhead.total", used - MIN_OF(used, t.data));
-    put_int(x, "keys.count", t.keys);
-    put_int(x, "keys.bytes-per-key", t.keys == 0 ? 0 : net / t.keys);
-    put_int(x, "dataset.bytes", t.data);
-    put_part(x, "dataset.percentage", MIN_OF(t.data, net), net, 100);
+    put_int(x, "overhead.total", used - MIN_OF(used, usage.dataset));
+    put_int(x, "keys.count", keys);
+    put_int(x, "keys.bytes-per-key", keys == 0 ? 0 : net / keys);
+    put_int(x, "dataset.bytes", usage.dataset);
+    put_part(x, "dataset.percentage", MIN_OF(usage.dataset, net), net, 100);
     put_part(x, "peak.percentage", used, peak, 100);
-    put_int(x, "allocator.allocated", used);
-    put_part(x, "fragmentation", rss, used, 1);
+    put_int(x, "allocator.allocated", allocated);
+    put_part(x, "fragmentation", rss, allocated, 1);
     reply_bulk_str(&x->r, "fragmentation.bytes");
-    reply_int(&x->r, (int64_t)rss - (int64_t)used);
+    reply_int(&x->r, (int64_t)rss - (int64_t)allocated);
 }
 
 void cmd_memory_purge(struct exec *x)
@@ -89,13 +86,13 @@ void cmd_memory_malloc_stats(struct exec *x)
 
 void cmd_memory_doctor(struct exec *x)
 {
-    const struct resp_front *f = x->w->front;
-    uint64_t used = mem_allocated(), rss = mem_rss(),
-             peak = MAX_OF(__atomic_load_n(&f->memory_peak, __ATOMIC_RELAXED), used);
+    struct resp_front *f = x->w->front;
+    struct maxmemory_usage usage = maxmemory_usage(f);
+    uint64_t used = usage.used, peak = usage.peak, allocated = mem_allocated(), rss = mem_rss();
     uint64_t max = f->o.config == NULL ? 0 : (uint64_t)CONFIG_GET(f->o.config, kv_maxmemory);
     struct buf b = {0};
 
-    if (budget_is_short())
+    if (budget_is_short() || !maxmemory_budget_allows(f, 1))
         buf_put_str(
             &b,
             "Memory is short: commands that add data are refused. Free some, or raise node.memory_limit.\n");
@@ -104,9 +101,9 @@ void cmd_memory_doctor(struct exec *x)
             &b,
             "More than nine tenths of maxmemory are used: beyond it maxmemory-policy says whether keys are "
             "evicted or writes are refused.\n");
-    if (used > 64 << 20 && rss > used / 2 * 3)
+    if (allocated > 64 << 20 && rss > allocated / 2 * 3)
         buf_printf(&b, "The process holds %.1f times what is in use: MEMORY PURGE gives free memory back.\n",
-                   (double)rss / (double)used);
+                   (double)rss / (double)allocated);
     if (peak > 64 << 20 && peak > used / 2 * 3)
         buf_printf(&b, "At its peak %.1f times as much was in use as now.\n", (double)peak / (double)used);
     if (b.len == 0)

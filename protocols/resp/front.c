@@ -2,7 +2,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/budget.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -36,19 +35,6 @@ static const char *const code_names[] = {
 #undef X
 };
 
-void front_check_memory(struct resp_front *f)
-{
-    int64_t max = f->o.config != NULL ? CONFIG_GET(f->o.config, kv_maxmemory) : 0;
-    enum kv_policy policy =
-        f->o.config != NULL ? (enum kv_policy)CONFIG_GET(f->o.config, kv_maxmemory_policy) : KV_NOEVICTION;
-    uint64_t used = mem_allocated(), over = max > 0 && used > (uint64_t)max ? used - (uint64_t)max : 0;
-    bool gives_room = partitions_evict(f->o.partitions, policy, over);
-
-    if (used > __atomic_load_n(&f->memory_peak, __ATOMIC_RELAXED))
-        __atomic_store_n(&f->memory_peak, used, __ATOMIC_RELAXED);
-    __atomic_store_n(&f->over_memory, (over != 0 && !gives_room) || budget_is_short(), __ATOMIC_RELAXED);
-}
-
 void front_policy(const struct resp_front *f, char *text, size_t size)
 {
     struct buf b = {0};
@@ -81,11 +67,7 @@ static void memory_tick(struct worker *w, struct io_timer *t)
     struct resp_front *f = CONTAINER_OF(t, struct resp_front, memory_timer);
 
     (void)w;
-    /* Asking the allocator is not free: only when there is a limit, else once in ten times for the peak. */
-    if (f->memory_ticks % 10 == 0 || (f->o.config != NULL && CONFIG_GET(f->o.config, kv_maxmemory) > 0))
-        front_check_memory(f);
-    else
-        __atomic_store_n(&f->over_memory, budget_is_short(), __ATOMIC_RELAXED);
+    maxmemory_enforce(f);
     if (++f->memory_ticks % 10 == 0)
         info_sample(f);
 }
@@ -136,7 +118,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     f->busy = busy_new();
     f->saves = saves_new(options->partitions);
     f->latency = latency_new();
-    f->memory_start = mem_allocated();
+    f->memory_start = sizeof(*f) + workers_count(f->o.workers) * sizeof(struct resp_worker);
     f->tracking = tracking_new(f);
     if (f->o.heeded == NULL)
         f->o.heeded = &f->own_heeded;

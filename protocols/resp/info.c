@@ -253,7 +253,6 @@ struct keyspace {
     uint64_t keys[KV_DATABASES], expires[KV_DATABASES], ttl_ms[KV_DATABASES]; /* sum of all that expire */
     uint64_t blocking, blocking_on_gone;                                      /* keys that clients wait for */
     uint64_t watched;                                                         /* keys */
-    uint64_t bytes;     /* of entries and tables, as MEMORY STATS counts them */
     uint32_t snapshots; /* under way */
 };
 
@@ -362,19 +361,21 @@ static void section_memory(struct exec *x, const struct keyspace *ks, struct buf
 {
     struct resp_front *f = x->w->front;
     const struct functions *fs = functions_now(x->w);
-    uint64_t used = mem_allocated(), rss = mem_rss(),
-             peak = MAX_OF(__atomic_load_n(&f->memory_peak, __ATOMIC_RELAXED), used);
+    struct maxmemory_usage usage = maxmemory_usage(f);
+    uint64_t used = usage.used, peak = usage.peak, allocated = mem_allocated(), rss = mem_rss();
     uint64_t freeing, freed, of_scripts = lua_memory_used(false), of_functions = lua_memory_used(true);
     struct scripts_totals scripts = scripts_totals(f->scripts);
     char policy[32];
 
+    (void)ks;
     front_policy(f, policy, sizeof(policy));
     field_memory(b, "used_memory", used);
     field_memory(b, "used_memory_rss", rss);
     field_memory(b, "used_memory_peak", peak);
     buf_printf(b, "used_memory_peak_perc:%.2f%%\r\n", peak == 0 ? 100.0 : 100.0 * (double)used / (double)peak);
-    fields_of_dataset(b, used, f->memory_start, ks->bytes);
-    fields_of_allocator(b, used, rss);
+    fields_of_dataset(b, used, f->memory_start, usage.dataset);
+    field(b, "used_memory_replicas", usage.replicas);
+    fields_of_allocator(b, allocated, rss);
     field_memory(b, "total_system_memory", (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE));
     field_memory(b, "used_memory_lua", of_scripts);
     field(b, "used_memory_vm_eval", of_scripts);
@@ -386,8 +387,8 @@ static void section_memory(struct exec *x, const struct keyspace *ks, struct buf
     field(b, "number_of_functions", fs->by_name.count);
     field(b, "number_of_libraries", fs->libraries_count);
     buf_printf(b, "maxmemory_policy:%s\r\n", policy);
-    field_excess(b, "mem_fragmentation", rss, used);
-    field(b, "mem_not_counted_for_evict", 0); /* maxmemory is held against all of used_memory */
+    field_excess(b, "mem_fragmentation", rss, allocated);
+    field(b, "mem_not_counted_for_evict", usage.not_counted);
     field(b, "mem_replication_backlog", 0);
 #ifdef HAVE_JEMALLOC
     buf_put_str(b, "mem_allocator:jemalloc\r\n");
@@ -414,7 +415,7 @@ static const char *status(bool ok)
 static void section_persistence(struct exec *x, const struct keyspace *ks, struct buf *b)
 {
     struct resp_front *f = x->w->front;
-    bool ok = f->o.store == NULL || (log_store_may_grow(f->o.store) && log_store_health(f->o.store) == 0);
+    bool ok = f->o.store == NULL || (log_store_engine_may_grow(f->o.store, ENGINE_KEYS) && log_store_health(f->o.store) == 0);
     uint64_t changes = 0, bytes = 0;
     struct save_info save, rewrite;
 
@@ -619,7 +620,7 @@ static const struct section {
 } sections[] = {
     {"server", "Server", section_server, IN_DEFAULT | IN_ALL},
     {"clients", "Clients", section_clients, IN_DEFAULT | IN_ALL | WALKS},
-    {"memory", "Memory", section_memory, IN_DEFAULT | IN_ALL | WALKS},
+    {"memory", "Memory", section_memory, IN_DEFAULT | IN_ALL},
     {"persistence", "Persistence", section_persistence, IN_DEFAULT | IN_ALL | WALKS},
     {"stats", "Stats", section_stats, IN_DEFAULT | IN_ALL},
     {"replication", "Replication", section_replication, IN_DEFAULT | IN_ALL},
@@ -649,7 +650,6 @@ static bool add_keyspace(struct exec *x, struct kv_ctx *kv, uint32_t index, void
 
     (void)index;
     kv_stats(kv->kv, &stats);
-    ks->bytes += stats.entry_bytes + stats.table_bytes;
     ks->watched += kv_watched_keys(kv->kv);
     ks->blocking += kv_blocking_keys(kv->kv, &gone);
     ks->blocking_on_gone += gone;

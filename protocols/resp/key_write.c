@@ -75,7 +75,7 @@ static int apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write
 
     if (w->op == KEY_WRITE_DEL)
         return remove_it(f, kv, w);
-    if (!log_store_may_grow(f->o.store))
+    if (!log_store_engine_may_grow(f->o.store, ENGINE_KEYS))
         return ERR_NOSPACE;
     /* A large value counts twice: it is on its way into the log, too. */
     if (resp_is_out_of_memory(f) || (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)))

@@ -147,7 +147,7 @@ static const char *refuse_growth(struct lua_home *h)
         return NULL;
     if (GM_UNLIKELY(h->over_memory))
         return "-OOM command not allowed when used memory > 'maxmemory'.";
-    if (GM_LIKELY(store == NULL || log_store_may_grow(store)))
+    if (GM_LIKELY(store == NULL || log_store_engine_may_grow(store, ENGINE_KEYS)))
         return NULL;
     buf_printf(&h->out, "-%s", reply_err_text(ERR_NOSPACE));
     buf_put_u8(&h->out, 0);

@@ -119,7 +119,7 @@ libresp_a_SOURCES = \
 	%D%/lua_struct.c \
 	%D%/maintenance.c \
 	%D%/migrate.h \
-	%D%/monitor.c \
+	%D%/maxmemory.c %D%/maxmemory.h %D%/monitor.c \
 	%D%/monitor.h \
 	%D%/notify.c \
 	%D%/notify.h \

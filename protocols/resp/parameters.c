@@ -494,7 +494,7 @@ static const char *set_maxmemory(struct exec *x, struct slice value, bool apply)
         return NULL;
     snprintf(text, sizeof(text), "%llu", (unsigned long long)v);
     err = set_option(x, "kv.maxmemory", text);
-    front_check_memory(x->w->front); /* it holds for the next command */
+    maxmemory_enforce(x->w->front); /* it holds for the next command */
     return err;
 }
 
@@ -515,7 +515,7 @@ static const char *set_policy(struct exec *x, struct slice value, bool apply)
         if (!apply)
             return NULL;
         err = set_option(x, "kv.maxmemory_policy", words[i]);
-        front_check_memory(x->w->front); /* as above */
+        maxmemory_enforce(x->w->front); /* as above */
         return err;
     }
     return "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, "

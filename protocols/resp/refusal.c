@@ -6,6 +6,7 @@
 #include "protocols/resp/acl.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/holdups.h"
 #include "protocols/resp/monitor.h"
 #include "protocols/resp/run.h"
 #include "protocols/resp/topic_key.h"
@@ -93,12 +94,12 @@ static bool refuse_growth(struct exec *x)
     uint32_t flags = x->cmd->flags | (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : 0);
     bool queues = x->s->in_multi && transaction_queues(x->cmd);
 
-    if (GM_UNLIKELY(__atomic_load_n(&f->over_memory, __ATOMIC_RELAXED)) &&
-        ((flags & CMD_DENYOOM) || queues)) {
+    if (((flags & CMD_DENYOOM) || queues) && GM_UNLIKELY(resp_is_out_of_memory(f))) {
         refuse_short(x, ERR_NOMEM);
         return true;
     }
-    if ((flags & CMD_DENYOOM) && GM_UNLIKELY(f->o.store != NULL && !log_store_may_grow(f->o.store))) {
+    if ((flags & CMD_DENYOOM) &&
+        GM_UNLIKELY(f->o.store != NULL && !log_store_engine_may_grow(f->o.store, ENGINE_KEYS))) {
         refuse_short(x, ERR_NOSPACE);
         return true;
     }

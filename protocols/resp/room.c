@@ -85,6 +85,10 @@ bool exec_claim(struct exec *x, uint64_t bytes)
 
 bool exec_claim_length(struct exec *x, uint64_t from, uint64_t to)
 {
+    if (to >= from + BUDGET_LARGE && !maxmemory_budget_allows(x->w->front, to - from)) {
+        reply_err(&x->r, ERR_NOMEM);
+        return false;
+    }
     return to <= from || exec_claim(x, to - from);
 }
 
@@ -122,7 +126,7 @@ bool exec_may_note(struct exec *x, struct slice key)
     const struct partition_guard *g = exec_guard(x, key);
 
     return !g->stale && !(x->in_exec && cluster_on(f)) && key.len < LARGE_COMMAND &&
-           (f->o.store == NULL || log_store_may_grow(f->o.store)) &&
+           (f->o.store == NULL || log_store_engine_may_grow(f->o.store, ENGINE_KEYS)) &&
            !exec_lacks_replicas(x, partition_index(g->p));
 }
 

@@ -14,6 +14,7 @@
 #include "protocols/resp/debugger.h"
 #include "protocols/resp/functions.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/holdups.h"
 #include "protocols/resp/lua_state.h"
 #include "protocols/resp/monitor.h"
 #include "protocols/resp/strmap.h"
@@ -540,7 +541,7 @@ static void run(struct exec *x, struct lua_home *h, const struct script_entry *c
     h->wrote_to = UINT32_MAX;
     h->home_key = keys != 0 ? x->argv[3] : SLICE_NONE;
     h->readonly = (x->cmd->flags & CMD_READONLY) || (c->flags & FLAG_NO_WRITES);
-    h->over_memory = !(c->flags & FLAG_ALLOW_OOM) && __atomic_load_n(&f->over_memory, __ATOMIC_RELAXED);
+    h->over_memory = !(c->flags & FLAG_ALLOW_OOM) && resp_is_out_of_memory(f);
     h->began_ns = clock_mono_ns();
     h->name = c->name;
     if (!c->is_function) {
@@ -596,7 +597,7 @@ static bool refuse_script(struct exec *x, const struct script_entry *c)
         reply_err(&x->r, ERR_NO_REPLICAS);
         return true;
     }
-    if (!(c->flags & FLAG_ALLOW_OOM) && __atomic_load_n(&f->over_memory, __ATOMIC_RELAXED)) {
+    if (!(c->flags & FLAG_ALLOW_OOM) && resp_is_out_of_memory(f)) {
         reply_err(&x->r, ERR_NOMEM);
         return true;
     }

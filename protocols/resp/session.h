@@ -23,6 +23,7 @@
 #include "partition/partition.h"
 #include "protocols/resp/command.h"
 #include "protocols/resp/info.h"
+#include "protocols/resp/maxmemory.h"
 #include "protocols/resp/reply.h"
 #include "protocols/resp/request.h"
 #include "protocols/resp/resp.h"
@@ -203,7 +204,9 @@ struct resp_front {
     uint32_t monitors;                 /* atomic; connections that said MONITOR */
     uint64_t pause_until_us;           /* atomic */
     struct mutex rare;                 /* for changes of look_ns and of the pause, and for `codes` */
-    bool over_memory;                  /* atomic; front_check_memory */
+    bool over_memory;                  /* atomic; maxmemory_enforce */
+    bool evicts;                       /* the same: a limit and a policy are set */
+    struct maxmemory_context memory_context; /* atomics */
     bool debug_in_scripts;             /* atomic; DEBUG SET-DISABLE-DENY-SCRIPTS */
     uint64_t memory_peak;              /* atomic */
     uint64_t memory_start;             /* used when the front was made */
@@ -215,8 +218,6 @@ struct resp_front {
 
 /* After slow_us changed, or who monitors or tracks. Any worker. */
 void front_set_look(struct resp_front *f);
-/* Takes over maxmemory and what is used now; worker 0 does it too, ten times a second while there is a limit. */
-void front_check_memory(struct resp_front *f);
 /* kv.maxmemory_policy, in its words. */
 void front_policy(const struct resp_front *f, char *text, size_t size);
 

@@ -177,6 +177,8 @@ static bool may_add(struct exec *x, struct topic_use *u, const struct kv_stream_
     if (how->trim.by != KV_TRIM_NONE &&
         (!topic_key_permits(x, u->topic, MAY_DELETE) || !prepare_trim(x, u, &how->trim)))
         return false;
+    if (engine_budget_exhausted(ENGINE_TOPICS, ENGINE_DISK))
+        return topic_key_fail(x, ERR_NOSPACE);
     return !log_replicated(stream_log(u->stream)) || has_enough_replicas(x, u) ||
            topic_key_fail(x, ERR_NO_REPLICAS);
 }

@@ -472,14 +472,18 @@ void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool 
 
 /* ---- reading ---- */
 
+uint64_t tracking_bytes(const struct resp_front *f)
+{
+    return read_counter(&f->tracking->key_bytes) + read_counter(&f->tracking->items) * sizeof(uint64_t);
+}
+
 /* A key stays until it changes, also when its readers have gone: without a bound in bytes the table could
  * fill the memory, and no write would be taken that empties it. */
 static bool is_too_large(const struct tracking *t)
 {
     uint64_t max = tracking_max(t->f), room = budget_limit() / MEMORY_SHARE;
 
-    return (max != 0 && read_counter(&t->keys) > max) ||
-           (room != 0 && read_counter(&t->key_bytes) + read_counter(&t->items) * sizeof(uint64_t) > room);
+    return (max != 0 && read_counter(&t->keys) > max) || (room != 0 && tracking_bytes(t->f) > room);
 }
 
 /* More keys than allowed: the oldest of one stripe after another goes, as if it had changed. */

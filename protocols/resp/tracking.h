@@ -70,5 +70,6 @@ void tracking_totals(const struct resp_front *f, struct tracking_totals *ret);
 /* tracking-table-max-keys; 0: as many as come. */
 uint64_t tracking_max(const struct resp_front *f);
 void tracking_set_max(struct resp_front *f, uint64_t max);
+uint64_t tracking_bytes(const struct resp_front *f); /* of the table of keys; any thread */
 
 #endif

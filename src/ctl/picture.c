@@ -103,11 +103,16 @@ static json_t *alarms_of(const json_t *node)
                                             {"disk_full", "disk full"},
                                             {"disk_failed", "disk failed"},
                                             {"paused", "paused"}};
-    json_t *list = json_array();
+    json_t *list = json_array(), *budgets, *budget;
+    const char *engine, *resource;
 
     for (size_t i = 0; i < ARRAY_LEN(alarms); i++)
         if (json_is_true(json_object_get(node, alarms[i][0])))
             json_array_append_new(list, json_string(alarms[i][1]));
+    json_object_foreach (json_object_get(node, "engines"), engine, budgets)
+        json_object_foreach (budgets, resource, budget)
+            if (json_is_true(json_object_get(budget, "exhausted")))
+                json_array_append_new(list, json_sprintf("%s: %s budget", engine, resource));
     return list;
 }
 

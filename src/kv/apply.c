@@ -115,6 +115,8 @@ static int apply(struct kv *kv, const struct effect *e, uint64_t hash)
         break;
     }
     kv_ref_find_hashed(kv, e->db, e->name, hash, &r);
+    if (r.e != NULL)
+        entry_use(r.e, kv->apply_clock);
     kv_ref_touch(&r);
     switch (e->kind) {
     case EFFECT_KV_DEL:

@@ -61,6 +61,11 @@ void kv_set_policy(struct kv *kv, enum kv_policy policy)
     __atomic_store_n(&kv->counting, policy == KV_ALLKEYS_LFU || policy == KV_VOLATILE_LFU, __ATOMIC_RELAXED);
 }
 
+void kv_set_apply_time(struct kv *kv, int64_t now_ms)
+{
+    kv->apply_clock = kv_counts_uses(kv) ? 0 : entry_clock(now_ms);
+}
+
 bool kv_ctx_ready(struct kv_ctx *c)
 {
     c->uses = kv_counts_uses(c->kv) ? KV_USES_COUNTED : KV_USES_TIMED;

@@ -182,7 +182,7 @@ void kv_ref_find_hashed(struct kv *kv, uint32_t db, struct slice key, uint64_t h
 
     CHECK(db < KV_DB_COUNT);
     slot = table_find(&d->keys, hash, entry_matches, &key);
-    kv->bytes = &d->bytes;
+    kv->bytes = GM_LIKELY(db == 0) ? &d->bytes : kv_byte_counter(kv, db, key);
     *ret = (struct kv_ref){kv, d, db, hash, key, slot, slot == NULL ? NULL : table_slot_entry(*slot), 0};
 }
 
@@ -222,7 +222,7 @@ static void count_entry(const struct kv_ref *r, const struct kv_entry *e, int si
 void kv_ref_insert(struct kv_ref *r, struct kv_entry *e)
 {
     DCHECK(r->e == NULL);
-    entry_use(e, r->clock);
+    entry_use(e, r->clock != 0 ? r->clock : r->kv->apply_clock);
     table_insert(&r->db->keys, r->hash, e);
     if (e->flags & ENTRY_TTL)
         table_insert(&r->db->expires, r->hash, e);
@@ -459,6 +459,9 @@ static void clear(struct kv *kv, uint32_t db)
     if (db != KV_DB_INTERNAL) {
         kv->keys -= d->keys.count;
         kv->expires -= d->expires.count;
+    } else {
+        d->bytes += kv->outbox_bytes;
+        kv->outbox_bytes = 0;
     }
     kv->timed -= d->timed.count;
     old = mem_alloc(sizeof(*old));
@@ -593,6 +596,7 @@ void kv_stats_counts(const struct kv *kv, struct kv_stats *ret)
 void kv_stats(const struct kv *kv, struct kv_stats *ret)
 {
     kv_stats_counts(kv, ret);
+    ret->entry_bytes = kv->outbox_bytes;
     for (int i = 0; i < KV_DB_COUNT; i++) {
         ret->entry_bytes += kv->dbs[i].bytes;
         ret->table_bytes += table_bytes(&kv->dbs[i].keys) + table_bytes(&kv->dbs[i].expires) + table_bytes(&kv->dbs[i].timed);

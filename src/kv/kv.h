@@ -22,6 +22,7 @@ struct kv_entry;
 
 #define KV_DATABASES 16      /* what SELECT reaches */
 #define KV_DB_INTERNAL 16    /* groups, offsets: not reachable from RESP */
+#define KV_OUTBOX_PREFIX "outbox:" /* of the keys there that Redis clients fill; their memory is counted apart */
 
 #define KV_SIZE_MAX (512u << 20) /* of a key, a string, an element of a collection */
 
@@ -409,6 +410,15 @@ struct kv_stats {
 void kv_stats(const struct kv *kv, struct kv_stats *ret);
 /* Keys, TTLs, the expired and the evicted only: cheap enough for every command. */
 void kv_stats_counts(const struct kv *kv, struct kv_stats *ret);
+struct kv_memory {
+    uint64_t keys;     /* the databases that SELECT reaches */
+    uint64_t outbox;
+    uint64_t internal; /* the rest of KV_DB_INTERNAL */
+};
+/* False, and *ret is not set, when the entries take what they took at the last call. Cheap enough for every write. */
+bool kv_memory_changed(struct kv *kv, struct kv_memory *ret);
+/* Keys that effects change from now on count as used at this time, so that a replica knows their age after a failover. 0: they do not. */
+void kv_set_apply_time(struct kv *kv, int64_t now_ms);
 /* Forgets all content without effects, to be rebuilt from a log. Watchers are told, blocked clients stay. */
 void kv_clear(struct kv *kv);
 

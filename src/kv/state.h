@@ -43,6 +43,11 @@ struct kv {
     uint64_t expired_total, evicted_total;
     uint64_t keys, expires; /* of the databases that SELECT reaches */
     uint64_t timed;         /* hashes with fields that have a time to live */
+    uint32_t apply_clock;   /* kv_set_apply_time, as entries keep it */
+    /* memory.c */
+    uint32_t other_dbs;      /* a bit for each database but 0 that was ever used */
+    uint64_t outbox_bytes;   /* not part of its database's `bytes` */
+    uint64_t measured_bytes; /* of all entries, at the last kv_memory_changed */
     /* pin.c */
     const void **pins; /* owned array of elements */
     uint32_t pins_count, pins_cap;
@@ -132,6 +137,8 @@ struct kv_ref {
     struct kv_entry *e; /* NULL: missing */
     uint32_t clock;     /* of a command: what an entry that it makes knows of its use; else 0 */
 };
+/* The value of kv->bytes for a key outside database 0: memory.c. */
+uint64_t *kv_byte_counter(struct kv *kv, uint32_t db, struct slice key);
 /* Finds whatever is there, expired or not. */
 void kv_ref_find(struct kv *kv, uint32_t db, struct slice key, struct kv_ref *ret);
 void kv_ref_find_hashed(struct kv *kv, uint32_t db, struct slice key, uint64_t hash, struct kv_ref *ret);

@@ -366,6 +366,8 @@ static inline void publish(struct log *l, size_t len, int64_t count, int64_t max
     ASTORE(&l->end, l->end + count);
     ASTORE(&l->seq, l->seq + 1);
     ASTOREX(&l->appended, l->appended + len);
+    if ((l->pos - 1) % USAGE_BLOCK < len)
+        log_usage_update(l);
 }
 
 static void after_failpoints(struct log *l, const uint8_t *data, size_t len)

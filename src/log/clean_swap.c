@@ -267,6 +267,7 @@ static void exchange(struct log *l, struct swap *w, uint32_t count, struct segfi
     memmove(seg_at(l, i + 1), seg_at(l, i + count), (l->seg_count - i - count) * sizeof(struct segment));
     l->seg_count -= count - 1;
     __atomic_add_fetch(&l->sealed_bytes, w->seg.bytes, __ATOMIC_RELAXED);
+    log_usage_update(l);
     *seg_at(l, i) = w->seg;
     seg_at(l, i)->flags |= SEG_GOING;
     seg_at(l, i)->file = f; /* the caller's reference keeps it there until it has its name */

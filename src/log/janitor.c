@@ -29,8 +29,15 @@ void store_submit(struct log_store *s, struct job *job)
     mutex_unlock(&s->mutex);
 }
 
+static void release_usage(struct job *job)
+{
+    engine_usage_add(job->engine, ENGINE_DISK, -(int64_t)job->usage);
+    job->usage = 0;
+}
+
 static void job_free(struct job *job)
 {
+    release_usage(job);
     mem_free(job->path);
     mem_free(job);
 }
@@ -288,6 +295,7 @@ static void run_job(struct log_store *s, struct job *job)
         break;
     case JOB_UNLINK:
         (void)unlink_segment(s, job->path);
+        release_usage(job);
         if (!ALOADX(&s->may_grow))
             store_refresh_disk(s); /* who was refused waits for it */
         break;
@@ -297,6 +305,7 @@ static void run_job(struct log_store *s, struct job *job)
         if (file_remove_tree(path) != 0)
             diag_warn("trash could not be removed", "path=\"%s\"", path);
         mem_free(path);
+        store_refresh_disk(s);
         break;
     }
     case JOB_UNMAP:

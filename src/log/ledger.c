@@ -784,6 +784,7 @@ static void settle(struct loading *ld, enum log_verdict verdict)
             if (ld->version == 1 && l->end > l->start)
                 epochs_note(l, l->epoch, l->start);
             epochs_trim(l, l->start); /* it moved behind the last list */
+            log_usage_from_ledger(l);
             if (l->verdict != VERDICT_CLEAN) {
                 l->ready = false;
                 continue;

@@ -88,6 +88,8 @@ bool log_store_has_rest(struct log_store *s);
 /* Free space, and how much of it may be used before growth is refused; as old as that. Any thread, cheap. */
 uint64_t log_store_disk_free(const struct log_store *s);
 uint64_t log_store_disk_left(const struct log_store *s);
+/* log_store_disk_left plus the usage of all engines, read at the same moment. */
+uint64_t log_store_disk_capacity(const struct log_store *s);
 /* The error of the last failed sync round, 0 when healthy; any thread. Once failed, appends to every log are refused (rule 6). */
 int log_store_health(const struct log_store *s);
 /* `log.fsync: always`: every acknowledgement of a write waits for a log_commit. Any thread. */

@@ -32,6 +32,7 @@
 #define SEGMENT_BYTES_MAX (1u << 30)
 #define MEMORY_CHUNK (64u * 1024)
 #define IDENTITY_SIZE 64
+#define USAGE_BLOCK 4096 /* the unit in which disk usage is reported */
 
 /* ---- open segment files ---------------------------------------------------------------------------------------- */
 
@@ -147,6 +148,7 @@ struct log {
     uint32_t small_since_ms;
     uint32_t index_pos;     /* position of the active segment's last index entry */
     uint32_t reserved;      /* blocks are allocated up to here (log_append_prepare) */
+    uint32_t reported_blocks; /* atomic: usage.c */
     uint64_t written_back;  /* write-back was started up to here */
 
     int64_t start;   /* atomic */
@@ -219,6 +221,8 @@ struct job {
     void *map;
     size_t map_len;
     uint64_t from, to; /* of the segment at `base`, to be written back */
+    uint64_t usage;    /* bytes that count for `engine` until the job is done */
+    enum engine engine;
 };
 
 struct sealed_file {
@@ -311,10 +315,18 @@ struct log_store {
     uint64_t writeback_owed;  /* atomic: bytes whose write-back the janitor has yet to begin */
     uint64_t unchecked_bytes; /* atomic: written since the free space was looked at */
     uint64_t disk_free; /* atomic */
+    uint64_t disk_capacity; /* atomic */
     uint64_t sync_rounds, sync_last_us, sync_max_us, unprefaulted; /* atomics */
     struct failpoint fp_append_kill, fp_mappend_kill, fp_sync_eio, fp_append_enospc, fp_write_slow;
     bool fp_any;
 };
+
+/* usage.c */
+void log_usage_update(struct log *l);      /* after its size changed */
+void log_usage_from_ledger(struct log *l); /* at the start, before it is recovered */
+void log_usage_release(struct log *l);
+void log_usage_hold(const struct log *l, struct job *unlink, uint64_t bytes);
+void store_note_capacity(struct log_store *s); /* after the free space was read */
 
 #define ALOAD(p) __atomic_load_n(p, __ATOMIC_ACQUIRE)
 #define ALOADX(p) __atomic_load_n(p, __ATOMIC_RELAXED)

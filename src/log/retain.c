@@ -31,14 +31,20 @@ void log_list_sealed(struct log *l, int64_t base)
     }
 }
 
-void log_unlink_later(struct log *l, int64_t base, const char *suffix)
+static void unlink_later(struct log *l, int64_t base, const char *suffix, uint64_t bytes)
 {
     struct job *job = mem_zalloc(sizeof(*job));
 
     job->kind = JOB_UNLINK;
     job->path = mem_printf("%s/%020lld.%s", l->dir, (long long)base, suffix);
     job->after_round = ALOAD(&l->store->round_open);
+    log_usage_hold(l, job, bytes);
     store_submit(l->store, job);
+}
+
+void log_unlink_later(struct log *l, int64_t base, const char *suffix)
+{
+    unlink_later(l, base, suffix, 0);
 }
 
 /* Appends read the end of the list without the stripe, and a follower drops segments beside them. */
@@ -63,12 +69,13 @@ static void drop(struct log *l, uint32_t i)
 
     CHECK((seg->flags & SEG_SEALED) && i + 1 < l->seg_count);
     __atomic_sub_fetch(&l->sealed_bytes, seg->bytes, __ATOMIC_RELAXED);
+    log_usage_update(l);
     if (!l->memory) {
         mutex_lock(&s->mutex);
         log_list_sealed(l, base);
         ledger_put_drop(&s->pending, l, base, next);
         mutex_unlock(&s->mutex);
-        log_unlink_later(l, base, "log");
+        unlink_later(l, base, "log", seg->bytes);
         if (l->kind == LOG_TOPIC)
             log_unlink_later(l, base, "index");
     }
@@ -381,6 +388,7 @@ static int cut_files(struct log *l, uint32_t i, int64_t end, uint64_t pos, int64
     ASTORE(&l->seq, l->seq + 1);
     l->index_pos = seg->index == NULL || seg->index->n == 0 ? 0 : seg->index->e[seg->index->n - 1].pos;
     l->reserved = 0;
+    log_usage_update(l);
     l->written_back = 0;
     if (l->start > end)
         ASTORE(&l->start, end);
@@ -508,6 +516,7 @@ static void empty(struct log *l, int64_t start)
     ASTORE(&l->durable, start);
     ASTOREX(&l->last_ts, -1);
     ASTOREX(&l->sealed_bytes, 0);
+    log_usage_update(l);
     l->index_pos = l->reserved = 0;
     l->written_back = 0;
     mutex_unlock(log_stripe(l));

@@ -128,6 +128,7 @@ int salvage_logs(struct log_store *s)
             err = log_scan_unlisted(l);
             if (err != 0 && err != ERR_CORRUPT)
                 return err;
+            log_usage_update(l);
             ASTORE(&l->ready, true);
         }
     }

@@ -128,6 +128,7 @@ void log_unref(struct log *l)
     mem_free(l->senders);
     mem_free(l->cleaning);
     mem_free(l->dir);
+    log_usage_release(l);
     mem_free(l);
 }
 
@@ -157,6 +158,7 @@ void store_refresh_disk(struct log_store *s)
         return;
     avail = s->opt.disk_free != NULL ? ALOADX(s->opt.disk_free) : (uint64_t)st.f_bavail * st.f_frsize;
     ASTOREX(&s->disk_free, avail);
+    store_note_capacity(s);
     may = avail >= s->opt.disk_reserve_bytes;
     if (may != ALOADX(&s->may_grow)) {
         ASTOREX(&s->may_grow, may);
@@ -710,6 +712,7 @@ static void bury(struct log_store *s, struct log *l)
     log_append_lock(l);
     scrub_absolve(l);
     ASTORE(&l->deleted, true); /* before its files move: whoever misses one then knows why; and no append follows */
+    log_usage_release(l);
     ASTORE(&l->failed, ERR_NOT_FOUND);
     log_append_unlock(l);
     close_files(l);
@@ -982,6 +985,7 @@ int log_touch(struct log *l)
         err = log_recover_files(l);
         if (err != 0)
             log_fail(l, err, "recovery", l->end);
+        log_usage_update(l);
         ASTORE(&l->ready, true);
     }
     mutex_unlock(m);

@@ -72,7 +72,9 @@ int partition_apply(struct partition *p, int64_t to) NO_THREAD_SAFETY_ANALYSIS /
         }
         partition_lock_background(p);
         if (ALOADX(&p->applied) == from && ALOAD(&p->cuts) == cuts) {
+            kv_set_apply_time(p->kv, clock_wall_ms());
             err = replay_apply(&p->apply);
+            kv_set_apply_time(p->kv, 0);
             if (err == 0)
                 ASTORE(&p->applied, p->apply.next);
         } else {

@@ -17,6 +17,7 @@ enum {
     HOLD_US = 1000,   /* P1 */
     ROUND_US = 20000, /* then the thread looks after its other work */
     EFFECT_ROOM = 256 << 10,
+    URGENT_SHARE = 128, /* of the limit */
 };
 
 /* Keys that may go. */
@@ -48,6 +49,25 @@ static void follow_policy(struct partitions *ps, enum kv_policy policy)
         kv_set_policy(ps->all[i].kv, policy);
 }
 
+static void wake_thread(struct partitions *ps)
+{
+    mutex_lock(&ps->mutex);
+    if (ps->maintenance_started)
+        pthread_cond_broadcast(&ps->maintenance_wake);
+    mutex_unlock(&ps->mutex);
+}
+
+void partitions_start_eviction(struct partitions *ps, uint64_t over)
+{
+    if (ALOADX(&ps->evict_policy) == KV_NOEVICTION)
+        return;
+    ASTOREX(&ps->evict_owed, (int64_t)over);
+    /* A small excess is left to the writers and to the thread's next round. */
+    if (over > ALOADX(&ps->led_limit) / URGENT_SHARE &&
+        !__atomic_exchange_n(&ps->evict_woken, true, __ATOMIC_RELAXED))
+        wake_thread(ps);
+}
+
 bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t over)
 {
     follow_policy(ps, policy);
@@ -56,10 +76,7 @@ bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t ove
     ASTOREX(&ps->evict_owed, (int64_t)MIN_OF(over, (uint64_t)INT64_MAX));
     if (over == 0 || all_candidates(ps, policy) == 0)
         return false;
-    mutex_lock(&ps->mutex);
-    if (ps->maintenance_started)
-        pthread_cond_broadcast(&ps->maintenance_wake);
-    mutex_unlock(&ps->mutex);
+    wake_thread(ps);
     return true;
 }
 
@@ -176,6 +193,7 @@ bool partitions_evict_round(struct partitions *ps)
     uint64_t begun = clock_mono_us(), all;
     int64_t owed;
 
+    ASTOREX(&ps->evict_woken, false);
     do {
         owed = ALOADX(&ps->evict_owed);
         if (owed <= 0)

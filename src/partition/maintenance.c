@@ -112,7 +112,7 @@ static bool doze(struct partitions *ps, unsigned ms)
     mutex_lock(&ps->mutex);
     roused = ms > TICK_MS && ALOADX(&ps->rests_until_ms) == 0; /* during the last look */
     ASTOREX(&ps->rests_until_ms, ms > TICK_MS && !roused ? clock_wall_ms() + ms - TICK_MS : 0);
-    if (!ps->stopping && !roused)
+    if (!ps->stopping && !roused && !ALOADX(&ps->evict_woken))
         cond_wait_until(&ps->maintenance_wake, &ps->mutex, until_us);
     roused = ms > TICK_MS && ALOADX(&ps->rests_until_ms) == 0;
     ASTOREX(&ps->rests_until_ms, 0);

@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "partition/private.h"
 
-#define PREFIX "outbox:"
+#define PREFIX KV_OUTBOX_PREFIX
 #define LANES SLICE_LIT(PREFIX "lanes")
 #define FULL SLICE_LIT(PREFIX "full")
 

@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "kv/snapshot.h"
 #include "kv/tap.h"
+#include "partition/memory.h"
 #include "partition/private.h"
 
 
@@ -133,6 +134,7 @@ int partitions_new(const struct partitions_options *options, struct partitions *
     pthread_rwlockattr_destroy(&attr);
     parking_init(&ps->spanning_parking, ps, NULL);
     wakers_init(ps);
+    partitions_limit_memory(ps, UINT64_MAX);
     CHECK(posix_memalign((void **)&ps->all, _Alignof(struct partition), options->count * sizeof(ps->all[0])) == 0);
     memset(ps->all, 0, options->count * sizeof(ps->all[0]));
     for (uint32_t i = 0; i < options->count; i++) {
@@ -202,6 +204,7 @@ void partitions_free(struct partitions *ps)
         if (p->main != NULL)
             log_close(p->main);
         kv_free(p->kv);
+        partition_release_memory(p);
         batch_builder_fini(&p->builder);
         mutex_fini(&p->replica_mutex);
         MAGIC_FINI(p, PARTITION_MAGIC);
@@ -506,6 +509,7 @@ void partition_note_counts(struct partition *p)
     ASTOREX(&p->evicted_total, s.evicted_total);
     ASTOREX(&p->expires, s.expires);
     ASTOREX(&p->timed, s.timed);
+    partition_note_memory(p);
 }
 
 /* Nothing may have been written: a follower's memory is what its leader's log says. Should something have been, it is thrown away with the memory it stands for. So is what background work has written by memory that is to be

@@ -27,6 +27,12 @@ struct parking {
     uint64_t total;      /* atomic */
 };
 
+/* memory.c; all atomic */
+struct partition_memory {
+    struct kv_memory now; /* as last seen under the lock */
+    uint64_t reported_keys, reported_internal, reported_led; /* its part of the node's totals */
+};
+
 struct partition {
     /* the fast path's: one cache line */
     _Alignas(64) struct futex_lock lock;
@@ -67,6 +73,7 @@ struct partition {
     uint64_t expired_total, evicted_total; /* the same */
     uint64_t expires;           /* atomic: maintenance looks only where there are some */
     uint64_t timed;             /* the same of hashes with fields that expire */
+    struct partition_memory memory;
     uint32_t expiry_owed;       /* under the lock: keys that writers have to remove */
     bool rebuilding;            /* atomic */
     int64_t applied;            /* atomic: a follower's memory is the main log up to here (apply.c); the leader's is its end */
@@ -137,6 +144,12 @@ struct partitions {
     uint32_t evict_policy; /* enum kv_policy */
     int64_t evict_owed;    /* bytes that are too many */
     uint64_t evict_bar;    /* how ripe a key has to be to go */
+    bool evict_woken;      /* the thread was woken, and has not begun its round */
+
+    /* memory.c; all atomic */
+    uint64_t led_limit, report_step;
+    char padding[64]; /* every write reads the fields above */
+    int64_t led_bytes;
 };
 
 /* lock.c */
@@ -245,7 +258,13 @@ void maintenance_due(struct partitions *ps, int64_t at_ms);
 struct outbox_lane;
 void partition_wake_outbox(struct partition *p, const struct outbox_lane *lane);
 
+/* memory.c */
+void partition_note_memory(struct partition *p); /* under the lock */
+void partition_release_memory(struct partition *p);
+
 /* evict.c */
+/* So many bytes are too many. Any thread, also under a partition's lock. */
+void partitions_start_eviction(struct partitions *ps, uint64_t over);
 /* Before a writer's batch is appended, while the node has too much in memory. */
 void partition_evict_along(struct partition_guard *g);
 /* Of the thread of the partitions. True: there is still too much, and keys that may go. */

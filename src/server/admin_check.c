@@ -214,6 +214,11 @@ static json_t *judge_alarms(json_t *nodes)
         for (size_t k = 0; k < ARRAY_LEN(alarms); k++)
             if (vitals_flag(n, alarms[k][0]) || (k == 0 && vitals_flag(n, "memory_short")))
                 (void)judge(rows, false, "node %lld %s", vitals_number(n, "node"), alarms[k][1]);
+        for (enum engine e = 0; e < ENGINES; e++)
+            for (enum engine_resource r = 0; r < ENGINE_RESOURCES; r++)
+                if (vitals_flag(budgets_of_node(n, e, r), "exhausted"))
+                    (void)judge(rows, false, "node %lld has exhausted the %s budget of %s",
+                                vitals_number(n, "node"), engine_resource_name(r), engine_name(e));
     }
     json_decref(nodes);
     return unless_failed(rows, "memory and disk have room");

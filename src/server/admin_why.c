@@ -19,6 +19,7 @@ struct inquiry {
     json_t *rows;
     const char *subject; /* of the findings that are being added */
     json_t *nodes;       /* owned; NULL: this node is not ready */
+    bool one_subject;
 };
 
 __attribute__((format(printf, 4, 5))) static void tell(struct inquiry *q, const char *level,
@@ -99,6 +100,50 @@ static void look_at_writes(struct inquiry *q)
 
 /* ---- room ---- */
 
+static bool is_exhausted(const json_t *node, enum engine e, enum engine_resource r)
+{
+    return vitals_flag(budgets_of_node(node, e, r), "exhausted");
+}
+
+/* Exhausted budgets, and the usage of each engine if one is exhausted or the subject was asked for. */
+static void report_budgets(struct inquiry *q, const json_t *node, enum engine_resource r)
+{
+    static const char *const effects[ENGINES][ENGINE_RESOURCES] = {
+        {"Redis writes get OOM", "Redis writes get MISCONF"},
+        {"AMQP publishers are blocked", "AMQP publishers are blocked"},
+        {"new Kafka groups and producers are refused", "writes to topics are refused"},
+    };
+    static const char *const remedies[ENGINES][ENGINE_RESOURCES] = {
+        {"delete keys", "delete keys"},
+        {"consume or purge queues", "consume or purge queues"},
+        {"delete unused groups", "delete topics or shorten their retention"},
+    };
+    long long id = vitals_number(node, "node");
+    bool show_usage = q->one_subject;
+    struct buf usage = {0};
+    char advice[200];
+
+    if (budgets_of_node(node, ENGINE_KEYS, r) == NULL)
+        return;
+    for (enum engine e = 0; e < ENGINES; e++) {
+        const json_t *budget = budgets_of_node(node, e, r);
+
+        buf_printf(&usage, "%s%s %lld of %lld MiB", e == 0 ? "" : ", ", engine_name(e),
+                   mib(budget, "used_bytes"), mib(budget, "budget_bytes"));
+        if (!is_exhausted(node, e, r))
+            continue;
+        snprintf(advice, sizeof(advice), "%s; or raise %s if it is set, else %s", remedies[e][r],
+                 budgets_option(e, r), r == ENGINE_MEMORY ? "node.memory_limit" : "add disk space");
+        tell(q, "bad", advice, "%s have exhausted their %s budget on node %lld: %s", engine_name(e),
+             engine_resource_name(r), id, effects[e][r]);
+        show_usage = true;
+    }
+    if (show_usage)
+        tell(q, "ok", "", "%s usage on node %lld: %.*s", engine_resource_name(r), id, (int)usage.len,
+             (const char *)usage.data);
+    buf_fini(&usage);
+}
+
 static void look_at_memory(struct inquiry *q)
 {
     static const char advice[] = "delete keys, let consumers empty queues, or raise node.memory_limit";
@@ -112,13 +157,14 @@ static void look_at_memory(struct inquiry *q)
         if (vitals_flag(n, "memory_short"))
             tell(q, "bad", advice, "node %lld uses %lld of %lld MiB: it refuses what adds data", id, used,
                  limit);
-        else if (vitals_flag(n, "keys_refused"))
+        else if (vitals_flag(n, "keys_refused") && !is_exhausted(n, ENGINE_KEYS, ENGINE_MEMORY))
             tell(q, "bad", "delete keys, raise kv.maxmemory, or let kv.maxmemory_policy evict",
                  "node %lld is above kv.maxmemory (%lld MiB) and may evict nothing: Redis writes get OOM", id,
                  mib(n, "maxmemory_bytes"));
         else if (used > limit / 4 * 3)
             tell(q, "warn", advice, "node %lld uses %lld of %lld MiB, and will soon refuse what adds data",
                  id, used, limit);
+        report_budgets(q, n, ENGINE_MEMORY);
     }
 }
 
@@ -146,6 +192,7 @@ static void look_at_disks(struct inquiry *q)
         else if (left != 0 && left < 4 * reserve)
             tell(q, "warn", advice, "node %lld has %lld MiB free; at %lld MiB it refuses writes", id, left,
                  reserve);
+        report_budgets(q, n, ENGINE_DISK);
     }
 }
 
@@ -203,10 +250,12 @@ static void look_at_publishers(struct inquiry *q)
     size_t i;
 
     json_array_foreach (q->nodes, i, n) {
-        bool disk = vitals_flag(n, "disk_full") && vitals_number(n, "leads") != 0, memory = !disk;
+        bool disk = (vitals_flag(n, "disk_full") || is_exhausted(n, ENGINE_QUEUES, ENGINE_DISK)) &&
+                    vitals_number(n, "leads") != 0,
+             memory = !disk;
 
         /* A full node that leads nothing passes on what is published (amqp/alarm.c). */
-        if (!disk && !vitals_flag(n, "memory_short"))
+        if (!disk && !vitals_flag(n, "memory_short") && !is_exhausted(n, ENGINE_QUEUES, ENGINE_MEMORY))
             continue;
         tell(q, "bad", "they go on by themselves when that node has room; consumers are served meanwhile",
              "AMQP publishers%s are blocked, as node %lld is low on %s; connections that were told so: %u",
@@ -404,7 +453,7 @@ static void tell_not_ready(struct inquiry *q)
 
 json_t *admin_why(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    struct inquiry q = {.server = s};
+    struct inquiry q = {.server = s, .one_subject = argc != 0};
     size_t first = 0, end = ARRAY_LEN(subjects);
 
     while (argc != 0 && first < end && !slice_ieq(argv[0], subjects[first].name))

@@ -511,6 +511,7 @@ void server_register_gauges(struct server *s)
         metrics_gauge_register(gauges[i].name, gauges[i].help, NULL, gauges[i].counter, gauges[i].read, s);
     register_cluster_gauges(s);
     server_outbox_gauges(s);
+    budgets_register_metrics(s);
     metrics_gauge_register("gomsg_queue_replayed_records_total", "Records of queues that were read back from their logs", "when=\"opening\"", 1, replayed_opening, s);
     metrics_gauge_register("gomsg_queue_replayed_records_total", "Records of queues that were read back from their logs", "when=\"opening_locked\"", 1, replayed_locked, s);
     metrics_gauge_register("gomsg_queue_replayed_records_total", "Records of queues that were read back from their logs", "when=\"following\"", 1, replayed_following, s);

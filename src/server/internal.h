@@ -14,6 +14,7 @@
 #include "partition/partition.h"
 #include "protocols/http/http.h"
 #include "protocols/resp/admin.h"
+#include "server/budgets.h"
 #include "stream/stream.h"
 
 #define SERVER_LISTENERS_MAX 128
@@ -78,6 +79,7 @@ struct server {
     uint64_t memory_there; /* what the machine or the cgroup has */
     struct io_timer memory_timer;
     bool told_memory; /* worker 0's: that memory is short */
+    struct server_budgets budgets;
     struct sinks *sinks; /* topics that set keys */
 };
 

@@ -347,6 +347,8 @@ static void look_at_memory(struct worker *w, struct io_timer *t)
                    __atomic_load_n(&s->recovered, __ATOMIC_RELAXED), partitions_count(s->partitions), MIB(used), MIB(s->memory_there));
         _exit(EXIT_FAILURE); /* as if killed now, which costs nothing that was acknowledged */
     }
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY)
+        budgets_update(s);
     if (is_short == s->told_memory)
         return;
     s->told_memory = is_short;

@@ -118,6 +118,7 @@ json_t *server_own_vitals(struct server *s)
     add_listeners(s, row);
     add_partitions(s, row);
     json_object_set_new(row, "outbox", server_outbox_summary(s));
+    json_object_set_new(row, "engines", budgets_json(s));
     return row;
 }
 

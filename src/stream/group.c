@@ -1,4 +1,5 @@
 /* Groups: the table, heartbeats, syncs, leaving and deadlines. Joining is in group_join.c. */
+#include "base/engine_budget.h"
 #include "stream/group_consumer_priv.h"
 
 #include "base/check.h"
@@ -37,6 +38,7 @@ static void group_free(struct group *g)
         group_member_free(LIST_ENTRY(n, struct group_member, node));
     while ((n = list_pop_front(&g->pending)) != NULL)
         group_pending_free(LIST_ENTRY(n, struct group_pending, node));
+    engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, -(int64_t)(sizeof(*g) + strlen(g->id)));
     mem_free(g->id);
     mem_free(g->protocol_type);
     mem_free(g->protocol);
@@ -96,6 +98,7 @@ struct group *group_add(struct groups *gs, struct slice id)
     if (gs->count >= gs->bucket_count)
         grow(gs);
     g->id = mem_strdup_slice(id);
+    engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, (int64_t)(sizeof(*g) + strlen(g->id)));
     g->state = GROUP_EMPTY;
     g->empty_since_ms = -1;
     list_init(&g->members);
@@ -155,8 +158,19 @@ void groups_each(struct groups *gs, void (*fn)(struct group *g, void *arg), void
 
 /* ---- members ------------------------------------------------------------------------------------------ */
 
+void group_member_report_memory(struct group_member *m)
+{
+    size_t bytes = sizeof(*m);
+
+    for (unsigned i = 0; i < m->protocol_count; i++)
+        bytes += sizeof(m->protocols[i]) + m->protocols[i].metadata.cap;
+    engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, (int64_t)bytes - m->reported_bytes);
+    m->reported_bytes = (int64_t)bytes;
+}
+
 void group_member_free(struct group_member *m)
 {
+    engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, -m->reported_bytes);
     for (unsigned i = 0; i < m->protocol_count; i++) {
         mem_free(m->protocols[i].name);
         buf_fini(&m->protocols[i].metadata);

@@ -68,7 +68,10 @@ struct group_member {
     void *join_wait, *sync_wait; /* the front end's, given back through group_ops */
     bool skip_assignment;        /* KIP-814: of the answer being given */
     struct consumer *consumer;   /* owned: in a group of the consumer protocol; else NULL */
+    int64_t reported_bytes;      /* to the memory budget of topics */
 };
+
+void group_member_report_memory(struct group_member *m); /* when it is new, or its protocols changed */
 
 struct group_pending { /* a member id handed out and not used yet (KIP-394) */
     struct list node;

@@ -111,6 +111,7 @@ struct group_member *consumer_add(struct group *g, struct slice id, struct slice
     m->id = mem_strdup_slice(id);
     group_set_text(&m->instance, instance);
     m->consumer = mem_zalloc(sizeof(*m->consumer));
+    group_member_report_memory(m);
     list_push_back(&g->members, &m->node);
     g->member_count++;
     g->state = GROUP_STABLE;

@@ -63,6 +63,7 @@ void group_member_set_protocols(struct group_member *m, const struct group_join 
         m->protocols[i].name = mem_strdup_slice(j->names[i]);
         buf_put_slice(&m->protocols[i].metadata, j->metadata[i]);
     }
+    group_member_report_memory(m);
 }
 
 static bool same_protocols(const struct group_member *m, const struct group_join *j)

@@ -91,6 +91,7 @@ struct group_member *group_member_decode(struct group *g, struct reader *r)
     }
     buf_put_slice(&m->assignment, reader_lslice(r));
     m->synced = true;
+    group_member_report_memory(m);
     list_push_back(&g->members, &m->node);
     g->member_count++;
     return m;

@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "base/engine_budget.h"
 #include "base/err.h"
 #include "base/mem.h"
 
@@ -14,12 +15,18 @@ static uint32_t bucket_of(const struct producers *ps, int64_t id)
     return (uint32_t)(((uint64_t)id * 0x9e3779b97f4a7c15u) >> 32) & (ps->bucket_count - 1);
 }
 
+static void producer_free(struct producer *p)
+{
+    engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, -(int64_t)sizeof(*p));
+    mem_free(p);
+}
+
 static void clear(struct producers *ps)
 {
     for (uint32_t i = 0; i < ps->bucket_count; i++)
         for (struct producer *p = ps->buckets[i], *next; p != NULL; p = next) {
             next = p->next;
-            mem_free(p);
+            producer_free(p);
         }
     mem_free(ps->buckets);
     *ps = (struct producers){0};
@@ -72,6 +79,7 @@ struct producer *producers_get(struct producers *ps, int64_t id)
     if (ps->count >= ps->bucket_count)
         grow(ps);
     p = mem_zalloc(sizeof(*p));
+    engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, sizeof(*p));
     p->id = id;
     p->epoch = p->asked_epoch = -1;
     p->txn_first = p->coordinator_epoch = -1;
@@ -201,7 +209,7 @@ unsigned producers_expire(struct producers *ps, int64_t before_ms, int64_t now_m
                 continue;
             }
             *at = p->next;
-            mem_free(p);
+            producer_free(p);
             ps->count--;
             gone++;
         }

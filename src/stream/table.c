@@ -1,6 +1,7 @@
 /* The table of open streams: 64 stripes by (topic id, index), each with a mutex for look-ups and one that
  * makes openers of a stripe take turns, so that a slow recovery delays no request that finds its stream open.
  */
+#include "base/engine_budget.h"
 #include "stream/stream_priv.h"
 
 #include <dirent.h>
@@ -141,6 +142,7 @@ static void stream_destroy(struct stream *s)
     mutex_fini(&s->mu);
     mutex_fini(&s->wait_mu);
     mem_free(s->topic);
+    engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, -(int64_t)sizeof(*s));
     mem_free(s);
 }
 
@@ -244,6 +246,7 @@ static int make_stream(struct stream_table *t, const struct stream_place *place,
     s->index = place->index;
     s->partition = place->partition;
     s->topic = mem_strdup_slice(place->topic);
+    engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, sizeof(*s));
     list_init(&s->waiters);
     err = t->judge == NULL ? 0 : t->judge(t->judge_arg, place);
     s->has_ids = err > 0;

@@ -219,6 +219,21 @@ tests:
               description: "Delete keys, set an eviction policy, or raise node.memory_limit."
   - interval: 1m
     input_series:
+      - series: gomsg_engine_budget_exhausted{instance="a", engine="topics", resource="disk"}
+        values: 1x60
+      - series: gomsg_engine_budget_exhausted{instance="a", engine="keys", resource="disk"}
+        values: 0x60
+    alert_rule_test:
+      - alertname: GomsgBudgetExhausted
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels:
+              {instance: a, engine: topics, resource: disk, severity: critical}
+            exp_annotations:
+              summary: "No disk left for topics on a"
+              description: "gomsgctl why shows the usage of each engine and what to do."
+  - interval: 1m
+    input_series:
       - series: gomsg_connections_refused_total{job="gomsg", instance="a"}
         values: 0+5x60
       - series: gomsg_connections_refused_total{job="gomsg", instance="b"}

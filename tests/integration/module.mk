@@ -5,7 +5,7 @@ AM_TESTS_ENVIRONMENT = build='$(abs_top_builddir)'; export build; PYTHONDONTWRIT
 	LSAN_OPTIONS='suppressions=$(abs_top_srcdir)/tests/lsan.supp:print_suppressions=0'; export LSAN_OPTIONS;
 integration_tests = \
 	%D%/startup_test.py \
-	%D%/service_test.py \
+	%D%/service_test.py %D%/noisy_neighbour_test.py %D%/budgets_test.py \
 	%D%/recipe_test.py \
 	%D%/login_test.py \
 	%D%/redis_stream_test.py \
@@ -87,5 +87,5 @@ EXTRA_DIST += $(integration_tests) tests/lsan.supp %D%/amqp_cluster.py %D%/captu
 EXTRA_DIST += %D%/alerts_cases.yml %D%/metrics_traffic.py
 EXTRA_DIST += %D%/access_wire.py %D%/ctl_schema_1.json %D%/kafka_flexible.py %D%/kafka_move_wire.py
 EXTRA_DIST += %D%/backup_load.py %D%/backup_v1.tar.gz
-EXTRA_DIST += %D%/moving_tools.py
+EXTRA_DIST += %D%/moving_tools.py %D%/noisy_neighbour.py %D%/routed_clients.py
 EXTRA_DIST += %D%/share_wire.py %D%/txn_wire.py %D%/txn_lists.py

@@ -3,5 +3,7 @@ TESTS += %D%/released_test.py
 EXTRA_DIST += %D%/released_test.py %D%/contents.py %D%/make %D%/upgrade \
 	%D%/b3d4023/one-killed.tar.xz %D%/b3d4023/one-stopped.tar.xz \
 	%D%/b3d4023/three-killed.tar.xz %D%/b3d4023/three-stopped.tar.xz \
+	%D%/88918cd1/one-killed.tar.xz %D%/88918cd1/one-stopped.tar.xz \
+	%D%/88918cd1/three-killed.tar.xz %D%/88918cd1/three-stopped.tar.xz \
 	%D%/level-6/one-killed.tar.xz %D%/level-6/one-stopped.tar.xz \
 	%D%/level-6/three-killed.tar.xz %D%/level-6/three-stopped.tar.xz

@@ -8,11 +8,13 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "integration")]
 from access_wire import Client
+from budgets_test import info
 from cluster_form_test import Cluster
 from cluster_member_test import healthy
 from contents import check
 from kafka_configs_test import ALL, RETENTION, SET, alter
 from node import Node, eventually, run_tests
+from noisy_neighbour import engine_metric
 
 RELEASES = sorted(d for d in HERE.iterdir() if d.is_dir() and any(d.glob("*.tar.xz")))
 
@@ -55,6 +57,22 @@ def defaults_of_topics_wait_for_the_last_node_of_level_6():
         eventually(lambda: keep_for_ever() == 0, 30)
 
 
+def an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory():
+    with Cluster(3, "--node.memory_limit=65GiB", start=False) as c:
+        unpack(HERE / "88918cd1", "three-stopped", c.members)
+        c.form()
+        healthy(c)
+        node = c.members[0]
+        eventually(
+            lambda: (
+                info(node, "used_memory_overhead")
+                == info(node, "used_memory_startup") + info(node, "used_memory_replicas")
+                > info(node, "used_memory_startup")
+            )
+        )
+        assert engine_metric(node, "budget_bytes", "keys", "memory") >> 30 == 63
+
+
 def test_of(opens, release, name):
     def test():
         opens(release, name)
@@ -70,5 +88,8 @@ run_tests(
         for release in RELEASES
         for name in ("one-stopped", "one-killed", "three-stopped", "three-killed")
     ]
-    + [defaults_of_topics_wait_for_the_last_node_of_level_6]
+    + [
+        defaults_of_topics_wait_for_the_last_node_of_level_6,
+        an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory,
+    ]
 )

@@ -21,6 +21,22 @@ function nodeCard(node, pulse) {
     h("div.pairs", addresses.map(([name, address]) => h("span.pair", h("span", name), address))));
 }
 
+function usage({used_bytes, budget_bytes, exhausted}) {
+  const text = `${size(used_bytes)} of ${size(budget_bytes)}`;
+  return exhausted ? badge(`${text}, exhausted`, "bad") : text;
+}
+
+function budgetsCard(pulse, named) {
+  const rows = pulse.nodes.flatMap(({node, engines}) =>
+    Object.entries(engines ?? {}).map(([engine, budgets]) => ({node, engine, ...budgets})));
+  return card("Engine budgets", table([
+    {head: "Node", cell: r => code(named(r.node))},
+    {head: "Engine", cell: r => r.engine},
+    {head: "Memory", cell: r => usage(r.memory)},
+    {head: "Disk", cell: r => usage(r.disk)},
+  ], rows.sort((a, b) => a.node - b.node)));
+}
+
 const toneOf = p => p.health === "ok" ? "good" : p.leader === 0 || p.state === "failed" ? "bad" : "warn";
 
 const progress = m => m.bytes !== undefined && h("span.lag",
@@ -76,6 +92,7 @@ async function load(page) {
     h("div.nodes", all.map(node => nodeCard(node, pulse.nodes.find(n => n.node === node.node)))),
     h("div.optional", moves && movesCard(page, moves, named)),
     partitions(page, rows, named),
+    budgetsCard(pulse, named),
     events && card("Events", eventTable(events)),
   ];
 }

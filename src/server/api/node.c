@@ -91,14 +91,14 @@ json_t *api_node_facts(struct server *s)
     json_t *facts;
 
     log_store_stats(s->logs, &logs);
-    facts =
-        json_pack("{s:I, s:o, s:i, s:I, s:I, s:b, s:I, s:I, s:b, s:o, s:o}", "uptime",
-                  (json_int_t)((clock_mono_us() - s->started_us) / 1000), "os_pid",
-                  json_sprintf("%ld", (long)getpid()), "processors", (int)sysconf(_SC_NPROCESSORS_ONLN),
-                  "mem_used", (json_int_t)budget_used(), "mem_limit", (json_int_t)budget_limit(), "mem_alarm",
-                  budget_is_short(), "disk_free", (json_int_t)logs.disk_free, "disk_free_limit",
-                  (json_int_t)s->config->log_disk_reserve, "disk_free_alarm", !log_store_may_grow(s->logs),
-                  "listeners", listeners_of(s), "message_stats", api_notes_of_node(api_notes_of(s), s));
+    facts = json_pack("{s:I, s:o, s:i, s:I, s:I, s:b, s:I, s:I, s:b, s:o, s:o}", "uptime",
+                      (json_int_t)((clock_mono_us() - s->started_us) / 1000), "os_pid",
+                      json_sprintf("%ld", (long)getpid()), "processors", (int)sysconf(_SC_NPROCESSORS_ONLN),
+                      "mem_used", (json_int_t)budget_used(), "mem_limit", (json_int_t)budget_limit(),
+                      "mem_alarm", engine_memory_is_short(ENGINE_QUEUES), "disk_free",
+                      (json_int_t)logs.disk_free, "disk_free_limit", (json_int_t)s->config->log_disk_reserve,
+                      "disk_free_alarm", !log_store_engine_may_grow(s->logs, ENGINE_QUEUES), "listeners",
+                      listeners_of(s), "message_stats", api_notes_of_node(api_notes_of(s), s));
     add_descriptors(facts);
     for (size_t i = 0; i < ARRAY_LEN(churn); i++)
         json_object_set_new(facts, churn[i].name, json_integer((json_int_t)metrics_read(churn[i].id)));

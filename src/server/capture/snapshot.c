@@ -160,7 +160,8 @@ static bool is_led_here(const struct partition *p)
 static bool may_write(const struct captures *all, const struct partition_guard *g)
 {
     return is_led_here(g->p) && partition_quorum_ok(g->p) && partitions_lease_ok(all->server->partitions) &&
-           log_store_may_grow(all->server->logs) && log_append_prepare(g->main, BATCH_ROOM) == 0;
+           log_store_engine_may_grow(all->server->logs, ENGINE_KEYS) &&
+           log_append_prepare(g->main, BATCH_ROOM) == 0;
 }
 
 struct sweep {

@@ -58,9 +58,10 @@ static void put_node(struct server *s, const struct log_store_stats *logs, struc
          (double)logs->disk_free},
         {"rabbitmq_disk_space_available_limit_bytes", "Free space at which publishers are blocked",
          (double)s->config->log_disk_reserve},
-        {"rabbitmq_alarms_memory_used_watermark", "1 while memory is short", budget_is_short()},
+        {"rabbitmq_alarms_memory_used_watermark", "1 while memory is short",
+         engine_memory_is_short(ENGINE_QUEUES)},
         {"rabbitmq_alarms_free_disk_space_watermark", "1 while the disk is full",
-         !log_store_may_grow(s->logs)},
+         !log_store_engine_may_grow(s->logs, ENGINE_QUEUES)},
     };
 
     metrics_put_figures(out, figures, ARRAY_LEN(figures));

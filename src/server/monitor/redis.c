@@ -5,6 +5,7 @@
 #include "metrics/metrics.h"
 #include "metrics/text.h"
 #include "protocols/resp/figures.h"
+#include "protocols/resp/maxmemory.h"
 #include "server/monitor/monitor.h"
 
 static void put_commands(struct buf *out)
@@ -62,13 +63,15 @@ static uint64_t refused_connections(struct server *s)
 static void put_memory(struct server *s, struct buf *out)
 {
     uint64_t maxmemory = (uint64_t)CONFIG_GET(s->config, kv_maxmemory);
-    double used = (double)mem_allocated(), resident = (double)mem_rss();
+    double used = (double)maxmemory_usage(s->resp).used, resident = (double)mem_rss();
     const struct metrics_figure figures[] = {
-        {"redis_memory_used_bytes", "Memory handed out by the allocator, for all protocols", used},
+        {"redis_memory_used_bytes", "Memory that counts against kv.maxmemory", used},
         {"redis_memory_used_rss_bytes", "Resident memory of the process", resident},
         {"redis_memory_max_bytes", "kv.maxmemory, or without one the memory at which writes are refused",
-         (double)(maxmemory != 0 ? maxmemory : budget_data_limit())},
-        {"redis_mem_fragmentation_ratio", "Resident memory over used memory", resident / used},
+         (double)(maxmemory != 0 ? maxmemory
+                                 : MIN_OF(budget_data_limit(), engine_budget(ENGINE_KEYS, ENGINE_MEMORY)))},
+        {"redis_mem_fragmentation_ratio", "Resident memory over allocated memory",
+         resident / (double)mem_allocated()},
     };
 
     metrics_put_figures(out, figures, ARRAY_LEN(figures));

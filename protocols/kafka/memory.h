@@ -1,0 +1,20 @@
+/* When Kafka's coordinators refuse to keep more state in memory. Any thread. */
+#ifndef GM_KAFKA_MEMORY_H
+#define GM_KAFKA_MEMORY_H
+
+#include "base/budget.h"
+#include "base/engine_budget.h"
+
+/* A new group or transactional id. */
+static inline bool kafka_memory_refuses_new(void)
+{
+    return budget_is_spent() || engine_budget_exhausted(ENGINE_TOPICS, ENGINE_MEMORY);
+}
+
+/* More members or offsets for a group that exists. */
+static inline bool kafka_memory_refuses_growth(void)
+{
+    return budget_is_exceeded() || engine_budget_exhausted(ENGINE_TOPICS, ENGINE_MEMORY);
+}
+
+#endif
