@@ -230,8 +230,50 @@ static bool is_for_servers(X509 *certificate)
            (X509_get_extended_key_usage(certificate) & XKU_SSL_SERVER) != 0;
 }
 
+/* OpenSSL ends a chain at the first certificate of tls.ca. If that is an intermediate CA, this looks
+ * it up in tls.crl, and then its issuers as far as tls.ca has them. */
+static bool is_revoked_anchor(X509_STORE_CTX *store, X509 *ca, unsigned levels)
+{
+    STACK_OF(X509_CRL) *lists = X509_STORE_CTX_get1_crls(store, X509_get_issuer_name(ca));
+    X509 *issuer = NULL;
+    bool revoked = false;
+
+    for (int i = 0; i < sk_X509_CRL_num(lists); i++)
+        revoked |= X509_CRL_get0_by_cert(sk_X509_CRL_value(lists, i), NULL, ca) == 1;
+    sk_X509_CRL_pop_free(lists, X509_CRL_free);
+    if (!revoked && levels > 0 && !(X509_get_extension_flags(ca) & EXFLAG_SS) &&
+        X509_STORE_CTX_get1_issuer(&issuer, store, ca) == 1) {
+        revoked = is_revoked_anchor(store, issuer, levels - 1);
+        X509_free(issuer);
+    }
+    return revoked;
+}
+
+/* What OpenSSL reports for a certificate whose issuer is not part of the chain. */
+static bool lacks_crl_issuer(int error)
+{
+    return error == X509_V_ERR_UNABLE_TO_GET_CRL || error == X509_V_ERR_UNABLE_TO_GET_CRL_ISSUER ||
+           error == X509_V_ERR_CRL_SIGNATURE_FAILURE || error == X509_V_ERR_DIFFERENT_CRL_SCOPE;
+}
+
+static int verify_chain(int ok, X509_STORE_CTX *store)
+{
+    enum { LEVELS_MAX = 16 }; /* cross-signed CAs can form a cycle */
+    STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
+    int depth = X509_STORE_CTX_get_error_depth(store);
+
+    if (depth == 0 || depth != sk_X509_num(chain) - 1 ||
+        (!ok && !lacks_crl_issuer(X509_STORE_CTX_get_error(store))))
+        return ok;
+    ok = !is_revoked_anchor(store, sk_X509_value(chain, depth), LEVELS_MAX);
+    X509_STORE_CTX_set_error(store, ok ? X509_V_OK : X509_V_ERR_CERT_REVOKED);
+    ERR_clear_error(); /* a failed signature check would make SSL_get_error fail the handshake */
+    return ok;
+}
+
 static int judge_node(int ok, X509_STORE_CTX *store)
 {
+    ok = verify_chain(ok, store);
     if (!ok || X509_STORE_CTX_get_error_depth(store) != 0 ||
         is_for_servers(X509_STORE_CTX_get_current_cert(store)))
         return ok;
@@ -283,7 +325,9 @@ static void set_trust(SSL_CTX *ctx, const struct tls_set *set)
             X509_STORE_add_crl(store, list);
     }
     /* An intermediate CA in tls.ca is trusted as it stands, without its root. */
-    X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN | (set->crl != NULL ? X509_V_FLAG_CRL_CHECK : 0));
+    X509_STORE_set_flags(store,
+                         X509_V_FLAG_PARTIAL_CHAIN |
+                             (set->crl != NULL ? X509_V_FLAG_CRL_CHECK | X509_V_FLAG_CRL_CHECK_ALL : 0));
 }
 
 static bool make_context(struct tls_set *set, const struct tls_options *o, SSL_CTX **ret, struct buf *why)
@@ -332,7 +376,7 @@ static bool make_contexts(struct tls_set *set, const struct tls_options *o, stru
 
     if (!make_context(set, o, &set->clients, why))
         return false;
-    SSL_CTX_set_verify(set->clients, verify[o->clients], NULL);
+    SSL_CTX_set_verify(set->clients, verify[o->clients], verify_chain);
     SSL_CTX_set_num_tickets(set->clients, 1);
     SSL_CTX_set_cert_cb(set->clients, choose_certificate, set);
     if (!o->nodes)
