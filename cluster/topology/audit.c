@@ -203,7 +203,8 @@ void audit_refusal(const struct conn *c, struct slice user, const struct access_
 
 bool audit_is_secret_option(struct slice name)
 {
-    static const char *const patterns[] = {"*pass*", "*secret*", "*auth", "*token*", "*key"};
+    static const char *const patterns[] = {"*pass*",  "*secret*", "*auth",
+                                           "*token*", "*key",     "resp.parameters"};
 
     for (size_t i = 0; i < ARRAY_LEN(patterns); i++)
         if (slice_glob(slice_str(patterns[i]), name, true))

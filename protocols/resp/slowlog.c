@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "cluster/topology/audit.h"
 #include "protocols/resp/handlers.h"
 
 enum { ARGS_MAX = 32, ARG_BYTES_MAX = 128, DEFAULT_MAX = 128 };
@@ -71,10 +72,10 @@ bool slowlog_hides(const struct exec *x, uint32_t i)
     if (x->cmd->handler == cmd_acl_setuser)
         return i > 1;
     if (x->cmd->handler == cmd_config_set)
-        return i > 2 && i % 2 == 1 &&
-               (exec_arg_is(x, i - 1, "requirepass") || exec_arg_is(x, i - 1, "masterauth") ||
-                exec_arg_is(x, i - 1, "masteruser") || exec_arg_is(x, i - 1, "tls-key-file-pass") ||
-                exec_arg_is(x, i - 1, "tls-client-key-file-pass"));
+        return i > 2 && (i % 2 == 1 || x->argc % 2 == 1) && /* a missing word shifts the pairs */
+               (audit_is_secret_option(x->argv[i - 1]) || exec_arg_is(x, i - 1, "masteruser"));
+    if (x->cmd->id == COMMAND_ACL_DRYRUN) /* the arguments of any other command */
+        return i > 3;
     if (x->cmd->handler == cmd_migrate)
         return i > 6 && (exec_arg_is(x, i - 1, "auth") || exec_arg_is(x, i - 1, "auth2") || exec_arg_is(x, i - 2, "auth2"));
     if (x->cmd->handler != cmd_hello)
