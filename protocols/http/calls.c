@@ -2,7 +2,7 @@
  * away, so that the client hears the answer), 3 suspended while it waits for a thread and is served,
  * 4 resumed and answered, 5 freed when libmicrohttpd is through with it.
  *
- * At most half of the connections wait here, so probes always find room. */
+ * At most seven eighths of the connections wait here, so probes always find room. */
 #include "protocols/http/calls.h"
 
 #include <netinet/in.h>
@@ -16,7 +16,9 @@
 #include "base/mutex.h"
 #include "base/thread.h"
 
-enum { THREADS = 4, SUSPENDED_MAX = 32, BODIES_MAX = 128 << 20, DISCARDED_MAX = 64 << 20 };
+enum { THREADS = 4, BODIES_MAX = 128 << 20, DISCARDED_MAX = 64 << 20 };
+/* While clients have not read so many bytes of answers, further long ones wait in files. */
+enum { UNREAD_MAX = 64 << 20, SHORT_ANSWER_MAX = 16 << 10 };
 
 struct http_calls {
     const struct http_options *options; /* borrowed */
@@ -27,7 +29,8 @@ struct http_calls {
     bool stopping GUARDED_BY(lock);
     int served_fd;
     pthread_t threads[THREADS];
-    unsigned thread_count;
+    unsigned thread_count, suspended_max;
+    size_t unread;      /* atomic */
     unsigned suspended; /* the HTTP thread's, as the next */
     size_t bodies;
 };
@@ -38,6 +41,7 @@ struct passage {
     struct MHD_Connection *connection;
     bool answered;
     size_t counted, discarded; /* of its body */
+    size_t unread;             /* its share of http_calls.unread */
 };
 
 static void refuse(struct passage *p, unsigned status, const char *error, const char *reason)
@@ -77,10 +81,15 @@ static void *serve_main(void *arg)
 
     for (struct passage *p; (p = next_waiting(all)) != NULL;) {
         all->options->serve(all->options->arg, &p->call);
-        if (p->call.spilled != 0)
+        if (p->call.spilled != 0 || (p->call.spill_dir != NULL && p->call.out.len > SHORT_ANSWER_MAX &&
+                                     __atomic_load_n(&all->unread, __ATOMIC_RELAXED) > UNREAD_MAX))
             http_call_spill_rest(&p->call);
         if (p->call.spill_err < 0)
             refuse_busy(p, "the answer is too long for memory, and the disk does not take it");
+        if (p->call.out.len == 0)
+            buf_fini(&p->call.out);
+        p->unread = p->call.out.len;
+        __atomic_fetch_add(&all->unread, p->unread, __ATOMIC_RELAXED);
         p->answered = true;
         mutex_lock(&all->lock);
         list_push_back(&all->served, &p->node);
@@ -96,6 +105,7 @@ int http_calls_start(const struct http_options *options, struct http_calls **ret
 
     *ret = all;
     all->options = options;
+    all->suspended_max = http_connection_limit() / 8 * 7;
     mutex_init(&all->lock);
     CHECK(pthread_cond_init(&all->news, NULL) == 0);
     list_init(&all->waiting);
@@ -265,7 +275,7 @@ enum MHD_Result http_calls_go_on(struct http_calls *all, void *state, const char
         *size = 0;
         return p->discarded > DISCARDED_MAX ? MHD_NO : MHD_YES;
     }
-    if (!p->answered && all->suspended == SUSPENDED_MAX)
+    if (!p->answered && all->suspended == all->suspended_max)
         refuse_busy(p, "too many requests wait");
     if (p->answered)
         return answer(p);
@@ -283,6 +293,7 @@ void http_calls_end(struct http_calls *all, void *state)
     struct passage *p = state;
 
     all->bodies -= p->counted;
+    __atomic_fetch_sub(&all->unread, p->unread, __ATOMIC_RELAXED);
     http_call_fini(&p->call);
     mem_free(p);
 }

@@ -2,9 +2,10 @@
  * process is out of file descriptors. So is counting connections: Debian's 0.9.75 never gives back what its
  * own limit refused.
  *
- * What a peer can cost: 64 connections of 16 KiB each, 10 s of silence, one rendered body a request. Bodies
- * of requests are refused unread, but for those under /api (calls.c). When there are 64, a new one takes the place of the one whose last request,
+ * What a peer can cost: http_connection_limit connections of 32 KiB each, 10 s of silence, one rendered body a request. Bodies
+ * of requests are refused unread, but for those under /api (calls.c). At the limit, a new one takes the place of the one whose last request,
  * or none, began longest ago: connections that are held open, or read slowly, do not keep a probe out.
+ * A request that waits for its answer keeps its connection.
  *
  * libmicrohttpd gets a connection when its first bytes have come and are of no other protocol: it would wait for
  * the end of a line that Kafka's and AMQP's clients never send. */
@@ -18,6 +19,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -28,6 +30,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/peer.h"
 #include "base/thread.h"
 #include "io/listener.h"
 #include "io/stranger.h"
@@ -38,10 +41,10 @@
 
 /* Holds a request's head and a copy of its cookies: a browser sends those of all ports of the host. */
 enum { CONNECTION_MEMORY = 32768 };
-enum { CONNECTIONS_MAX = 64, IDLE_SECONDS = 10, EMFILE_PAUSE_MS = 100, SILENT_LOOK_MS = 500 };
+enum { CONNECTIONS_MIN = 64, CONNECTIONS_MAX = 1024, IDLE_SECONDS = 10, EMFILE_PAUSE_MS = 100, SILENT_LOOK_MS = 500 };
 /* So many are accepted before the others are looked at again: each of them may have brought its request. */
 enum { ACCEPT_MAX = 16 };
-/* /metrics is long when it names objects: slow readers must not keep 64 copies of it. */
+/* /metrics is long when it names objects: slow readers must not keep many copies of it. */
 enum { UNREAD_MAX = 64 << 20 };
 
 #define HTTP_MAGIC 0x68747470u
@@ -59,13 +62,15 @@ struct http {
     int listen_fd, stop_fd;
     uint16_t port;
     struct list guests; /* the HTTP thread's; the one that began its last request longest ago in front */
-    unsigned guest_count;
+    unsigned guest_count, guest_limit;
+    struct buf local_by_fd; /* a byte each: peer_is_local, which the socket of a TLS client cannot tell */
 };
 
 struct guest {
     struct list node; /* unlinked: told to go */
     int fd;           /* libmicrohttpd's; owned while the guest is silent */
     uint64_t silent_until_us; /* it has sent nothing yet, and is closed then; 0: libmicrohttpd has it */
+    struct MHD_Connection *connection; /* borrowed; NULL while it is silent */
     struct sockaddr_storage peer;
     socklen_t peer_len;
 };
@@ -141,8 +146,8 @@ static enum MHD_Result answer_check(struct http *h, struct MHD_Connection *c,
     return answer(c, good ? MHD_HTTP_OK : MHD_HTTP_SERVICE_UNAVAILABLE, application_json, &body);
 }
 
-/* As conn_peer_text has it; true: it is on this machine. */
-static bool peer_text(const void *at, char *text, size_t size)
+/* As conn_peer_text has it. */
+static void peer_text(const void *at, char *text, size_t size)
 {
     const struct sockaddr_in *v4 = at;
     const struct sockaddr_in6 *v6 = at;
@@ -150,20 +155,35 @@ static bool peer_text(const void *at, char *text, size_t size)
 
     if (at != NULL && v4->sin_family == AF_INET) {
         snprintf(text, size, "%s:%u", inet_ntop(AF_INET, &v4->sin_addr, host, sizeof(host)), ntohs(v4->sin_port));
-        return ntohl(v4->sin_addr.s_addr) >> 24 == 127;
+        return;
     }
     if (at != NULL && v4->sin_family == AF_INET6) {
         snprintf(text, size, "[%s]:%u", inet_ntop(AF_INET6, &v6->sin6_addr, host, sizeof(host)), ntohs(v6->sin6_port));
-        return IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr) ||
-               (IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr) && v6->sin6_addr.s6_addr[12] == 127);
+        return;
     }
     snprintf(text, size, "unix:");
-    return true;
 }
 
-static bool peer_of(struct MHD_Connection *c, char *text, size_t size)
+static enum MHD_Result note_forwarding(void *arg, enum MHD_ValueKind kind, const char *name, const char *value)
 {
-    return peer_text(MHD_get_connection_info(c, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr, text, size);
+    static const char *const headers[] = {"*Forwarded*", "Via", "X-Real-IP", "*Client-IP", "*-Connecting-IP", "X-Envoy-*"};
+
+    (void)kind;
+    (void)value;
+    for (size_t i = 0; i < ARRAY_LEN(headers); i++)
+        *(bool *)arg |= slice_glob(slice_str(headers[i]), slice_str(name), true);
+    return MHD_YES;
+}
+
+/* True: the client is on this machine, and no proxy has forwarded the request. */
+static bool peer_of(const struct http *h, struct MHD_Connection *c, char *text, size_t size)
+{
+    int fd = MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+    bool forwarded = false;
+
+    peer_text(MHD_get_connection_info(c, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr, text, size);
+    MHD_get_connection_values(c, MHD_HEADER_KIND, note_forwarding, &forwarded);
+    return h->local_by_fd.data[fd] && !forwarded;
 }
 
 static enum http_access access_of(struct http *h, struct MHD_Connection *c)
@@ -174,7 +194,7 @@ static enum http_access access_of(struct http *h, struct MHD_Connection *c)
 
     if (h->options.may_monitor == NULL)
         return HTTP_ALLOWED;
-    from_loopback = peer_of(c, peer, sizeof(peer));
+    from_loopback = peer_of(h, c, peer, sizeof(peer));
     user = MHD_basic_auth_get_username_password(c, &password);
     access = h->options.may_monitor(h->options.arg, peer, from_loopback, user == NULL ? SLICE_NONE : slice_str(user),
                                     slice_str(password == NULL ? "" : password));
@@ -281,7 +301,7 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
         struct http_call head = {.method = method, .path = url + 4, .is_http_1_0 = strcmp(version, MHD_HTTP_VERSION_1_0) == 0};
 
         refresh(h, c);
-        head.from_loopback = peer_of(c, head.peer, sizeof(head.peer));
+        head.from_loopback = peer_of(h, c, head.peer, sizeof(head.peer));
         return http_calls_begin(h->calls, c, &head, state);
     }
     if (*state != NULL && *state != &seen)
@@ -315,6 +335,7 @@ static void connection_changed(void *arg, struct MHD_Connection *c, void **state
 
     if (what == MHD_CONNECTION_NOTIFY_STARTED) {
         *state = g = mem_zalloc(sizeof(*g));
+        g->connection = c;
         g->fd = MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
         list_push_back(&h->guests, &g->node);
         h->guest_count++;
@@ -337,13 +358,28 @@ static int forget(struct http *h, struct guest *g)
     return fd;
 }
 
-static void take(struct http *h, int fd, const struct sockaddr_storage *peer, socklen_t len)
+static struct guest *next_to_close(struct http *h)
+{
+    LIST_FOREACH (node, &h->guests) {
+        struct guest *g = CONTAINER_OF(node, struct guest, node);
+
+        if (g->connection == NULL ||
+            MHD_get_connection_info(g->connection, MHD_CONNECTION_INFO_CONNECTION_SUSPENDED)->suspended == MHD_NO)
+            return g;
+    }
+    return CONTAINER_OF(h->guests.next, struct guest, node);
+}
+
+static void take(struct http *h, int fd, const struct sockaddr_storage *peer, socklen_t len, bool local)
 {
     struct guest *g;
 
+    while (h->local_by_fd.len <= (size_t)fd)
+        buf_put_u8(&h->local_by_fd, false);
+    h->local_by_fd.data[fd] = local;
     /* There may be more: libmicrohttpd 1.0 tells of those that it was given only when it runs next. */
-    while (h->guest_count >= CONNECTIONS_MAX) {
-        struct guest *oldest = CONTAINER_OF(h->guests.next, struct guest, node);
+    while (h->guest_count >= h->guest_limit) {
+        struct guest *oldest = next_to_close(h);
 
         if (oldest->silent_until_us != 0) {
             close(forget(h, oldest));
@@ -382,7 +418,7 @@ static void hear(struct http *h, struct guest *g)
     char peer[INET6_ADDRSTRLEN + 16];
     int fd = forget(h, g);
 
-    (void)peer_text(&was.peer, peer, sizeof(peer));
+    peer_text(&was.peer, peer, sizeof(peer));
     if (socket_refuse_stranger(fd, SPEECH_HTTP, peer))
         close(fd);
     else /* closes fd when it fails */
@@ -400,7 +436,7 @@ static bool accept_some(struct http *h)
         if (fd >= 0) {
             if (peer.ss_family == AF_UNIX)
                 len = sizeof(struct sockaddr_un);
-            take(h, fd, &peer, len);
+            take(h, fd, &peer, len, peer_is_local(fd, &peer));
         } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
             DIAG_EVERY(DIAG_ERROR, "cannot accept: out of file descriptors or memory", "listener=%s errno=%d",
                        h->address, errno);
@@ -417,7 +453,7 @@ static void take_secure(struct http *h)
     struct http_arrival a;
 
     for (unsigned i = 0; i < ACCEPT_MAX && http_secure_next(h->secure, &a); i++)
-        take(h, a.fd, &a.peer, a.peer.ss_family == AF_UNIX ? sizeof(struct sockaddr_un) : a.peer_len);
+        take(h, a.fd, &a.peer, a.peer.ss_family == AF_UNIX ? sizeof(struct sockaddr_un) : a.peer_len, a.local);
 }
 
 /* One thread accepts and serves: handing sockets to a thread of libmicrohttpd's own made that thread fault when the
@@ -492,6 +528,15 @@ static int start_threads(struct http *h)
     return err;
 }
 
+unsigned http_connection_limit(void)
+{
+    struct rlimit files;
+
+    if (getrlimit(RLIMIT_NOFILE, &files) < 0 || files.rlim_cur / 8 < CONNECTIONS_MIN)
+        return CONNECTIONS_MIN;
+    return (unsigned)MIN_OF(files.rlim_cur / 8, (rlim_t)CONNECTIONS_MAX);
+}
+
 int http_start(const struct http_options *options, struct http **ret)
 {
     struct http *h = mem_zalloc(sizeof(*h));
@@ -503,6 +548,7 @@ int http_start(const struct http_options *options, struct http **ret)
     h->address = options->address == NULL ? NULL : mem_strdup(options->address);
     h->options.address = h->address;
     h->listen_fd = h->stop_fd = -1;
+    h->guest_limit = http_connection_limit();
     list_init(&h->guests);
     err = h->address == NULL ? 0 : listener_bind(h->address, &h->listen_fd, &h->port);
     if (err == 0 && options->tls_address != NULL) {
@@ -549,6 +595,7 @@ void http_stop(struct http *h)
     }
     if (h->stop_fd >= 0)
         close(h->stop_fd);
+    buf_fini(&h->local_by_fd);
     mem_free(h->address);
     MAGIC_FINI(h, HTTP_MAGIC);
     mem_free(h);

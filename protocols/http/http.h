@@ -49,4 +49,7 @@ void http_stop(struct http *h); /* NULL is fine */
 uint16_t http_port(const struct http *h); /* 0: none, as the next */
 uint16_t http_tls_port(const struct http *h);
 
+/* Connections that are kept open: an eighth of the file descriptor limit, from 64 to 1,024. */
+unsigned http_connection_limit(void);
+
 #endif

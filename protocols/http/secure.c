@@ -9,8 +9,9 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "io/listener.h"
+#include "protocols/http/http.h"
 
-enum { CONNECTIONS_MAX = 256, WAITING_MAX = 64 << 10, INPUT_MAX = 1 << 20 };
+enum { CONNECTIONS_MIN = 256, WAITING_MAX = 64 << 10, INPUT_MAX = 1 << 20 };
 
 struct http_secure {
     struct workers *workers;   /* owned */
@@ -60,7 +61,7 @@ static const struct conn_ops inner_ops = RELAY_OPS(NULL);
 static int client_came(struct conn *c)
 {
     struct http_secure *s = conn_listener_arg(c);
-    struct http_arrival a = {.peer_len = sizeof(a.peer)};
+    struct http_arrival a = {.local = conn_peer_is_loopback(c), .peer_len = sizeof(a.peer)};
     struct conn *inner;
     int pair[2], err;
 
@@ -90,7 +91,7 @@ int http_secure_start(const char *address, struct tls *tls, struct http_secure *
         .address = address,
         .ops = &client_ops,
         .arg = s,
-        .max_connections = CONNECTIONS_MAX,
+        .max_connections = MAX_OF(http_connection_limit(), (unsigned)CONNECTIONS_MIN),
         .tls = tls,
     };
     int err;

@@ -13,7 +13,8 @@ struct tls;
 
 /* A client whose handshake is done. */
 struct http_arrival {
-    int fd; /* owned: its requests in plain text */
+    int fd;     /* owned: its requests in plain text */
+    bool local; /* peer_is_local */
     socklen_t peer_len;
     struct sockaddr_storage peer;
 };

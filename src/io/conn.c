@@ -26,6 +26,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/peer.h"
 #include "io/internal.h"
 
 enum {
@@ -628,6 +629,7 @@ static void store_peer(struct conn_impl *c, const struct sockaddr_storage *peer)
             ss.ss_family = AF_UNIX;
         peer = &ss;
     }
+    c->local = peer_is_local(c->fd, peer);
     c->peer_family = (uint8_t)peer->ss_family;
     if (peer->ss_family == AF_INET) {
         const struct sockaddr_in *v4 = (const struct sockaddr_in *)peer;
@@ -1003,15 +1005,7 @@ void conn_local_text(const struct conn *conn, char *text, size_t size)
 
 bool conn_peer_is_loopback(const struct conn *conn)
 {
-    const struct conn_impl *c = conn_impl(conn);
-    struct in6_addr v6;
-
-    if (c->peer_family == AF_INET)
-        return c->peer_addr[0] == 127;
-    if (c->peer_family != AF_INET6)
-        return true;
-    memcpy(&v6, c->peer_addr, sizeof(v6));
-    return IN6_IS_ADDR_LOOPBACK(&v6);
+    return conn_impl(conn)->local;
 }
 
 int conn_fd(const struct conn *conn)

@@ -178,7 +178,7 @@ void worker_each_conn(struct worker *w, void (*fn)(struct conn *c, void *arg), v
 void conn_peer_text(const struct conn *c, char *text, size_t size);
 void conn_local_text(const struct conn *c, char *text, size_t size);
 void conn_peer_ip(const struct conn *c, uint8_t ret[16]); /* IPv4 as ::ffff:a.b.c.d; unix sockets as 127.0.0.1 */
-bool conn_peer_is_loopback(const struct conn *c); /* unix sockets count as loopback */
+bool conn_peer_is_loopback(const struct conn *c); /* and not proxied: peer_is_local */
 int conn_fd(const struct conn *c);
 bool conn_is_tls(const struct conn *c);
 /* The common name of the certificate that the peer showed and tls.ca vouches for. False: there is none, or it does not fit. From `open` on. */

@@ -88,6 +88,7 @@ struct conn_impl {
     bool bulky : 1;      /* more comes at once than is worth reading ahead */
     bool away : 1;       /* conn_step_away */
     bool was_away : 1;   /* in this call of `input`: worker->away_out is its */
+    bool local : 1;      /* peer_is_local */
     uint8_t peer_family; /* AF_INET, AF_INET6, AF_UNIX */
     uint16_t peer_port;
     uint32_t pauses;

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/peer.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/guard.h"
 #include "cluster/topology/state.h"
@@ -313,13 +314,6 @@ static struct access_verdict decide(const struct topology *v, const struct acl_r
     return d;
 }
 
-static bool is_loopback(const uint8_t host[16])
-{
-    static const struct rule_hosts v4 = {{[10] = 0xff, [11] = 0xff, [12] = 127}, 104}, v6 = {{[15] = 1}, 128};
-
-    return rule_hosts_have(&v4, host) || rule_hosts_have(&v6, host);
-}
-
 json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     const struct topology *v;
@@ -341,7 +335,7 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
                                  .vhost = r.vhost,
                                  .exchange = r.exchange,
                                  .host = hosts.address};
-    q.local = is_loopback(q.host) && CONFIG_GET(s->config, security_trust_loopback);
+    q.local = peer_ip_is_local(q.host) && CONFIG_GET(s->config, security_trust_loopback);
     if (r.kind == RULE_VERB)
         (void)admin_has_verb(r.name, false, &q.verb);
     v = topology_pin(s->topology);

@@ -65,14 +65,14 @@ static void raise_file_limit(void)
     }
 }
 
-/* Connections at most: a quarter of the descriptors is for segment files (P11), 80 for HTTP's connections, some for everything else. */
+/* Connections at most: a quarter of the descriptors is for segment files (P11), some are for HTTP's connections, and 64 for everything else. */
 static uint32_t sockets_limit(void)
 {
     struct rlimit r;
 
     if (getrlimit(RLIMIT_NOFILE, &r) < 0 || r.rlim_cur == RLIM_INFINITY)
         return 0;
-    return (uint32_t)MAX_OF((int64_t)(r.rlim_cur - r.rlim_cur / 4) - 80 - 48, 24);
+    return (uint32_t)MAX_OF((int64_t)(r.rlim_cur - r.rlim_cur / 4) - http_connection_limit() - 64, 24);
 }
 
 static int open_signals(void)

@@ -163,7 +163,7 @@ def the_wrong_protocol_is_answered_by_what_it_is():
 
 
 def http_requests_and_silent_connections_come_all_at_once():
-    with Node() as node:
+    with Node(prefix=["prlimit", "--nofile=512"]) as node:  # 64 HTTP connections
         node.start()
         probe, held = b"GET /healthz HTTP/1.0\r\n\r\n", []
         for _ in range(3):

@@ -18,7 +18,6 @@
 /* ---- origin.c ---- */
 /* False: its Host is a name that anybody's DNS may have pointed at this node. */
 bool api_is_to_own_name(const struct api_request *r);
-bool api_is_by_proxy(const struct api_request *r); /* by one that shows it */
 bool api_is_from_other_site(const struct api_request *r);
 
 /* ---- console.c ---- */

@@ -197,8 +197,8 @@ static bool let_in(struct api_request *r, struct admitted *a)
     /* A stranger's page whose name leads here is not on this machine, though its browser is. */
     if ((visits || http_call_header(call, "Origin").len != 0) && !api_is_to_own_name(r))
         call->from_loopback = false;
-    /* Who puts a proxy before /api or /metrics does not mean to show its clients all keys. */
-    if (visits && api_is_by_proxy(r))
+    /* By default nginx adds no forwarding header, but it speaks HTTP/1.0, which no browser does. */
+    if (visits && call->is_http_1_0)
         call->from_loopback = false;
     if (visits && !console_admits(r, call->user))
         return false;

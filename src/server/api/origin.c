@@ -38,17 +38,6 @@ bool api_is_to_own_name(const struct api_request *r)
     return host.len == 0 || is_address(host) || slice_ieq(host, "localhost") || slice_ieq(host, name);
 }
 
-bool api_is_by_proxy(const struct api_request *r)
-{
-    static const char *const marks[] = {"Forwarded",         "X-Forwarded-For", "X-Forwarded-Host",
-                                        "X-Forwarded-Proto", "X-Real-IP",       "Via"};
-
-    for (size_t i = 0; i < ARRAY_LEN(marks); i++)
-        if (http_call_header(r->call, marks[i]).len != 0)
-            return true;
-    return r->call->is_http_1_0; /* as nginx does unless it is told otherwise, and no browser */
-}
-
 /* Browsers send Sec-Fetch-Site only over TLS and to loopback, but Origin with every change. Behind a
  * proxy Host may be another one; a page of another site cannot add a header without being asked to. */
 bool api_is_from_other_site(const struct api_request *r)

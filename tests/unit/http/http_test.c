@@ -163,6 +163,8 @@ Test(http, connections_held_open_keep_no_probe_out)
     static const char *const begun[] = {"", "GET /metr", "GET /healthz HTTP/1.1\r\nHost: x\r\n"};
     int fd[210], n = 0;
 
+    cr_assert(setrlimit(RLIMIT_NOFILE, &(struct rlimit){512, 512}) == 0);
+    cr_assert(http_connection_limit() == 64);
     start();
     for (; n < 140; n++) {
         fd[n] = dial();
