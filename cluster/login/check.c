@@ -2,6 +2,7 @@
 #include <openssl/crypto.h>
 
 #include "cluster/login/private.h"
+#include "cluster/topology/user_scope.h"
 
 enum { PASSWORD_MAX = 4096 }; /* that is held against Kafka's verifiers */
 
@@ -104,6 +105,8 @@ static const char *check_named(struct logins *all, const struct topology *v, con
         ret->advice = guest_advice;
     if (u == NULL)
         return "there is no such user";
+    if (c->redis && user_is_barred_from_redis(v, c->user))
+        return "guest with its built-in password is no Redis login while the user default is protected";
     why = topo_user_barred(v, c->user, c->local);
     if (why != NULL || c->proof == LOGIN_BY_CERTIFICATE)
         return why;

@@ -4,9 +4,11 @@
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/events.h"
+#include "cluster/topology/key_bridge.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/redis_stream.h"
 #include "cluster/topology/stream_queue.h"
+#include "cluster/topology/user_scope.h"
 
 enum { CACHED_USERS_MAX = 4096 };
 
@@ -16,6 +18,7 @@ struct entry {
     uint32_t operations;    /* with those that follow from them */
     uint32_t selector;      /* 0: in all */
     bool of_permission;     /* its vhost is one, though that be called "*" */
+    bool of_anonymous;      /* a denial for ANONYMOUS that a public user inherits */
     /* Every name that matches begins with `fixed`, and the test says what must hold beyond that. */
     struct slice fixed;
     enum { WHOLE, BEGINNING, GLOB, REGEX, NEVER } test;
@@ -31,7 +34,9 @@ struct entries {
 struct access_rights {
     struct slice user; /* owned */
     enum topo_rights tagged;
-    bool confined; /* nothing of Kafka's is open to it */
+    struct user_scope scope;
+    bool confined;        /* created by the management API or by definitions */
+    bool redis_protected; /* user_redis_is_protected */
     struct entries denied[RULE_KINDS], allowed[RULE_KINDS];
 };
 
@@ -92,6 +97,7 @@ static void add(struct access_rights *r, const struct topo_rule *rule, uint32_t 
     if (!rule_hosts_read(rule->host, &e.hosts))
         return;
     e.rule = topo_rule_copy(rule);
+    e.of_anonymous = r->scope.is_public && slice_eq(rule->user, ACCESS_NOBODY_OF_KAFKA);
     prepare_name(&e, r->user);
     if (list->count == list->cap) {
         list->cap = list->cap == 0 ? 2 : list->cap * 2;
@@ -120,6 +126,13 @@ static bool take(const struct topo_rule *rule, void *arg)
     return true;
 }
 
+static bool take_kafka_denial(const struct topo_rule *rule, void *arg)
+{
+    if (rule->deny && rule_kinds[rule->kind].face == FACE_KAFKA)
+        add(arg, rule, 0, false);
+    return true;
+}
+
 static bool take_permission(struct slice key, void *value, void *arg)
 {
     (void)key;
@@ -140,8 +153,12 @@ struct access_rights *access_rights_new(const struct topology *v, struct slice u
     /* A tag on such a name would make an administrator of everybody. */
     if (u != NULL && !slice_eq(user, ACCESS_NOBODY_OF_KAFKA) && !slice_eq(user, ACCESS_NOBODY_OF_REDIS)) {
         r->tagged = topo_user_rights(u);
-        r->confined = u->confined && !topo_user_has_tag(u, "kafka");
+        r->confined = u->confined;
     }
+    r->scope = user_scope_of(v, r->user);
+    r->redis_protected = user_redis_is_protected(v);
+    if (r->scope.is_public)
+        topo_each_rule_of(v, ACCESS_NOBODY_OF_KAFKA, take_kafka_denial, r);
     topo_key_permission(&key, user, SLICE_NONE);
     pmap_each_prefix(&v->permissions, buf_slice(&key), take_permission, r);
     buf_fini(&key);
@@ -174,6 +191,11 @@ void access_rights_free(struct access_rights *r)
 bool access_rights_deny_some(const struct access_rights *r, enum rule_kind kind)
 {
     return r->denied[kind].count != 0;
+}
+
+const struct user_scope *access_scope(const struct access_rights *r)
+{
+    return &r->scope;
 }
 
 /* ---- deciding ---- */
@@ -273,6 +295,49 @@ static bool is_use_of_queue(const struct topology *v, const struct access_questi
     return q->by_queue && (topo_topic_find(v, q->name) == NULL || topo_stream_queue(v, q->name) != NULL);
 }
 
+struct client {
+    const struct access_rights *rights;
+    const uint8_t *host;
+};
+
+static bool denies_keys(struct slice glob, const void *arg)
+{
+    const struct client *c = arg;
+    const struct entries *denied = &c->rights->denied[RULE_KEY];
+    struct access_question q = {
+        .kind = RULE_KEY, .name = glob, .host = c->host, .is_pattern = fixed_part(glob).len != glob.len};
+
+    for (uint32_t i = 0; i < denied->count; i++)
+        if (applies(&denied->items[i], &q))
+            return true;
+    return false;
+}
+
+/* Whether the topic or exchange carries keys that Redis might refuse this user. */
+static bool exposes_keys(const struct access_rights *r, const struct topology *v,
+                         const struct access_question *q)
+{
+    if (r->scope.keys_closed)
+        return key_bridge_any(v, q, NULL, NULL);
+    return r->denied[RULE_KEY].count != 0 && key_bridge_any(v, q, denies_keys, &(struct client){r, q->host});
+}
+
+/* What a user needs of Kafka's resources to use a key, a queue or a topic that it was granted. */
+static bool follows_from_grant(const struct access_rights *r, const struct topology *v,
+                               const struct access_question *q)
+{
+    const struct topo_queue *queue;
+
+    if (is_use_of_queue(v, q))
+        return true;
+    if (r->confined)
+        return false;
+    if (q->kind == RULE_GROUP || q->kind == RULE_TRANSACTIONAL_ID)
+        return r->allowed[RULE_TOPIC].count != 0 && !(q->operations & ~(MAY_READ | MAY_WRITE | MAY_DESCRIBE));
+    queue = q->kind == RULE_TOPIC ? topo_stream_queue(v, q->name) : NULL;
+    return q->by_redis || (queue != NULL && queue->owns_topic); /* access_decide asks the queue's rules */
+}
+
 static struct access_verdict usual_of_kafka(const struct access_rights *r, const struct topology *v,
                                             const struct access_question *q)
 {
@@ -282,8 +347,14 @@ static struct access_verdict usual_of_kafka(const struct access_rights *r, const
         return because(false, "the audit topic is for administrators and those whom a rule allows");
     if (topo_rules_name(v, q->kind, q->name))
         return because(false, "rules name the resource, and none of them allows this");
-    if (r->confined && !is_use_of_queue(v, q))
-        return because(false, "the user came by the management API, and has no rule and no tag kafka");
+    if (r->scope.kafka_closed && !follows_from_grant(r, v, q))
+        return because(
+            false, r->confined ? "the user came by the management API, and has no rule and no tag kafka"
+                               : "the user is restricted in Redis or AMQP, and has no rule and no tag kafka");
+    if (q->kind == RULE_TOPIC && (q->by_queue || (q->operations & ~(MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS))) &&
+        exposes_keys(r, v, q))
+        return because(false,
+                       "the topic carries Redis keys, which needs a rule or unrestricted access to Redis");
     /* Whoever alters the cluster writes rules and sets passwords, and so may do everything. */
     if (q->kind == RULE_CLUSTER && (q->operations & MAY_ALTER) &&
         !(slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) && q->local))
@@ -309,6 +380,9 @@ static struct access_verdict usual_of_verbs(const struct access_rights *r, const
 {
     if (r->tagged >= (q->verb == ACCESS_LOOKS ? TOPO_MONITORS : TOPO_ADMINISTERS))
         return because(true, "the user has the tag for it");
+    if (q->local && r->scope.restricted != 0 && !q->by_redis &&
+        (q->verb != ACCESS_LOOKS || r->redis_protected))
+        return because(false, "a restricted user needs a tag or a rule, on the server's machine too");
     if (q->verb != ACCESS_GRANTS && q->local)
         return because(true, "the client is on the server's machine");
     return because(false, q->verb == ACCESS_LOOKS ? "this needs the tag monitoring or administrator"
@@ -325,18 +399,31 @@ static struct access_verdict usual(const struct access_rights *r, const struct t
     return q->kind == RULE_VERB ? usual_of_verbs(r, q) : because(false, "no rule allows it");
 }
 
+/* A permission for all exchanges is no grant for the keys that a capture sends to one of them. */
+static bool is_too_general(const struct access_rights *r, const struct topology *v, const struct entry *e,
+                           const struct access_question *q)
+{
+    return q->kind == RULE_EXCHANGE && (q->operations & MAY_READ) && e->of_permission &&
+           (e->test == BEGINNING || permission_pattern_matches_all(e->rule->name)) && exposes_keys(r, v, q);
+}
+
 static struct access_verdict decide(const struct access_rights *r, const struct topology *v,
                                     const struct access_question *q)
 {
     const struct entries *denied = &r->denied[q->kind], *allowed = &r->allowed[q->kind];
     uint32_t reading = MAY_READ | MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS, missing = q->operations;
+    bool needs_own_rule = false;
 
     if (is_audit_topic(q) && (q->operations & ~reading) &&
         (r->tagged != TOPO_ADMINISTERS || (q->operations & (MAY_WRITE | MAY_CREATE))))
         return because(false, "only the server writes the audit topic, and only administrators change it");
-    for (uint32_t i = 0; i < denied->count; i++)
-        if ((denied->items[i].operations & q->operations) && applies(&denied->items[i], q))
-            return (struct access_verdict){.rule = denied->items[i].rule};
+    for (uint32_t i = 0; i < denied->count; i++) {
+        if ((denied->items[i].operations & q->operations) && applies(&denied->items[i], q)) {
+            if (!denied->items[i].of_anonymous)
+                return (struct access_verdict){.rule = denied->items[i].rule};
+            needs_own_rule = true;
+        }
+    }
     /* No rule lets a user hand out rights, or it could give itself all others. */
     for (uint32_t i = 0; i < allowed->count && q->verb != ACCESS_GRANTS; i++) {
         const struct entry *e = &allowed->items[i];
@@ -345,6 +432,8 @@ static struct access_verdict decide(const struct access_rights *r, const struct 
                                       : (e->operations & missing) != 0;
 
         if (!helps || !applies(e, q))
+            continue;
+        if ((needs_own_rule && slice_eq(e->rule->user, RULE_ANY)) || is_too_general(r, v, e, q))
             continue;
         missing &= ~e->operations;
         if (missing == 0)
@@ -376,7 +465,7 @@ static bool stream_queue_allows(const struct access_rights *r, const struct topo
     uint32_t looking = MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS;
 
     if (queue == NULL || !queue->owns_topic || r->tagged == TOPO_ADMINISTERS ||
-        (q->local &&
+        (q->local && r->scope.restricted == 0 &&
          (slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) || slice_eq(r->user, ACCESS_NOBODY_OF_REDIS))))
         return true;
     if ((q->operations & ~looking) == 0)
@@ -434,6 +523,8 @@ bool access_allows_redis_stream(const struct access_rights *r, const struct topo
     const struct topo_user *u = topo_user_find(v, r->user);
     struct access_verdict of_key = decide(r, v, &key);
 
+    if (r->scope.keys_closed)
+        return access_is_granted(r, v, &cluster);
     return decide(r, v, &cluster).allowed ||
            (u != NULL && u->rules.len == 0 && !u->confined && (of_key.allowed || of_key.rule == NULL));
 }
@@ -482,6 +573,26 @@ bool access_is_granted(const struct access_rights *r, const struct topology *v,
     struct access_verdict d = access_decide(r, v, q);
 
     return d.allowed && (d.rule != NULL || r->tagged == TOPO_ADMINISTERS);
+}
+
+static bool allows_user(const struct topology *v, struct slice user, const struct access_question *q)
+{
+    struct access_rights *r = access_rights_new(v, user);
+    bool allowed = access_decide(r, v, q).allowed;
+
+    access_rights_free(r);
+    return allowed;
+}
+
+bool access_allows_as_in_kafka(const struct topology *v, struct slice user, const struct access_question *q)
+{
+    return allows_user(v, user, q) ||
+           (slice_eq(user, ACCESS_NOBODY_OF_REDIS) && q->local && allows_user(v, ACCESS_NOBODY_OF_KAFKA, q));
+}
+
+bool access_is_redis_option(struct slice name)
+{
+    return slice_glob(SLICE_LIT("resp.*"), name, true) || slice_glob(SLICE_LIT("kv.*"), name, true);
 }
 
 /* ---- a worker's cache ---- */

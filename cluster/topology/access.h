@@ -2,7 +2,8 @@
  *
  * 1. A rule that denies it: no. Administrators are denied nothing by the table.
  * 2. A rule that allows it: yes.
- * 3. Else what holds for the kind of resource without a rule (docs/access.md).
+ * 3. Else what holds for the kind of resource without a rule (docs/access.md), within the user's
+ *    scope (user_scope.h).
  *
  * The rules of one user are gathered from a view into `rights`, which need that view no more and
  * hold until topology.rights_index changes. Rights and caches belong to one thread. */
@@ -33,6 +34,7 @@ struct access_question {
     const uint8_t *host;   /* 16 bytes */
     bool local;            /* the client is on this machine, and that counts (login_is_local) */
     bool by_queue;         /* a topic is used as a stream queue, whose own rules were asked */
+    bool by_redis;         /* the user's Redis ACL allows this very key or command */
     uint32_t selector;     /* of keys and channels */
     bool is_pattern;       /* the name is a glob, and all that it matches is meant */
     enum access_verb verb; /* of verbs */
@@ -44,7 +46,7 @@ struct access_verdict {
     const char *why;              /* static */
 };
 
-/* `v` is looked at for Kafka's kinds only. */
+/* `v` is looked at for Kafka's kinds and exchanges only. */
 struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
                                     const struct access_question *q);
 /* The same for some resource of the kind, whatever its name. */
@@ -56,6 +58,12 @@ bool access_allows_events(const struct access_rights *r, const uint8_t *host, bo
 /* Whether the operation was given to the user, rather than being open to all. */
 bool access_is_granted(const struct access_rights *r, const struct topology *v,
                        const struct access_question *q);
+/* For an operation on a resource of Kafka's that arrives as an admin verb or a Redis command. The
+ * user `default` may also do what a Kafka client without a login may. */
+bool access_allows_as_in_kafka(const struct topology *v, struct slice user, const struct access_question *q);
+/* Whether an option is Redis' own (resp.*, kv.*). All others are broker settings. */
+bool access_is_redis_option(struct slice name);
+const struct user_scope *access_scope(const struct access_rights *r);
 
 /* What the rules for keys say by the beginning of a name alone: the usual question, answered in a few
  * comparisons. Denials stand first, and all are there; of what allows, some may be missing. */

@@ -3,6 +3,7 @@ libtopology_a_SOURCES = \
 	%D%/parameter.c %D%/parameter.h %D%/parameter_check.c %D%/pattern.c %D%/pattern.h %D%/policy.c \
 	%D%/match.h %D%/policy.h %D%/policy_keys.def %D%/rule_regex.c %D%/state_parameter.c \
 	%D%/access.c %D%/access.h %D%/audit.c %D%/audit.h %D%/audit_change.c %D%/resources.def %D%/rule.c %D%/rule.h %D%/rule_text.c %D%/state_rule.c \
+	%D%/key_bridge.c %D%/key_bridge.h %D%/user_scope.c %D%/user_scope.h \
 	%D%/defaults.c %D%/defaults.h %D%/delays.c %D%/exchange_types.c %D%/exchange_types.def %D%/guard.c %D%/guard.h %D%/terms.c \
 	%D%/events.def %D%/events.h %D%/events_diff.c %D%/events_place.c %D%/events_ring.c \
 	%D%/moves.c %D%/moves.h %D%/redis_stream.c %D%/redis_stream.h %D%/refound.c %D%/refound.h \

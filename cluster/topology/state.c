@@ -1,8 +1,10 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/key_bridge.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/redis_stream.h"
+#include "cluster/topology/user_scope.h"
 #include "log/effect.h"
 
 /* ---- retiring and changes ----------------------------------------------------------------------------------------- */
@@ -87,7 +89,7 @@ void topo_insert_user(struct topo_state *s, const struct topo_user *from)
 {
     struct topo_user *o = topo_user_copy(from);
 
-    s->v.had_confined |= o->confined;
+    s->v.had_confined |= o->confined || o->rules.len != 0;
     topo_retire_object(s, pmap_put(&s->v.users, o->name, o, &s->retired.nodes));
 }
 
@@ -96,6 +98,7 @@ void topo_insert_permission(struct topo_state *s, const struct topo_permission *
     struct topo_permission *o = topo_permission_copy(from);
     struct buf b = {0};
 
+    s->v.had_confined |= permission_is_restricted(o);
     topo_key_permission(&b, o->user, o->vhost);
     topo_retire_object(s, pmap_put(&s->v.permissions, buf_slice(&b), o, &s->retired.nodes));
     buf_fini(&b);
@@ -234,6 +237,9 @@ int topo_state_apply(struct topo_state *s, struct slice command, struct topo_res
     s->v.index++;
     if (users != s->v.users.root || permissions != s->v.permissions.root || rules != s->v.rules.root)
         s->v.rights_index = s->v.index;
+    for (size_t i = first_change; i < s->change_count; i++)
+        if (s->changes[i].kind == TOPO_CONFIG_CHANGED && key_bridge_is_setting(s->changes[i].name))
+            s->v.rights_index = s->v.index;
     return ret->err == ERR_CORRUPT || ret->err == ERR_LEVEL ? ret->err : 0;
 }
 

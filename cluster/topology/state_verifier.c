@@ -2,14 +2,12 @@
  * and lasts only while the user has that hash: no order of commands lets it outlive the password. */
 #include "base/err.h"
 #include "cluster/topology/state_private.h"
+#include "cluster/topology/user_scope.h"
 
 enum {
     VERIFIERS_MAX = 16, /* of a user; older ones go */
     NAME_MAX_BYTES = 255,
 };
-
-/* Kafka has made the user, so Redis lets it log in and do nothing. */
-#define RULES_OF_NEW "on sanitize-payload resetchannels -@all"
 
 bool topo_verifier_next(struct reader *r, struct topo_verifier *ret)
 {
@@ -102,7 +100,7 @@ static bool put_others(struct buf *out, struct slice verifiers, uint8_t mechanis
 
 int topo_apply_user_credential(struct topo_state *s, struct reader *r, struct topo_result *ret)
 {
-    struct topo_user o = {.name = reader_lslice(r), .rules = SLICE_LIT(RULES_OF_NEW)};
+    struct topo_user o = {.name = reader_lslice(r), .rules = SLICE_LIT(USER_ACL_OF_KAFKA)};
     struct topo_verifier given = {.mechanism = reader_u8(r)};
     struct buf verifiers = {0}, rules = {0};
     const struct topo_user *old;

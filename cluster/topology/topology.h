@@ -244,7 +244,7 @@ struct topology {
     int64_t next_producer_id;
     uint32_t next_node_id;
     bool had_streams; /* false: there is no stream queue; not stored */
-    bool had_confined; /* false: there is no confined user; not stored */
+    bool had_confined; /* false: no user is confined, or has a Redis ACL or a restricted permission; not stored */
     /* persistent maps; use the finders below */
     /* total_partitions records by index, replaced in chunks of eight; NULL before the first placement. Lock-free: topo_partition_at is two loads. */
     struct topo_partition_table *partitions;
@@ -255,7 +255,7 @@ struct topology {
     uint32_t traced_vhosts;        /* how many; not stored */
     struct pmap rules, rules_by_user; /* rule.h */
     struct pmap parameters;           /* parameter.h */
-    uint64_t rights_index; /* is another whenever users, permissions or rules are; not stored */
+    uint64_t rights_index; /* is another whenever users, permissions, rules, sinks or captures are; not stored */
     uint64_t topic_changes; /* grows whenever a topic is made, changed or deleted; not stored, so a snapshot sets it back */
     uint64_t topic_deletions; /* the same for deletions alone */
 };

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
 #include "cluster/topology/stream_queue.h"
+#include "cluster/topology/user_scope.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/plugins.h"
 #include "protocols/amqp/route.h"
@@ -124,8 +125,8 @@ bool amqp_letters_permitted(struct amqp_worker *aw, const struct topo_queue *tar
                                 .host = no_host,
                                 .by_queue = true};
 
-    return v->rules.count == 0 ||
-           access_decide(access_cache_get(&aw->rights, v, SLICE_LIT("amq.letters")), v, &q).allowed;
+    return (v->rules.count == 0 && !v->had_confined) ||
+           access_decide(access_cache_get(&aw->rights, v, USER_OF_LETTERS), v, &q).allowed;
 }
 
 bool amqp_consumer_permitted(const struct amqp_consumer *c)
@@ -159,7 +160,7 @@ void amqp_end_denied_consumers(struct amqp_session *s)
 {
     const struct topology *v = amqp_session_view(s);
 
-    if (v->rules.count == 0 || v->rights_index == s->rights_index)
+    if ((v->rules.count == 0 && !v->had_confined) || v->rights_index == s->rights_index)
         return;
     s->rights_index = v->rights_index;
     for (uint32_t i = 0; i < s->channel_count; i++) {

@@ -5,7 +5,9 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/topology/events.h"
+#include "cluster/topology/key_bridge.h"
 #include "cluster/topology/redis_stream.h"
+#include "cluster/topology/user_scope.h"
 
 enum { CACHED_TOPICS = 256, SAME_REFUSAL_US = 1000000 };
 
@@ -48,7 +50,7 @@ static bool is_servers_own(struct slice topic)
 }
 
 /* Without rules only the server's topics, those of stream queues and changes of the cluster are not open to all;
- * but nothing is to a confined user. */
+ * but nothing is to a confined or restricted user. */
 static bool is_open(const struct topology *v, enum rule_kind kind, struct slice name)
 {
     return v->rules.count == 0 && !v->had_streams && !v->had_confined && kind != RULE_CLUSTER &&
@@ -84,6 +86,40 @@ bool kafka_may_take_key(struct kafka_session *s, struct slice name)
 
     conn_peer_ip(s->conn, host);
     return access_allows_redis_stream(rights_of(s), kafka_view(s), name, host, login_is_local(&s->login));
+}
+
+bool kafka_may_add_rule(struct kafka_session *s, const struct topo_rule *rule)
+{
+    if (rule->deny || !access_scope(rights_of(s))->keys_closed || kafka_cluster_grants(s, MAY_ALTER))
+        return true;
+    if (rule->kind == RULE_CLUSTER && (rule->operations & (MAY_ALTER | MAY_ALL)))
+        return !key_bridge_exists(kafka_view(s));
+    return rule->kind != RULE_TOPIC || !key_bridge_matches_rule(kafka_view(s), rule);
+}
+
+struct rule_search {
+    struct kafka_session *session;
+    bool may_add_all;
+};
+
+static bool check_rule(const struct topo_rule *rule, void *arg)
+{
+    struct rule_search *search = arg;
+
+    search->may_add_all = kafka_may_add_rule(search->session, rule);
+    return search->may_add_all;
+}
+
+/* Setting a user's credential gives all of that user's rights. */
+bool kafka_may_set_credential(struct kafka_session *s, struct slice user)
+{
+    struct user_scope scope = *access_scope(rights_of(s));
+    struct rule_search search = {s, true};
+
+    if ((!scope.keys_closed && !(scope.restricted & RESTRICTED_IN_AMQP)) || slice_eq(user, kafka_user(s)))
+        return true;
+    topo_each_rule_of(kafka_view(s), user, check_rule, &search);
+    return search.may_add_all && !user_has_rights_beyond_kafka(kafka_view(s), user);
 }
 
 bool kafka_cluster_grants(struct kafka_session *s, uint32_t operation)

@@ -42,4 +42,8 @@ void kafka_access_free(struct kafka_access *a); /* NULL is fine */
 /* Whether it may make a topic that is the Redis stream of this name. */
 bool kafka_may_take_key(struct kafka_session *s, struct slice name);
 
+/* For a client that may alter the cluster: it cannot hand out rights in Redis or AMQP that it lacks. */
+bool kafka_may_set_credential(struct kafka_session *s, struct slice user);
+bool kafka_may_add_rule(struct kafka_session *s, const struct topo_rule *rule);
+
 #endif

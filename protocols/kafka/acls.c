@@ -151,10 +151,13 @@ int kafka_handle_describe_acls(struct kafka_session *s, struct kafka_request *rq
 
 /* ---- CreateAcls and DeleteAcls ---- */
 
+static const char keys_refusal[] =
+    "the ACL opens a topic that carries Redis keys, which this client may not use; see gomsgctl acl add";
+
 /* `prepare` writes the command for an entry of the request, or says what is wrong with it. */
 static int change(struct kafka_session *s, const struct kafka_request *rq, bool filters,
                   kafka_admin_fn *finish,
-                  const char *(*prepare)(const struct topology *v, const struct acl *a, struct buf *command))
+                  const char *(*prepare)(struct kafka_session *s, const struct acl *a, struct buf *command))
 {
     int16_t code = kafka_cluster_refusal(s, MAY_ALTER);
     struct kafka_admin *all;
@@ -177,9 +180,11 @@ static int change(struct kafka_session *s, const struct kafka_request *rq, bool 
         if (why == NULL && filters && matched > MATCHED_MAX)
             why = "the filters in front of this one match as much as one request may";
         if (why == NULL)
-            why = prepare(kafka_view(s), &a, &item->proposal.command);
+            why = prepare(s, &a, &item->proposal.command);
         matched += item->proposal.command.len;
-        if (why != NULL)
+        if (why == keys_refusal)
+            kafka_admin_fail(item, kafka_refuse(s, RULE_CLUSTER, MAY_ALTER, RULE_CLUSTER_NAME), "%s", why);
+        else if (why != NULL)
             kafka_admin_fail(item, code != 0 ? code : KAFKA_ERR_INVALID_REQUEST, "%s", why);
         else if (item->proposal.command.len != 0)
             kafka_admin_propose(all, item);
@@ -187,7 +192,7 @@ static int change(struct kafka_session *s, const struct kafka_request *rq, bool 
     return kafka_admin_run(all);
 }
 
-static const char *prepare_creation(const struct topology *v, const struct acl *a, struct buf *command)
+static const char *prepare_creation(struct kafka_session *s, const struct acl *a, struct buf *command)
 {
     struct topo_rule r = {.user = user_of(a->principal),
                           .name = a->name,
@@ -198,7 +203,8 @@ static const char *prepare_creation(const struct topology *v, const struct acl *
                           .deny = a->permission == PERMISSION_DENY};
     const char *why = r.user.len == 0 ? "a principal is written as User:NAME" : rule_check(&r);
 
-    (void)v;
+    if (why == NULL && !kafka_may_add_rule(s, &r))
+        why = keys_refusal;
     if (why == NULL)
         topo_cmd_rules_change(command, true, &r);
     return why;
@@ -238,9 +244,9 @@ static bool remove_if_matching(const struct topo_rule *r, void *arg)
     return true;
 }
 
-static const char *prepare_deletion(const struct topology *v, const struct acl *a, struct buf *command)
+static const char *prepare_deletion(struct kafka_session *s, const struct acl *a, struct buf *command)
 {
-    topo_each_rule(v, remove_if_matching, &(struct deleting){a, command});
+    topo_each_rule(kafka_view(s), remove_if_matching, &(struct deleting){a, command});
     return NULL;
 }
 

@@ -170,7 +170,8 @@ static bool may_alter(struct kafka_session *s, struct slice name)
 
     if (kafka_cluster_refusal(s, MAY_ALTER) != 0)
         return false;
-    if (rights_of(s) == TOPO_ADMINISTERS || u == NULL || !topo_tags_administer(u->tags))
+    if (rights_of(s) == TOPO_ADMINISTERS ||
+        ((u == NULL || !topo_tags_administer(u->tags)) && kafka_may_set_credential(s, name)))
         return true;
     (void)kafka_refuse(s, RULE_USER, MAY_ALTER, name);
     return false;

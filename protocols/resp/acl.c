@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
+#include "cluster/topology/user_scope.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/strmap.h"
@@ -186,6 +187,36 @@ bool acl_login(struct exec *x, struct slice user, struct slice password)
     else
         reply_err(&x->r, ERR_AUTH);
     return false;
+}
+
+unsigned acl_restrictions(const struct session *s)
+{
+    struct topology_store *t = s->w->front->o.topology;
+
+    if (t == NULL || s->ctl)
+        return 0;
+    return access_scope(access_cache_get(&s->w->acl->rights, topology_view(t), slice_str(acl_name(s))))
+        ->restricted;
+}
+
+bool acl_may_set_option(const struct session *s, struct slice name)
+{
+    struct topology_store *t = s->w->front->o.topology;
+    struct access_question verb = {.kind = RULE_VERB,
+                                   .operations = MAY_RUN,
+                                   .name = SLICE_LIT("config.set"),
+                                   .host = s->host,
+                                   .verb = ACCESS_CHANGES};
+    struct access_question broker = {.kind = RULE_CLUSTER,
+                                     .operations = MAY_ALTER_CONFIGS,
+                                     .name = RULE_CLUSTER_NAME,
+                                     .host = s->host,
+                                     .local = session_is_trusted(s)};
+
+    if (t == NULL || s->ctl || access_is_redis_option(name) || acl_decide(s, &verb).allowed)
+        return true;
+    return acl_restrictions(s) == 0 &&
+           access_allows_as_in_kafka(topology_view(t), slice_str(acl_name(s)), &broker);
 }
 
 bool acl_administers(const struct session *s)

@@ -28,6 +28,10 @@ static inline const char *acl_name(const struct session *s)
 }
 /* Whether it may change who has to log in, which concerns all protocols: as with GOMSG config set. */
 bool acl_administers(const struct session *s);
+/* Whether CONFIG SET may change this option of the server. */
+bool acl_may_set_option(const struct session *s, struct slice name);
+/* The protocols in which the session's user is restricted: RESTRICTED_IN_* (user_scope.h). */
+unsigned acl_restrictions(const struct session *s);
 /* The rules of a user, until the next turn; NULL: there is none of this name. */
 const struct acl_rules *acl_find(struct resp_worker *w, struct slice name);
 

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "cluster/topology/topology.h"
+#include "cluster/topology/user_scope.h"
 
 #define SYNTAX "Syntax error"
 #define UNKNOWN "Unknown command or category name in ACL"
@@ -530,6 +531,10 @@ void acl_rules_bind(struct acl_rules *r, const struct topology *v, struct slice 
     static pthread_once_t once = PTHREAD_ONCE_INIT;
 
     CHECK(pthread_once(&once, read_key_flags) == 0);
+    if (v != NULL && user_is_barred_from_redis(v, user)) { /* for the console, and open connections */
+        acl_rules_fini(r);
+        acl_rules_read(r, SLICE_LIT(ACL_OF_CONFINED));
+    }
     access_rights_free(r->rights);
     r->rights = access_rights_new(v, user);
     acl_rules_each(r, user, give, r->rights);

@@ -15,6 +15,7 @@ struct resp_admin_call {
     unsigned argc;
     bool ctl;              /* came over ctl.sock, which only the server's own user can open */
     bool from_loopback;
+    bool by_redis_command; /* SHUTDOWN, which the user's Redis ACL has allowed */
     uint8_t host[16];      /* as conn_peer_ip has it */
     struct audit_who by;   /* but for the user */
     struct slice user;     /* logged in as; data NULL: as nobody. The caller's */

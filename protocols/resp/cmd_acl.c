@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/user_scope.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/change.h"
 #include "protocols/resp/handlers.h"
@@ -51,6 +52,23 @@ static bool is_rule_of_user(const struct topo_rule *r, void *arg)
     return !s->found;
 }
 
+/* Setting a user's password gives all of that user's rights, those of Kafka's ACLs too. */
+static bool may_change_from_loopback(struct exec *x, struct slice name)
+{
+    struct access_question q = {.kind = RULE_CLUSTER,
+                                .operations = MAY_ALTER,
+                                .name = RULE_CLUSTER_NAME,
+                                .host = x->s->host,
+                                .local = true};
+    struct slice me = slice_str(acl_name(x->s));
+
+    if (!session_is_trusted(x->s))
+        return false;
+    return slice_eq(name, me) ||
+           (acl_restrictions(x->s) == 0 &&
+            (!user_has_kafka_rules(view_of(x), name) || access_allows_as_in_kafka(view_of(x), me, &q)));
+}
+
 /* Users with a tag, permissions of AMQP or rules in the table are more than Redis', so they are changed by those who may change
  * them with gomsgctl. False: an error was written. */
 static bool may_change(struct exec *x, struct slice name)
@@ -62,14 +80,20 @@ static bool may_change(struct exec *x, struct slice name)
 
     if (x->s->ctl || v == NULL)
         return true;
+    if (x->s->user != NULL && (acl_restrictions(x->s) & ~RESTRICTED_IN_REDIS)) {
+        audit_refusal(x->s->c, slice_str(x->s->user),
+                      &(struct access_question){.kind = RULE_USER, .operations = MAY_ALTER, .name = name});
+        reply_error(&x->r, "NOPERM a user that is restricted in Kafka or AMQP cannot change users");
+        return false;
+    }
     topo_each_permission(v, is_of_user, &s);
     if (!s.found) /* Kafka's rules may be there before their user */
         topo_each_rule_of(v, name, is_rule_of_user, &s);
-    if (tags.len == 0 && !s.found)
+    if (tags.len == 0 && !s.found && !user_is_of_kafka(u))
         return true;
     me = x->s->user == NULL ? NULL : topo_user_find(v, slice_str(x->s->user));
     if ((me != NULL && topo_user_rights(me) == TOPO_ADMINISTERS) ||
-        (session_is_trusted(x->s) && !topo_tags_administer(tags)))
+        (may_change_from_loopback(x, name) && !topo_tags_administer(tags)))
         return true;
     audit_refusal(x->s->c, slice_str(acl_name(x->s)),
                   &(struct access_question){.kind = RULE_USER, .operations = MAY_ALTER, .name = name});

@@ -54,6 +54,7 @@ static void ask(struct exec *x, const struct slice *argv, uint32_t argc, bool en
     a->call.done = admin_done;
     a->call.ctl = x->s->ctl;
     a->call.from_loopback = session_is_trusted(x->s);
+    a->call.by_redis_command = x->cmd->id != COMMAND_GOMSG;
     conn_peer_ip(x->s->c, a->call.host);
     a->call.by = audit_who_of(x->s->c, SLICE_NONE);
     a->call.argc = argc;

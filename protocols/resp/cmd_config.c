@@ -100,6 +100,10 @@ static bool set_one(struct exec *x, struct slice name, struct slice value, bool 
         cannot_set(x, name, SLICE_LIT("log in as a user with the tag administrator"));
         return false;
     }
+    if (p == NULL && slice_glob(SLICE_LIT("*.*"), name, false) && !acl_may_set_option(x->s, name)) {
+        cannot_set(x, name, SLICE_LIT("this option is not Redis' own: it needs the tag administrator, or a rule for verb:config.set"));
+        return false;
+    }
     if (p == NULL)
         return set_own(x, name, value, apply);
     wrong = parameter_set(x, p, value, apply);

@@ -3,6 +3,8 @@
 
 #include "base/mem.h"
 #include "cluster/topology/audit.h"
+#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/user_scope.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
@@ -39,15 +41,35 @@ bool outbox_is_named(struct slice text)
 
 /* ---- drafts ---- */
 
+/* A Redis ACL grants a topic by a key pattern that matches its name, or by naming GOMSG PRODUCE. */
+static bool acl_grants_topic(const struct session *s, struct slice topic)
+{
+    const struct topology *v = topology_view(s->w->front->o.topology);
+    struct access_question key = {.kind = RULE_KEY, .operations = MAY_WRITE, .name = topic, .host = s->host};
+    const struct slice xadd[] = {SLICE_LIT("xadd"), topic};
+    uint32_t at;
+
+    if (s->acl == NULL)
+        return !(acl_restrictions(s) & RESTRICTED_IN_AMQP);
+    if (topo_is_redis_stream(topo_topic_find(v, topic)))
+        return acl_rules_check(s->acl, s->host, command_find(xadd[0]), xadd, ARRAY_LEN(xadd), &at) ==
+               ACL_ALLOWED;
+    for (key.selector = 1; key.selector <= s->acl->count; key.selector++)
+        if (access_decide(s->acl->rights, v, &key).allowed)
+            return true;
+    return user_acl_names_subcommand(v, slice_str(acl_name(s)), SLICE_LIT("produce"));
+}
+
 /* A client on this machine that needs no login could give itself any permission, so it needs none. */
 static bool session_may(void *arg, struct access_question *q)
 {
     struct session *s = arg;
-    bool trusted = s->user == NULL && session_is_trusted(s);
+    bool trusted = s->user == NULL && session_is_trusted(s) && (s->acl == NULL || acl_restrictions(s) == 0);
     struct access_verdict d;
 
     q->host = s->host;
     q->by_queue |= trusted;
+    q->by_redis = q->kind == RULE_TOPIC && acl_grants_topic(s, q->name);
     d = acl_decide(s, q);
     if (d.allowed || (trusted && d.rule == NULL && q->kind != RULE_TOPIC))
         return true;

@@ -207,7 +207,8 @@ bool topic_key_permits(struct exec *x, const struct topo_topic *t, uint32_t oper
                                 .operations = operation,
                                 .name = t->name,
                                 .host = x->s->host,
-                                .local = session_is_trusted(x->s)};
+                                .local = session_is_trusted(x->s),
+                                .by_redis = true};
 
     if (x->s->ctl)
         return true;

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "base/thread.h"
+#include "cluster/topology/user_scope.h"
 #include "server/admin_backup.h"
 #include "server/admin_moves.h"
 #include "server/admin_outbox.h"
@@ -217,11 +218,33 @@ static bool grants_rights(const struct topology *view, const struct resp_admin_c
     return (u != NULL && topo_tags_administer(u->tags)) || (tags < call->argc && topo_tags_administer(call->argv[tags]));
 }
 
+/* A verb that only loopback allows is no way around Kafka's ACLs. */
+static bool kafka_acls_allow(const struct topology *view, const struct resp_admin_call *call, const struct verb *v, struct slice user)
+{
+    struct access_question q = {.kind = RULE_CLUSTER, .name = RULE_CLUSTER_NAME, .host = call->host, .local = true, .by_redis = true};
+
+    if (v->handle == admin_topics_create) {
+        q.kind = RULE_TOPIC;
+        q.operations = MAY_CREATE;
+        q.name = call->argv[2];
+    } else if (v->handle == admin_groups_reset || v->handle == admin_groups_delete) {
+        q.kind = RULE_GROUP;
+        q.operations = v->handle == admin_groups_reset ? MAY_READ : MAY_DELETE;
+        q.name = call->argv[2];
+    } else if (v->handle == admin_config_set && !access_is_redis_option(call->argv[2])) {
+        q.operations = MAY_ALTER_CONFIGS;
+    } else if (slice_ieq(call->argv[0], "user") && user_has_kafka_rules(view, call->argv[2])) {
+        q.operations = MAY_ALTER;
+    }
+    return q.operations == 0 || view->rules.count == 0 || access_allows_as_in_kafka(view, user, &q);
+}
+
 /* ctl.sock is the server's own user's, so that no rule can lock the operator out. */
 static bool is_allowed(struct admin *a, const struct resp_admin_call *call, const struct verb *v, bool *ret_by_rule)
 {
     char name[VERB_NAME_MAX];
     struct access_question q = {.kind = RULE_VERB, .operations = MAY_RUN, .name = slice_str(name_of(v, name)), .host = call->host, .local = call->from_loopback};
+    struct slice user = call->user.data == NULL ? ACCESS_NOBODY_OF_REDIS : call->user;
     const struct topology *view;
     struct access_rights *rights;
     struct access_verdict d;
@@ -230,8 +253,11 @@ static bool is_allowed(struct admin *a, const struct resp_admin_call *call, cons
         return true;
     view = topology_pin(a->server->topology);
     q.verb = !v->changes ? ACCESS_LOOKS : grants_rights(view, call) ? ACCESS_GRANTS : ACCESS_CHANGES;
-    rights = access_rights_new(view, call->user.data == NULL ? ACCESS_NOBODY_OF_REDIS : call->user);
+    q.by_redis = call->by_redis_command || user_acl_names_subcommand(view, user, slice_str(v->words[0]));
+    rights = access_rights_new(view, user);
     d = access_decide(rights, view, &q);
+    if (d.allowed && d.rule == NULL && v->changes)
+        d.allowed = kafka_acls_allow(view, call, v, user);
     topology_unpin(a->server->topology);
     access_rights_free(rights);
     *ret_by_rule = d.rule != NULL;

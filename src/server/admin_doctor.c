@@ -12,6 +12,7 @@
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
+#include "server/doctor_access.h"
 #include "server/internal.h"
 #include "server/limits.h"
 
@@ -380,6 +381,7 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     check_disk(s, out);
     check_limits(s, out);
     server_check_tls(s, out);
+    doctor_check_access(s, out);
     check_settings(s, out);
     return out;
 }

@@ -2,7 +2,7 @@ noinst_LIBRARIES += libserver.a
 libserver_a_SOURCES = \
 	%D%/admin.c %D%/admin_cluster.c %D%/admin_change.c %D%/admin_doctor.c %D%/admin_member.c %D%/admin_recover.c %D%/admin_show.c %D%/budgets.c %D%/budgets.h %D%/change.c %D%/cluster.c %D%/damage.c %D%/gauges.c %D%/internal.h %D%/limits.c %D%/limits.h %D%/notify.c %D%/notify.h %D%/shared.c \
 	%D%/admin_jobs.c %D%/admin_outbox.c %D%/admin_outbox.h %D%/admin_moves.c %D%/admin_moves.h \
-	%D%/admin_acl.c %D%/admin_policy.c %D%/audit.c \
+	%D%/admin_acl.c %D%/admin_policy.c %D%/audit.c %D%/doctor_access.c %D%/doctor_access.h \
 	%D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c \
 	%D%/sink/sink.h %D%/sink/sink_admin.c %D%/sink/sink_apply.c %D%/sink/sink_private.h \
 	%D%/sink/sink_pump.c %D%/sink/sink_store.c %D%/sink/sink_window.c %D%/sink/sinks.c \

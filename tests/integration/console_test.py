@@ -236,9 +236,10 @@ def the_clients_of_a_proxy_are_not_local():
             with socket.create_connection(("127.0.0.1", node.ports["http"])) as s:
                 s.sendall(b"GET /api/console/keys HTTP/%s\r\nHost: 127.0.0.1\r\n\r\n" % version)
                 assert s.makefile("rb").readline().split()[1] == status
-        guest("GET", "/overview", X_Forwarded_For="192.0.2.1")
+        guest("GET", "/overview", None, 401, X_Forwarded_For="192.0.2.1")
+        manager = user(node, "manager", "management")
         for page, status in (("http://shop.example", 401), ("http://mq.example", 204)):
-            guest("DELETE", "/queues/%2F/q/contents", None, status, Origin=page, X_Forwarded_Host="mq.example")
+            manager("DELETE", "/queues/%2F/q/contents", None, status, Origin=page, X_Forwarded_Host="mq.example")
         for api, route, status in ((ada, "keys", 200), (ada, "queues", 401), (guest, "keys", 401)):
             api("GET", "/console/" + route, None, status, Via="1.1 proxy")
 
@@ -262,6 +263,8 @@ def a_users_rules_hold_for_keys_topics_and_verbs():
             k.create_topic(topic, 1)
         admin(node, "acl", "add", "ada", "describe", "topic:seen")
         admin(node, "acl", "add", "guest", "all", "topic:shut")
+        assert [t["name"] for t in ask(ada, "topics", page=1)["items"]] == ["seen"]
+        admin(node, "user", "tags", "ada", "kafka")
         assert [t["name"] for t in ask(ada, "topics", page=1)["items"]] == ["open", "seen"]
         for topic, status in (("open", 200), ("seen", 401), ("shut", 401)):
             ask(ada, f"topics/{topic}/messages", status)

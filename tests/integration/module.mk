@@ -55,6 +55,8 @@ integration_tests = \
 	%D%/ctl_watch_test.py \
 	%D%/backup_test.py \
 	%D%/access_test.py \
+	%D%/access_scope_test.py \
+	%D%/access_transport_test.py \
 	%D%/stream_queue_test.py \
 	%D%/sink_test.py %D%/together_test.py \
 	%D%/audit_test.py \
