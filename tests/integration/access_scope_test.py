@@ -146,8 +146,10 @@ class Credential:
     def connect(self, port):
         ports = self.node.ports
         if port == "kafka":
-            if self.kafka is None:
-                self.kafka = CertifiedKafka(self.node, self.tls) if self.tls else Client(self.node, self.name, self.secret)
+            if self.kafka is None and self.tls:
+                self.kafka = CertifiedKafka(self.node, self.tls)
+            elif self.kafka is None:
+                self.kafka = Client(self.node, self.name, self.secret)
             return self.kafka
         if port == "amqp":
             if self.tls:
