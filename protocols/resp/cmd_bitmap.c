@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/patch.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
@@ -330,7 +331,8 @@ void cmd_bitop(struct exec *x)
                                  (uint64_t)len)) { /* the result, the value, and its way into the log */
         result = mem_alloc(len + 8);
         combine_all(x, op, result, len);
-        kv_string_set(exec_kv(x, x->argv[2]), x->argv[2], slice_of(result, len), KV_EXPIRE_NONE);
+        if (!kv_patch_string(exec_kv(x, x->argv[2]), x->argv[2], slice_of(result, len)))
+            kv_string_set(exec_kv(x, x->argv[2]), x->argv[2], slice_of(result, len), KV_EXPIRE_NONE);
         mem_free(result);
         notify(x->w->front, exec_kv(x, x->argv[2]), NOTIFY_STRING, "set", x->argv[2]);
     } else {

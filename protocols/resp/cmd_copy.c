@@ -1,5 +1,5 @@
-/* Keys that get another name, database or twin. The whole value is written to the log again: what is too
- * large for one write is refused, and nothing changes. */
+/* RENAME, MOVE and COPY. COPY, and RENAME across partitions, write the whole value to the log again: what is
+ * too large for one write is refused, and nothing changes. */
 #include "base/err.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/databases.h"
@@ -18,9 +18,8 @@ static void rename_key(struct exec *x, bool only_new)
         return;
     }
     if (err == 0 && !same) {
-        err = kv_key_copy(from, x->argv[1], to, x->argv[2], exec_room(x, x->argv[2]));
+        err = kv_key_rename(from, x->argv[1], to, x->argv[2], exec_room(x, x->argv[2]));
         if (err == 0) {
-            kv_key_del(from, x->argv[1]);
             notify(x->w->front, from, NOTIFY_GENERIC, "rename_from", x->argv[1]);
             notify(x->w->front, to, NOTIFY_GENERIC, "rename_to", x->argv[2]);
         }
@@ -117,9 +116,8 @@ void cmd_move(struct exec *x)
         return;
     err = kv_key_type(&to, x->argv[1]) != KV_NONE
               ? ERR_NOT_FOUND
-              : kv_key_copy(from, x->argv[1], &to, x->argv[1], exec_room(x, x->argv[1]));
+              : kv_key_rename(from, x->argv[1], &to, x->argv[1], exec_room(x, x->argv[1]));
     if (err == 0) {
-        kv_key_del(from, x->argv[1]);
         notify(x->w->front, from, NOTIFY_GENERIC, "move_from", x->argv[1]);
         notify(x->w->front, &to, NOTIFY_GENERIC, "move_to", x->argv[1]);
     }

@@ -5,6 +5,7 @@
  * it have not. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/patch.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
@@ -137,11 +138,14 @@ static void store(struct exec *x, enum operation op)
     }
     if (members.len > exec_room(x, x->argv[1]))
         err = ERR_TOO_LARGE;
-    if (err == 0 && kv_key_del(kv, x->argv[1]) && c.found == 0)
+    if (err == 0 && c.found == 0 && kv_key_del(kv, x->argv[1]))
         notify(x->w->front, kv, NOTIFY_GENERIC, "del", x->argv[1]);
     if (err == 0 && c.found != 0) {
         list = exec_gathered(&members, &n);
-        err = kv_set_add(kv, x->argv[1], list, n, &added);
+        if (!kv_patch_set(kv, x->argv[1], list, n)) {
+            kv_key_del(kv, x->argv[1]);
+            err = kv_set_add(kv, x->argv[1], list, n, &added);
+        }
         notify(x->w->front, kv, NOTIFY_SET, x->cmd->name, x->argv[1]);
         mem_free(list);
     }

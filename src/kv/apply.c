@@ -1,7 +1,7 @@
 /* From an effect to the state it stands for: recovery, followers and the snapshot reader. Everything is checked, since a record that passed its CRC may still have been
  * written by a faulty program: ERR_CORRUPT stops the partition.
  *
- * Effects are absolute and idempotent an element (P17). During replay over a fuzzy snapshot an effect may meet a key of another type: a later state of
+ * Effects are absolute and idempotent an element (P17), except those that move data (origins.h). During replay over a fuzzy snapshot an effect may meet a key of another type: a later state of
  * the key was copied, and the log goes on to say how it came about, so the effect is ignored (P18). Removing elements never removes the key here; commands
  * say so with KV_DEL. */
 #include "base/err.h"
@@ -123,6 +123,8 @@ static int apply(struct kv *kv, const struct effect *e, uint64_t hash)
         if (r.e != NULL)
             kv_ref_remove(&r);
         return 0;
+    case EFFECT_KV_RENAME:
+        return kv_apply_rename(&r, &rd);
     case EFFECT_KV_EXPIRE:
         at = reader_varint(&rd);
         if (rd.bad || at < 0)
@@ -161,6 +163,10 @@ static int apply(struct kv *kv, const struct effect *e, uint64_t hash)
         return r.e == NULL || is_other(&r, KV_ZSET) ? 0 : apply_drop(&r, &rd);
     case EFFECT_KV_LIST_PUT:
         return is_other(&r, KV_LIST) ? 0 : apply_list_put(&r, &rd);
+    case EFFECT_KV_LIST_INSERT:
+        return is_other(&r, KV_LIST) ? 0 : kv_apply_list_insert(&r, &rd);
+    case EFFECT_KV_LIST_REMOVE:
+        return is_other(&r, KV_LIST) ? 0 : kv_apply_list_remove(&r, &rd);
     case EFFECT_KV_LIST_HEAD:
     case EFFECT_KV_LIST_TAIL:
         at = reader_varint(&rd);

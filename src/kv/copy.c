@@ -1,9 +1,11 @@
 /* A key with all it holds becomes another key, in the same database, another one or another partition. Its
- * effects carry the whole value, so that replay needs no other key. */
+ * effects carry the whole value, or its difference from what the target holds (patch.h). */
 #include "base/budget.h"
+#include "kv/patch.h"
 #include "kv/stream_state.h"
 
-#define EFFECT_BYTES (64u << 10) /* of a stream, in one effect */
+#define EFFECT_BYTES (64u << 10) /* of a collection, in one effect */
+#define KEY_SHARE 64              /* the key, which each effect repeats, is at most this fraction of it */
 
 struct copy {
     struct kv_ctx *to;
@@ -13,6 +15,18 @@ struct copy {
     int64_t index; /* of a list's next element */
 };
 
+/* Before `size` more bytes are put into kv->value. Short effects keep that buffer from becoming a third copy. */
+static void make_room(struct copy *p, enum effect_kind kind, size_t size)
+{
+    struct buf *b = &p->to->kv->value;
+
+    if (b->len >= EFFECT_BYTES && b->len / KEY_SHARE >= p->ref.key.len) {
+        effect_add(p->to->fx, kind, p->to->db, p->ref.key, buf_slice(b));
+        buf_clear(b);
+    }
+    kv_value_room(p->to, kind, p->ref.key, size);
+}
+
 static void copy_element(struct slice name, struct slice value, void *arg)
 {
     struct copy *p = arg;
@@ -20,7 +34,7 @@ static void copy_element(struct slice name, struct slice value, void *arg)
     bool pairs = elements_parts(p->type) == 2;
 
     elements_put(&p->ref, p->type, name, value);
-    kv_value_room(p->to, p->kind, p->ref.key, kv_lslice_size(name) + (pairs ? kv_lslice_size(value) : 0));
+    make_room(p, p->kind, kv_lslice_size(name) + (pairs ? kv_lslice_size(value) : 0));
     buf_put_lslice(b, name);
     if (pairs)
         buf_put_lslice(b, value);
@@ -32,7 +46,7 @@ static void copy_time(struct slice field, int64_t at_ms, void *arg)
     struct buf *b = &p->to->kv->value;
 
     kv_times_set(&p->ref, field, at_ms);
-    kv_value_room(p->to, EFFECT_KV_HASH_TIMES, p->ref.key, VARINT_MAX + kv_lslice_size(field));
+    make_room(p, EFFECT_KV_HASH_TIMES, VARINT_MAX + kv_lslice_size(field));
     buf_put_varint(b, at_ms);
     buf_put_lslice(b, field);
 }
@@ -43,8 +57,7 @@ static bool copy_item(int64_t index, struct slice value, void *arg)
     struct buf *b = &p->to->kv->value;
 
     (void)index;
-    if (b->len + kv_lslice_size(value) > kv_effect_max(p->to->kv))
-        kv_value_room(p->to, p->kind, p->ref.key, kv_lslice_size(value));
+    make_room(p, p->kind, kv_lslice_size(value));
     if (b->len == 0)
         buf_put_varint(b, p->index);
     buf_put_lslice(b, value);
@@ -89,6 +102,13 @@ int kv_key_copy(struct kv_ctx *from, struct slice key, struct kv_ctx *to, struct
     if (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)) /* the value, and its way into the log */
         return ERR_NOMEM;
     e = r.e; /* stays where it is, whatever happens to other keys */
+    if (entry_encoding(e) == ENC_BLOB ? kv_patch_string(to, to_key, kv_string_bytes(from->kv, e)) : kv_patch_elements(to, to_key, e)) {
+        if (entry_expire_at(e) != 0)
+            kv_key_expire_at(to, to_key, entry_expire_at(e));
+        return 0;
+    }
+    if (bytes >= BUDGET_LARGE) /* growing the batch step by step would copy it */
+        buf_reserve(&to->fx->batch->bytes, bytes + bytes / KEY_SHARE);
     kv_key_del(to, to_key);
     if (entry_type(e) == KV_STRING) {
         copy_string(from, e, to, to_key);

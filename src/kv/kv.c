@@ -2,6 +2,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/origins.h"
 #include "kv/stream_state.h"
 
 const char *kv_type_name(enum kv_type t)
@@ -256,19 +257,35 @@ void kv_ref_replace(struct kv_ref *r, struct kv_entry *e)
     mem_free(old);
 }
 
-void kv_ref_remove(struct kv_ref *r)
+/* Frees the entry, but not what it owns. */
+static void drop_entry(struct kv_ref *r)
 {
     struct kv_entry *e = r->e;
 
-    kv_ref_part(r);
     if (e->flags & ENTRY_TTL)
         table_remove(&r->db->expires, r->hash, table_find(&r->db->expires, r->hash, entry_is, e), !r->kv->walking);
     table_remove(&r->db->keys, r->hash, r->slot, !r->kv->walking);
     count_entry(r, e, -1);
-    kv_entry_release_object(r->kv, e);
     mem_free(e);
     r->e = NULL;
     r->slot = NULL;
+}
+
+void kv_ref_remove(struct kv_ref *r)
+{
+    kv_ref_part(r);
+    kv_entry_release_object(r->kv, r->e);
+    drop_entry(r);
+}
+
+uint64_t kv_ref_detach(struct kv_ref *r)
+{
+    uint64_t bytes, count;
+
+    object_free(r->e, &bytes, &count);
+    *r->kv->bytes -= bytes;
+    drop_entry(r);
+    return bytes;
 }
 
 void kv_ref_expire(struct kv_ref *r, int64_t at_ms)
@@ -464,6 +481,7 @@ static void clear(struct kv *kv, uint32_t db)
         kv->outbox_bytes = 0;
     }
     kv->timed -= d->timed.count;
+    origins_note_flush(kv, db);
     old = mem_alloc(sizeof(*old));
     *old = *d;
     table_init(&d->keys, entry_hash);

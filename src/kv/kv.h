@@ -82,6 +82,9 @@ struct kv_options {
     /* A command has made a key, before it says so itself; replay makes none. As the others; NULL: nobody is told. */
     void (*created)(void *arg, uint32_t db, struct slice key);
     void *created_arg;
+    /* The feature level that effects are written at (rule 10); under the lock. NULL: the newest. */
+    uint32_t (*level)(void *arg);
+    void *level_arg;
 };
 struct kv *kv_new(const struct kv_options *options); /* NULL: defaults */
 void kv_free(struct kv *kv);
@@ -97,6 +100,8 @@ int64_t kv_key_expire_time(struct kv_ctx *c, struct slice key);
 /* Another key gets the value and the TTL of this one; whatever it held goes. It is another one, perhaps of another database or partition. What is written is the
  * whole value: ERR_TOO_LARGE when that is more than `room` bytes. ERR_NOT_FOUND. */
 int kv_key_copy(struct kv_ctx *from, struct slice key, struct kv_ctx *to, struct slice to_key, size_t room);
+/* The same, and the source is deleted. Within a keyspace only the names are written (see kv_may_log_move). */
+int kv_key_rename(struct kv_ctx *from, struct slice key, struct kv_ctx *to, struct slice to_key, size_t room);
 const char *kv_key_encoding(struct kv_ctx *c, struct slice key); /* OBJECT ENCODING's words; NULL: no key */
 /* The bytes a key and its value take, in the allocator's classes, its share of the keyspace's table left out; ERR_NOT_FOUND. */
 int kv_key_bytes(struct kv_ctx *c, struct slice key, uint64_t *ret);
@@ -288,8 +293,7 @@ int kv_list_trim(struct kv_ctx *c, struct slice key, int64_t first, int64_t last
 /* Takes one element off and puts it into a list, the same one perhaps, or one of another partition: whole or not at all. *out has it. Errors as kv_list_pop, and
  * of the other key as kv_list_push. */
 int kv_list_move(struct kv_ctx *c, struct slice key, enum kv_end end, struct kv_ctx *to, struct slice to_key, enum kv_end to_end, struct buf *out);
-/* In the midst of a list elements change their places: what lies between there and the nearer end is written to the log again. ERR_TOO_LARGE: that is more than
- * `room` bytes. */
+/* kv/list_edit.c. ERR_TOO_LARGE: the effects would take more than `room` bytes. ERR_NOMEM. */
 /* Removes elements equal to `value`: the first `count`, the last ones when it is negative, all when it is 0. */
 int kv_list_remove(struct kv_ctx *c, struct slice key, int64_t count, struct slice value, size_t room, uint64_t *ret_removed);
 /* Beside the first element equal to `pivot`. *ret_len: 0 without the key, -1 without the pivot. */

@@ -430,8 +430,7 @@ bool list_is_short(const struct kv *kv, const struct kv_list *l)
     return p.size <= p.size_max && p.count <= p.count_max;
 }
 
-/* The same from the last element at or below `from` towards the head. */
-static void walk_back(const struct kv_list *l, int64_t from, bool (*fn)(int64_t index, struct slice value, void *arg), void *arg)
+void list_walk_back(const struct kv_list *l, int64_t from, bool (*fn)(int64_t index, struct slice value, void *arg), void *arg)
 {
     for (int64_t i = chunk_at_or_before(l, from); i >= 0; i--) {
         const struct chunk *k = at(l, (uint32_t)i);
@@ -457,6 +456,140 @@ struct kv_entry *kv_list_entry(struct kv_ref *r)
         kv_ref_insert(r, e);
     }
     return r->e;
+}
+
+/* ---- inserting and removing in the middle: only the chunks concerned are rewritten, the others get another base -------------- */
+
+/* A chunk just large enough for the items at the bytes [from, to) of k and `spare` more bytes. */
+static struct chunk *chunk_copy(const struct chunk *k, uint32_t from, uint32_t to, size_t spare)
+{
+    struct chunk *copy = chunk_new(k->base, (uint32_t)(to - from + spare), false);
+
+    memcpy(copy->data, k->data + from, to - from);
+    copy->end = to - from;
+    copy->count = k->count;
+    return copy;
+}
+
+/* Moves chunk i into an allocation of its size and `spare` more bytes. */
+static struct chunk *chunk_resize(struct kv *kv, struct kv_list *l, uint32_t i, size_t spare)
+{
+    struct chunk *k = at(l, i), *to = chunk_copy(k, k->begin, k->end, spare);
+
+    count(kv, l, chunk_size(to), chunk_size(k));
+    mem_free(k);
+    l->chunks[l->first + i] = to;
+    return to;
+}
+
+static void chunk_split(struct kv *kv, struct kv_list *l, uint32_t i, int64_t index)
+{
+    struct chunk *k = at(l, i);
+    uint32_t pos = item_position(k, index);
+    struct chunk *upper = chunk_copy(k, pos, k->end, 0);
+
+    upper->base = index;
+    upper->count = (uint32_t)(chunk_end(k) - index);
+    k->count -= upper->count;
+    k->end = pos;
+    chunk_resize(kv, l, i, 0);
+    chunk_insert(kv, l, i + 1, upper);
+}
+
+/* Before element `index` of chunk i, or at its end. */
+static void chunk_add(struct kv *kv, struct kv_list *l, uint32_t i, int64_t index, struct slice value)
+{
+    struct chunk *k = at(l, i);
+    size_t size = item_size(value);
+    uint32_t pos;
+
+    if (k->cap - k->end < size)
+        k = chunk_resize(kv, l, i, size);
+    pos = item_position(k, index);
+    memmove(k->data + pos + size, k->data + pos, k->end - pos);
+    item_write(k->data + pos, value);
+    k->end += (uint32_t)size;
+    k->count++;
+}
+
+static bool chunk_accepts(const struct kv *kv, const struct kv_list *l, int64_t i, int64_t index, struct slice value)
+{
+    const struct chunk *k = i >= 0 && i < (int64_t)l->n ? at(l, (uint32_t)i) : NULL;
+
+    return k != NULL && k->base <= index && index <= chunk_end(k) && k->end - k->begin + item_size(value) <= chunk_bytes(kv);
+}
+
+void list_insert_at(struct kv *kv, struct kv_list *l, enum kv_end side, int64_t index, struct slice value)
+{
+    int64_t i = chunk_at_or_before(l, index - 1);
+
+    if (i >= 0 && index < chunk_end(at(l, (uint32_t)i)) && !chunk_accepts(kv, l, i, index, value))
+        chunk_split(kv, l, (uint32_t)i, index);
+    if (!chunk_accepts(kv, l, i, index, value)) {
+        i++;
+        if (!chunk_accepts(kv, l, i, index, value))
+            chunk_insert(kv, l, (uint32_t)i, chunk_new(index, (uint32_t)item_size(value), false));
+    }
+    chunk_add(kv, l, (uint32_t)i, index, value);
+    if (side == KV_HEAD) {
+        for (uint32_t j = 0; j <= i; j++)
+            at(l, j)->base--;
+    } else {
+        for (uint32_t j = (uint32_t)i + 1; j < l->n; j++)
+            at(l, j)->base++;
+    }
+}
+
+/* Removes the chunk's elements that are in `runs`, whose current run ends above the chunk's base. */
+static void chunk_remove_runs(struct chunk *k, struct list_runs runs)
+{
+    int64_t index = MAX_OF(k->base, runs.from), end = chunk_end(k);
+    uint32_t read = item_position(k, index), write = read;
+    struct slice ignored;
+
+    for (; runs.from < end; list_runs_next(&runs)) {
+        uint32_t kept = read;
+
+        for (; index < runs.from; index++)
+            read = item_read(k, read, &ignored);
+        memmove(k->data + write, k->data + kept, read - kept);
+        write += read - kept;
+        for (; index < MIN_OF(runs.to, end); index++, k->count--)
+            read = item_read(k, read, &ignored);
+    }
+    memmove(k->data + write, k->data + read, k->end - read);
+    k->end -= read - write;
+}
+
+void list_remove_runs(struct kv *kv, struct kv_list *l, enum kv_end side, struct list_runs runs)
+{
+    int64_t shift = side == KV_HEAD ? runs.total : 0, length = list_tail(l) - list_head(l);
+    uint32_t i = side == KV_HEAD ? 0 : (uint32_t)MAX_OF(chunk_at_or_before(l, runs.from), (int64_t)0), kept = i;
+
+    note_length(kv, l, length, length - runs.total);
+    for (; i < l->n && (side == KV_TAIL || shift != 0); i++) {
+        struct chunk *k = at(l, i);
+
+        while (runs.to <= k->base)
+            shift -= list_runs_next(&runs);
+        if (runs.from < chunk_end(k)) {
+            chunk_remove_runs(k, runs);
+            if (k->count == 0) {
+                count(kv, l, 0, chunk_size(k));
+                mem_free(k);
+                continue;
+            }
+            if (k->end - k->begin < k->cap / 2)
+                k = chunk_resize(kv, l, i, 0);
+        }
+        k->base = MIN_OF(k->base, runs.from) + shift;
+        l->chunks[l->first + kept++] = k;
+    }
+    if (side == KV_HEAD && kept != i) {
+        memmove(l->chunks + l->first + (i - kept), l->chunks + l->first, kept * sizeof(l->chunks[0]));
+        l->first += i - kept;
+    }
+    l->n -= i - kept;
 }
 
 /* ---- commands --------------------------------------------------------------------------------------------------------- */
@@ -509,7 +642,7 @@ int kv_list_push(struct kv_ctx *c, struct slice key, enum kv_end end, const stru
     return 0;
 }
 
-static void cut(struct kv_ctx *c, struct kv_ref *r, enum kv_end end, int64_t limit)
+void kv_list_cut(struct kv_ctx *c, struct kv_ref *r, enum kv_end end, int64_t limit)
 {
     struct kv_list *l = entry_object(r->e);
     uint8_t b[VARINT_MAX];
@@ -569,14 +702,14 @@ int kv_list_pop_many(struct kv_ctx *c, struct slice key, enum kv_end end, uint64
     if (end == KV_HEAD)
         list_walk(l, list_head(l), take_one, &(struct take){count, fn, arg});
     else
-        walk_back(l, list_tail(l) - 1, take_one, &(struct take){count, fn, arg});
+        list_walk_back(l, list_tail(l) - 1, take_one, &(struct take){count, fn, arg});
     kv_ref_touch(&r);
     if (count == len) {
         effect_add(c->fx, EFFECT_KV_DEL, c->db, key, SLICE_NONE);
         kv_ref_remove(&r);
         return 0;
     }
-    cut(c, &r, end, limit);
+    kv_list_cut(c, &r, end, limit);
     return 0;
 }
 
@@ -706,7 +839,7 @@ int kv_list_walk(struct kv_ctx *c, struct slice key, enum kv_end end, bool (*fn)
     if (end == KV_HEAD)
         list_walk(l, w.head, place_one, &w);
     else
-        walk_back(l, list_tail(l) - 1, place_one, &w);
+        list_walk_back(l, list_tail(l) - 1, place_one, &w);
     return 0;
 }
 
@@ -754,9 +887,9 @@ int kv_list_trim(struct kv_ctx *c, struct slice key, int64_t first, int64_t last
         return 0;
     }
     if (first > list_head(l))
-        cut(c, &r, KV_HEAD, first);
+        kv_list_cut(c, &r, KV_HEAD, first);
     if (last + 1 < list_tail(l))
-        cut(c, &r, KV_TAIL, last + 1);
+        kv_list_cut(c, &r, KV_TAIL, last + 1);
     return 0;
 }
 
@@ -780,149 +913,4 @@ int kv_list_move(struct kv_ctx *c, struct slice key, enum kv_end end, struct kv_
     /* What was put at the end that is taken from is the element itself. */
     buf_clear(out);
     return kv_list_pop(c, key, end, out);
-}
-
-/* One end of a list, from `at_index` on, is replaced by other elements: those of `items`, n x lslice. It is cut off and written anew,
- * so that replay appends, which is quick, instead of replacing each. */
-static void rewrite_end(struct kv_ctx *c, struct kv_ref *r, enum kv_end end, int64_t at_index, const struct buf *items, uint64_t n)
-{
-    struct buf *b = kv_value_begin(c->kv);
-    struct reader rd = reader_of(buf_slice(items));
-    int64_t index = end == KV_TAIL ? at_index : at_index - (int64_t)n;
-
-    cut(c, r, end, at_index);
-    buf_put_varint(b, index);
-    for (; reader_left(&rd) > 0; index++) {
-        struct slice value = reader_lslice(&rd);
-
-        if (GM_UNLIKELY(b->len + kv_lslice_size(value) > kv_effect_max(c->kv))) {
-            kv_value_room(c, EFFECT_KV_LIST_PUT, r->key, kv_lslice_size(value));
-            buf_put_varint(b, index);
-        }
-        buf_put_lslice(b, value);
-        list_put(c->kv, entry_object(r->e), index, value);
-    }
-    if (n != 0)
-        effect_add(c->fx, EFFECT_KV_LIST_PUT, c->db, r->key, buf_slice(b));
-    kv_value_done(c->kv);
-    kv_ref_touch(r);
-}
-
-struct matches {
-    struct slice value;
-    uint64_t left;  /* to be found yet */
-    uint64_t found;
-    int64_t first, last; /* of those found, in the order of the list */
-};
-
-static bool match_one(int64_t index, struct slice value, void *arg)
-{
-    struct matches *m = arg;
-
-    if (!slice_eq(value, m->value))
-        return true;
-    if (m->found++ == 0)
-        m->first = m->last = index;
-    m->first = MIN_OF(m->first, index);
-    m->last = MAX_OF(m->last, index);
-    return --m->left != 0;
-}
-
-/* What lies between two indexes, but for the elements that match. */
-struct gather {
-    const struct matches *m;
-    int64_t end;
-    struct buf items;
-    uint64_t n;
-};
-
-static bool gather_one(int64_t index, struct slice value, void *arg)
-{
-    struct gather *g = arg;
-
-    if (index >= g->end)
-        return false;
-    if (g->m != NULL && index >= g->m->first && index <= g->m->last && slice_eq(value, g->m->value))
-        return true;
-    buf_put_lslice(&g->items, value);
-    g->n++;
-    return true;
-}
-
-int kv_list_remove(struct kv_ctx *c, struct slice key, int64_t count, struct slice value, size_t room, uint64_t *ret_removed)
-{
-    struct matches m = {.value = value, .left = count == 0 ? UINT64_MAX : count < 0 ? 0 - (uint64_t)count : (uint64_t)count};
-    const struct kv_list *l;
-    struct gather g = {.m = &m};
-    struct kv_ref r;
-    bool tail;
-    int err = 0;
-
-    *ret_removed = 0;
-    if (!kv_ref_write(c, key, &r))
-        return 0;
-    if (entry_type(r.e) != KV_LIST)
-        return ERR_WRONG_TYPE;
-    l = entry_object(r.e);
-    if (count >= 0)
-        list_walk(l, list_head(l), match_one, &m);
-    else
-        walk_back(l, list_tail(l) - 1, match_one, &m);
-    if (m.found == 0)
-        return 0;
-    if (m.found == (uint64_t)(list_tail(l) - list_head(l))) {
-        *ret_removed = m.found;
-        kv_key_del(c, key);
-        return 0;
-    }
-    tail = list_tail(l) - m.first <= m.last - list_head(l);
-    g.end = tail ? list_tail(l) : m.last + 1;
-    list_walk(l, tail ? m.first : list_head(l), gather_one, &g);
-    if (g.items.len > room)
-        err = ERR_TOO_LARGE;
-    else
-        rewrite_end(c, &r, tail ? KV_TAIL : KV_HEAD, tail ? m.first : m.last + 1, &g.items, g.n);
-    buf_fini(&g.items);
-    *ret_removed = err == 0 ? m.found : 0;
-    return err;
-}
-
-int kv_list_insert(struct kv_ctx *c, struct slice key, bool before, struct slice pivot, struct slice value, size_t room, int64_t *ret_len)
-{
-    struct matches m = {.value = pivot, .left = 1};
-    const struct kv_list *l;
-    struct gather g = {0};
-    struct kv_ref r;
-    int64_t at_index;
-    bool tail;
-    int err = 0;
-
-    *ret_len = 0;
-    if (!kv_ref_write(c, key, &r))
-        return 0;
-    if (entry_type(r.e) != KV_LIST)
-        return ERR_WRONG_TYPE;
-    if (!kv_elements_fit(c->kv, &value, 1, 1, VARINT_MAX))
-        return ERR_TOO_LARGE;
-    l = entry_object(r.e);
-    list_walk(l, list_head(l), match_one, &m);
-    *ret_len = -1;
-    if (m.found == 0)
-        return 0;
-    at_index = before ? m.first : m.first + 1;
-    tail = list_tail(l) - at_index <= at_index - list_head(l);
-    if (tail)
-        buf_put_lslice(&g.items, value);
-    g.end = tail ? list_tail(l) : at_index;
-    list_walk(l, tail ? at_index : list_head(l), gather_one, &g);
-    if (!tail)
-        buf_put_lslice(&g.items, value);
-    if (g.items.len > room)
-        err = ERR_TOO_LARGE;
-    else
-        rewrite_end(c, &r, tail ? KV_TAIL : KV_HEAD, at_index, &g.items, g.n + 1);
-    buf_fini(&g.items);
-    if (err == 0)
-        *ret_len = list_tail(l) - list_head(l);
-    return err;
 }

@@ -3,6 +3,7 @@
  * The walk goes over each database's buckets in families (table_visit_family) so that what is there from S to E is seen at least once however the table splits, and copies entries as the effects that
  * make them. What is larger than 64 KiB is only noted in its bucket and copied afterwards in slices, found again by name after each time the lock was given up: if it was replaced meanwhile, everything about
  * it stands in the log behind S, and whatever was copied is corrected by the replay. A single field or member above 64 KiB is pinned instead (pin.c) and copied without the lock.
+ * Keys that are renamed and list elements that shift meanwhile are written where they were at S (origins.h).
  *
  * The lock is given up when somebody waits, after 200 us, or when a block is full; encoding is the copying itself, CRC and write happen outside. */
 #include "kv/snapshot.h"
@@ -20,6 +21,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "kv/origins.h"
 #include "kv/stream_state.h"
 
 #define HOLD_US 200
@@ -27,12 +29,6 @@
 #define RESTARTS_MAX 3
 #define WRITEBACK (8u << 20)
 #define ROOM_STEP (1u << 20)
-
-struct big {
-    struct big *next;
-    size_t key_len;
-    uint8_t key[];
-};
 
 struct walk {
     struct kv *kv;
@@ -49,7 +45,7 @@ struct walk {
     uint64_t blocks, keys;
     uint32_t db;
     uint64_t held_since, held_since_cpu;
-    struct big *bigs;
+    struct origins origins;
     struct kv_snapshot_result *result;
 };
 
@@ -223,30 +219,13 @@ static void put_times(struct walk *w, struct slice key)
     buf_clear(&w->times);
 }
 
-static void note_big(struct walk *w, struct slice key)
+/* Writes an entry of database `db` under the name `key`. False: it is too large for one hold of the lock. */
+static bool copy_small(struct walk *w, uint32_t db, const struct kv_entry *e, struct slice key)
 {
-    struct big *b = mem_alloc(sizeof(*b) + key.len);
-
-    b->next = w->bigs;
-    b->key_len = key.len;
-    if (key.len != 0)
-        memcpy(b->key, key.data, key.len);
-    w->bigs = b;
-}
-
-static void copy_entry(void *entry, void *arg)
-{
-    struct walk *w = arg;
-    const struct kv_entry *e = entry;
-    struct slice key = entry_key(e);
-
-    w->keys++;
     switch (entry_encoding(e)) {
     case ENC_BLOB:
-        if (((struct blob *)entry_object(e))->len > SLICE) {
-            note_big(w, key);
-            break;
-        }
+        if (((struct blob *)entry_object(e))->len > SLICE)
+            return false;
         /* fall through */
     case ENC_RAW:
     case ENC_INT:
@@ -258,7 +237,7 @@ static void copy_entry(void *entry, void *arg)
         if (elements_timed(e)) {
             struct kv_ref r;
 
-            kv_ref_find(w->kv, w->db, key, &r);
+            kv_ref_find(w->kv, db, entry_key(e), &r);
             kv_times_each(&r, gather_time, w);
             put_times(w, key);
         }
@@ -267,14 +246,49 @@ static void copy_entry(void *entry, void *arg)
     case ENC_TABLE:
     case ENC_LIST:
     case ENC_STREAM:
-        note_big(w, key);
-        break;
+        return false;
     }
+    return true;
+}
+
+static void copy_entry(void *entry, void *arg)
+{
+    struct walk *w = arg;
+
+    w->db = w->origins.db;
+    if (copy_small(w, w->db, entry, entry_key(entry)))
+        w->keys++;
+    else
+        origins_defer(&w->origins, entry_key(entry));
+}
+
+/* For a collection of which no element was copied: the log has all its elements, but perhaps not its TTL.
+ * Adding an element and removing it again creates the empty key that takes the TTL. */
+static void put_empty(struct walk *w, const struct kv_entry *e, struct slice key)
+{
+    static const struct {
+        enum effect_kind add, remove;
+        uint8_t element[10], len; /* at index 0 or with an empty name; a sorted set's has the score 0 */
+    } forms[] = {
+        [KV_LIST] = {EFFECT_KV_LIST_PUT, EFFECT_KV_LIST_TAIL, {0, 0}, 2},
+        [KV_SET] = {EFFECT_KV_SET_ADD, EFFECT_KV_SET_REM, {0}, 1},
+        [KV_ZSET] = {EFFECT_KV_ZSET_ADD, EFFECT_KV_ZSET_REM, {0, 8}, 10},
+        [KV_HASH] = {EFFECT_KV_HASH_SET, EFFECT_KV_HASH_DEL, {0, 0}, 2},
+    };
+    enum kv_type type = entry_type(e);
+    struct slice element = slice_of(forms[type].element, forms[type].len), name = slice_of(element.data, 1);
+
+    if (!(e->flags & ENTRY_TTL))
+        return;
+    put_effect(w, forms[type].add, key, &element, 1);
+    put_effect(w, forms[type].remove, key, &name, 1);
+    put_expire(w, e, key);
 }
 
 /* A long string, in slices. */
-static void copy_blob(struct walk *w, struct slice key)
+static void copy_blob(struct walk *w, const struct origin *k)
 {
+    struct slice key = k->key;
     uint64_t at = 0;
     struct kv_ref r;
 
@@ -282,8 +296,7 @@ static void copy_blob(struct walk *w, struct slice key)
         struct slice bytes;
         size_t n;
 
-        kv_ref_find(w->kv, w->db, key, &r);
-        if (r.e == NULL || entry_type(r.e) != KV_STRING)
+        if (!origin_find(w->kv, k, &r) || entry_type(r.e) != KV_STRING)
             return;
         bytes = kv_string_bytes(w->kv, r.e);
         if (at >= bytes.len && at != 0)
@@ -349,8 +362,9 @@ static void copy_pinned(struct walk *w, struct slice key, enum effect_kind kind)
 }
 
 /* A large hash or set, by bucket families. */
-static void copy_members(struct walk *w, struct slice key, enum kv_type type)
+static void copy_members(struct walk *w, const struct origin *k, enum kv_type type)
 {
+    struct slice key = k->key;
     enum effect_kind kind = elements_put_kind(type);
     unsigned level = 0;
     uint32_t v = 0;
@@ -361,8 +375,7 @@ static void copy_members(struct walk *w, struct slice key, enum kv_type type)
         struct element_walk g = {w, &r, NULL};
         uint32_t families;
 
-        kv_ref_find(w->kv, w->db, key, &r);
-        if (r.e == NULL || entry_type(r.e) != type || entry_encoding(r.e) != ENC_TABLE)
+        if (!origin_find(w->kv, k, &r) || entry_type(r.e) != type || entry_encoding(r.e) != ENC_TABLE)
             return; /* replaced: the log says by what */
         g.m = entry_object(r.e);
         if (v == 0)
@@ -380,8 +393,7 @@ static void copy_members(struct walk *w, struct slice key, enum kv_type type)
         if (w->kv->pins_count != 0) {
             copy_pinned(w, key, kind);
             written = true;
-            kv_ref_find(w->kv, w->db, key, &r);
-            if (r.e == NULL || entry_type(r.e) != type) {
+            if (!origin_find(w->kv, k, &r) || entry_type(r.e) != type) {
                 buf_clear(&w->times);
                 return;
             }
@@ -392,6 +404,8 @@ static void copy_members(struct walk *w, struct slice key, enum kv_type type)
         begun = begun || written;
         if (again)
             pause_walk(w, false);
+        else if (!begun)
+            put_empty(w, r.e, key);
     }
 }
 
@@ -399,20 +413,20 @@ struct run {
     struct walk *w;
     int64_t next; /* index expected; a gap ends the run */
     uint32_t n;
-    bool more;
+    struct origin_range range;
 };
 
 static bool gather_item(int64_t index, struct slice value, void *arg)
 {
     struct run *g = arg;
 
-    if (g->n != 0 && index != g->next)
+    if (index >= g->range.index + g->range.count || (g->n != 0 && index != g->next))
         return false;
     if (g->n != 0 && (g->w->value.len + value.len > SLICE ||
                       (g->n % 16 == 0 && (g->w->lock->wanted(g->w->lock->arg) || clock_mono_us() - g->w->held_since >= HOLD_US))))
         return false;
     if (g->n == 0) {
-        buf_put_varint(&g->w->value, index);
+        buf_put_varint(&g->w->value, g->range.origin + (index - g->range.index));
     }
     buf_put_lslice(&g->w->value, value);
     g->next = index + 1;
@@ -420,41 +434,44 @@ static bool gather_item(int64_t index, struct slice value, void *arg)
     return true;
 }
 
-static void copy_list(struct walk *w, struct slice key)
+static void copy_list(struct walk *w, const struct origin *k)
 {
-    int64_t from = -KV_LIST_INDEX_MAX;
-    bool begun = false;
+    int64_t from = -KV_LIST_INDEX_MAX; /* an index at S */
+    bool begun = false, more = true;
     struct kv_ref r;
 
-    for (;; pause_walk(w, false)) {
-        struct run g = {w, 0, 0, false};
+    while (more && origin_find(w->kv, k, &r) && entry_type(r.e) == KV_LIST) {
+        const struct kv_list *l = entry_object(r.e);
+        struct run g = {.w = w};
 
-        kv_ref_find(w->kv, w->db, key, &r);
-        if (r.e == NULL || entry_type(r.e) != KV_LIST)
-            return;
-        list_walk(entry_object(r.e), from, gather_item, &g);
-        if (g.n == 0)
-            return;
-        put_value(w, EFFECT_KV_LIST_PUT, key);
-        if (!begun)
-            put_expire(w, r.e, key);
-        begun = true;
-        from = g.next;
-        if (from >= list_tail(entry_object(r.e)))
-            return;
+        if (origin_next_range(k, l, from, &g.range)) {
+            list_walk(l, g.range.index, gather_item, &g);
+            from = g.range.origin + (g.n == 0 ? g.range.count : g.next - g.range.index);
+        }
+        if (g.n != 0) {
+            put_value(w, EFFECT_KV_LIST_PUT, k->key);
+            if (!begun)
+                put_expire(w, r.e, k->key);
+            begun = true;
+        }
+        more = origin_next_range(k, l, from, &g.range);
+        if (more)
+            pause_walk(w, false);
+        else if (!begun)
+            put_empty(w, r.e, k->key);
     }
 }
 
-static void copy_stream(struct walk *w, struct slice key)
+static void copy_stream(struct walk *w, const struct origin *k)
 {
+    struct slice key = k->key;
     struct stream_parts parts = {0};
     enum effect_kind kind;
     bool begun = false;
     struct kv_ref r;
 
     for (;; pause_walk(w, false)) {
-        kv_ref_find(w->kv, w->db, key, &r);
-        if (r.e == NULL || entry_type(r.e) != KV_STREAM ||
+        if (!origin_find(w->kv, k, &r) || entry_type(r.e) != KV_STREAM ||
             !stream_part(entry_object(r.e), &parts, MIN_OF(SLICE, w->kv->o.element_copy_max), &w->value, &kind))
             break;
         put_value(w, kind, key);
@@ -466,64 +483,45 @@ static void copy_stream(struct walk *w, struct slice key)
     stream_parts_fini(&parts);
 }
 
-static void copy_big(struct walk *w, struct slice key)
+static void copy_deferred(struct walk *w, const struct origin *k)
 {
     struct kv_ref r;
 
-    kv_ref_find(w->kv, w->db, key, &r);
-    if (r.e == NULL)
+    if (!origin_find(w->kv, k, &r))
+        return;
+    w->db = k->db;
+    w->keys++;
+    if (copy_small(w, r.db_index, r.e, k->key))
         return;
     switch (entry_type(r.e)) {
     case KV_STRING:
-        copy_blob(w, key);
+        copy_blob(w, k);
         break;
     case KV_LIST:
-        copy_list(w, key);
+        copy_list(w, k);
         break;
     case KV_STREAM:
-        copy_stream(w, key);
+        copy_stream(w, k);
         break;
     default:
-        if (entry_encoding(r.e) == ENC_TABLE)
-            copy_members(w, key, entry_type(r.e));
-        break; /* small again, so deleted and made anew behind S: in the log */
-    }
-}
-
-static void free_bigs(struct walk *w)
-{
-    while (w->bigs != NULL) {
-        struct big *b = w->bigs;
-
-        w->bigs = b->next;
-        mem_free(b);
+        copy_members(w, k, entry_type(r.e));
     }
 }
 
 /* Under the lock. False: to be begun anew. */
-static bool walk_database(struct walk *w)
+static bool walk_keyspace(struct walk *w)
 {
-    struct table *t = &w->kv->dbs[w->db].keys;
-    unsigned level = t->level;
-
-    if (t->buckets == 0)
-        return true;
-    for (uint64_t v = 0; v < UINT64_C(1) << level && w->err == 0; v++) {
-        table_prefetch_family(t, (uint32_t)v);
-        table_visit_family(t, level, (uint32_t)v, copy_entry, w);
-        while (w->bigs != NULL) {
-            struct big *b = w->bigs;
-
-            copy_big(w, slice_of(b->key, b->key_len));
-            w->bigs = b->next;
-            mem_free(b);
+    for (bool more = true; more && w->err == 0 && !w->kv->walk_restart;) {
+        more = origins_scan(&w->origins, copy_entry, w);
+        for (struct origin *k; (k = origins_next(&w->origins)) != NULL;) {
+            copy_deferred(w, k);
+            origins_done(&w->origins, k);
             pause_walk(w, false);
         }
-        pause_walk(w, false);
-        if (w->kv->walk_restart)
-            return false;
+        if (more)
+            pause_walk(w, false);
     }
-    return true;
+    return !w->kv->walk_restart;
 }
 
 /* ---- the whole ------------------------------------------------------------------------------------------------------------ */
@@ -557,7 +555,7 @@ static void write_footer(struct walk *w, int64_t end)
 static int walk_once(struct walk *w, const uint8_t cluster_id[16], uint32_t partition)
 {
     uint8_t header[SNAPSHOT_HEADER] = {0};
-    bool whole = true;
+    bool whole;
 
     w->pos = w->written_back = w->blocks = w->keys = 0;
     w->crc = 0;
@@ -570,16 +568,16 @@ static int walk_once(struct walk *w, const uint8_t cluster_id[16], uint32_t part
     take(w);
     w->kv->walking = true;
     w->kv->walk_restart = false;
+    origins_init(&w->origins, w->kv);
     w->result->start = w->lock->log_end(w->lock->arg);
     give(w);
     write_bytes(w, header, sizeof(header));
     take(w);
-    for (w->db = 0; whole && w->err == 0 && w->db < KV_DB_COUNT; w->db++)
-        whole = walk_database(w);
+    whole = walk_keyspace(w);
+    origins_fini(&w->origins);
     w->result->end = w->lock->log_end(w->lock->arg);
     w->kv->walking = false;
     give(w);
-    free_bigs(w);
     if (!whole)
         return ERR_AGAIN;
     flush_blocks(w);

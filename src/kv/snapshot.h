@@ -1,5 +1,5 @@
 /* Fuzzy snapshots (P17, P18): a walk from log offset S to E copies raw bytes bucket by bucket under short holds of the partition's lock and encodes, CRCs and writes outside it.
- * Replaying S..E over the snapshot converges because effects are idempotent.
+ * Replaying S..E over the snapshot converges because effects are idempotent, and data that moves is stored where it was at S (origins.h).
  *
  * File, big endian: header (magic "GMSNAP01", cluster id, partition, level, S, time, CRC32C), blocks of at most 64 KiB (length, CRC32C, payload), a footer (E, key count, block count, CRC of
  * the block CRCs, CRC). A payload is a run of effects: kind u8, database uvarint, name lslice, value lslice; the reader applies them like those of a log, so there is one encoding of
@@ -15,7 +15,7 @@ struct kv_snapshot_lock {
     void (*lock)(void *arg);
     void (*unlock)(void *arg);       /* and wait until nobody waits (P1) */
     bool (*wanted)(void *arg);       /* somebody waits: looked at after every bucket or 16 elements */
-    int64_t (*log_end)(void *arg);   /* of the main log, under the lock */
+    int64_t (*log_end)(void *arg);   /* of the main log, under the lock: memory holds exactly the effects below it */
     void *arg;
     bool (*has_room)(void *arg); /* before each further MiB of the file; false: ERR_NOSPACE. NULL: until the disk is full */
 };
@@ -29,7 +29,7 @@ struct kv_snapshot_result {
 /* Walks and writes dir/snapshot-<S>.tmp, fsyncs it, and leaves it for kv_snapshot_publish. On a background thread, without the lock. ERR_AGAIN: given up after three restarts; ERR_NOSPACE, ERR_IO. */
 int kv_snapshot_write(struct kv *kv, const struct kv_snapshot_lock *lock, const char *dir, const uint8_t cluster_id[16], uint32_t partition,
                       struct kv_snapshot_result *ret);
-/* Under the lock: a change that replay could not repeat over a fuzzy copy (a RENAME of something large) sends the walk back to its beginning. */
+/* Under the lock: a change that is not in the log (memory is rebuilt) sends the walk back to its beginning. */
 void kv_snapshot_restart(struct kv *kv);
 bool kv_snapshot_running(const struct kv *kv); /* under the lock */
 /* Renames it to snapshot-<S> and removes older ones. */
@@ -48,6 +48,8 @@ void kv_snapshot_discard(const char *dir, int64_t start);
  * serves, ERR_FOREIGN, ERR_LEVEL; the kv is empty then. */
 #define KV_SNAPSHOT_ANY UINT32_MAX /* in place of a partition: whichever (tools) */
 int kv_snapshot_load(struct kv *kv, const char *dir, const uint8_t cluster_id[16], uint32_t partition, int64_t *ret_start);
+/* The size of the published snapshots in dir. */
+uint64_t kv_snapshot_disk_bytes(const char *dir);
 /* The E of a published snapshot: from there on its log makes it whole. */
 int kv_snapshot_end(const char *dir, int64_t start, int64_t *ret_end);
 /* One file; on error the kv holds what came before it. */

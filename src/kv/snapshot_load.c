@@ -161,6 +161,22 @@ int kv_snapshot_load(struct kv *kv, const char *dir, const uint8_t cluster_id[16
     return first != 0 ? first : err;
 }
 
+uint64_t kv_snapshot_disk_bytes(const char *dir)
+{
+    DIR *d = opendir(dir);
+    uint64_t bytes = 0;
+    struct stat st;
+    int64_t start;
+
+    if (d == NULL)
+        return 0;
+    for (struct dirent *de; (de = readdir(d)) != NULL;)
+        if (kv_snapshot_name(de->d_name, &start) == 0 && fstatat(dirfd(d), de->d_name, &st, 0) == 0)
+            bytes += (uint64_t)st.st_size;
+    closedir(d);
+    return bytes;
+}
+
 int kv_snapshot_end(const char *dir, int64_t start, int64_t *ret_end)
 {
     char *path = mem_printf("%s/snapshot-%020lld", dir, (long long)start);

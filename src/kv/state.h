@@ -48,6 +48,7 @@ struct kv {
     uint32_t other_dbs;      /* a bit for each database but 0 that was ever used */
     uint64_t outbox_bytes;   /* not part of its database's `bytes` */
     uint64_t measured_bytes; /* of all entries, at the last kv_memory_changed */
+    struct origins *origins; /* borrowed from the running snapshot; NULL: none */
     /* pin.c */
     const void **pins; /* owned array of elements */
     uint32_t pins_count, pins_cap;
@@ -126,6 +127,14 @@ static inline void kv_value_room(struct kv_ctx *c, enum effect_kind kind, struct
     }
 }
 
+/* Whether a change of the key may be logged as `kind`, which moves data without carrying it. Change capture derives its records from effects and needs the data. */
+static inline bool kv_may_log_move(const struct kv_ctx *c, enum effect_kind kind, struct slice key)
+{
+    const struct kv_options *o = &c->kv->o;
+
+    return (o->level == NULL || o->level(o->level_arg) >= effect_kind_since(kind)) && !kv_tap_wants(c->kv, c->db, key);
+}
+
 /* ---- look-up: kv.c -------------------------------------------------------------------------------------------------- */
 struct kv_ref {
     struct kv *kv;
@@ -180,6 +189,8 @@ void kv_ref_insert(struct kv_ref *r, struct kv_entry *e);
 void kv_ref_replace(struct kv_ref *r, struct kv_entry *e);
 /* Removes the key and frees what it owns. */
 void kv_ref_remove(struct kv_ref *r);
+/* Removes the key; the caller takes over what it owns. Returns the bytes of that, which the database no longer counts. */
+uint64_t kv_ref_detach(struct kv_ref *r);
 /* Sets or clears (0) the TTL; may replace the entry. */
 void kv_ref_expire(struct kv_ref *r, int64_t at_ms);
 /* The key has changed: watchers are told. */
@@ -213,6 +224,9 @@ void kv_db_clear(struct kv *kv, uint32_t db);
 /* ---- what apply.c calls: each finds its key and ignores one of another type ------------------------------------------ */
 void kv_string_put(struct kv_ref *r, struct slice value, int64_t expire_at); /* at whatever the key held; expire_at 0: none */
 int kv_string_put_range(struct kv_ref *r, uint64_t offset, struct slice part);
+int kv_apply_rename(const struct kv_ref *from, struct reader *rd);
+int kv_apply_list_insert(struct kv_ref *r, struct reader *rd); /* r->e is a list, or NULL: made */
+int kv_apply_list_remove(struct kv_ref *r, struct reader *rd); /* the same */
 /* A string's bytes; an integer is rendered into kv->scratch. */
 struct slice kv_string_bytes(struct kv *kv, const struct kv_entry *e);
 
@@ -279,6 +293,20 @@ uint32_t list_chunks(const struct kv_list *l);
 bool list_is_short(const struct kv *kv, const struct kv_list *l); /* what Redis keeps as a listpack */
 /* Calls fn from the first element at or above `from` until it returns false or there are no more. */
 void list_walk(const struct kv_list *l, int64_t from, bool (*fn)(int64_t index, struct slice value, void *arg), void *arg);
+/* The same from the last element at or below `from` towards the head. */
+void list_walk_back(const struct kv_list *l, int64_t from, bool (*fn)(int64_t index, struct slice value, void *arg), void *arg);
+/* A cursor over the ascending runs of indexes in a valid KV_LIST_REMOVE. */
+struct list_runs {
+    int64_t from, to; /* the current run [from, to); both INT64_MAX after the last */
+    int64_t total;    /* elements in all runs */
+    struct reader rest;
+};
+int64_t list_runs_next(struct list_runs *runs); /* advances; returns the length of the run it leaves */
+/* As KV_LIST_INSERT and KV_LIST_REMOVE. Gaps shift like elements. */
+void list_insert_at(struct kv *kv, struct kv_list *l, enum kv_end side, int64_t index, struct slice value);
+void list_remove_runs(struct kv *kv, struct kv_list *l, enum kv_end side, struct list_runs runs);
+/* list_cut_head or list_cut_tail, with its effect. */
+void kv_list_cut(struct kv_ctx *c, struct kv_ref *r, enum kv_end end, int64_t limit);
 struct kv_entry *kv_list_entry(struct kv_ref *r); /* r->e is a list, or NULL: made */
 
 /* ---- snapshot file: snapshot.h describes it ---------------------------------------------------------------------------- */

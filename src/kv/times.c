@@ -249,6 +249,23 @@ void kv_times_drop(const struct kv_ref *r)
     kv_let_go(r->kv, times_free, t, t->fields.n > KV_FREE_LATER);
 }
 
+void kv_times_rename(const struct kv_ref *r, const struct kv_ref *to)
+{
+    struct hash_times *t = find(r);
+
+    heap_remove(&r->db->timed_due, &t->due);
+    table_remove(&r->db->timed, r->hash, find_slot(r), true);
+    r->db->bytes -= t->bytes;
+    t->bytes += size_class(sizeof(*t) + to->key.len) - size_class(sizeof(*t) + t->key_len);
+    t = mem_realloc(t, sizeof(*t) + to->key.len);
+    t->key_len = to->key.len;
+    if (to->key.len != 0)
+        memcpy(t->key, to->key.data, to->key.len);
+    to->db->bytes += t->bytes;
+    table_insert(&to->db->timed, to->hash, t);
+    heap_add(&to->db->timed_due, &t->due);
+}
+
 int64_t kv_times_get(const struct kv_ref *r, struct slice field)
 {
     const struct field_time *f = find_field(find(r), field);

@@ -31,6 +31,8 @@ uint64_t kv_times_due(const struct kv_ref *r, int64_t now_ms); /* how many */
 void kv_times_each(const struct kv_ref *r, void (*fn)(struct slice field, int64_t at_ms, void *arg),
                    void *arg);
 uint64_t kv_times_bytes(const struct kv_ref *r);
+/* The hash moves to a key that is missing. */
+void kv_times_rename(const struct kv_ref *r, const struct kv_ref *to);
 /* The key parts with the hash. */
 void kv_times_drop(const struct kv_ref *r);
 

@@ -20,7 +20,7 @@ enum effect_kind {
 struct effects {
     struct batch_builder *batch; /* borrowed, the worker's */
     int64_t now_ms;              /* max(wall clock, last effect's time in that log), rule 10 */
-    bool snapshot_running;       /* P18: shifting effects carry whole values */
+    bool snapshot_running;       /* a snapshot of the keyspace is being written (P18) */
 };
 
 /* A view of a decoded effect; slices borrow from the record. */

@@ -99,6 +99,11 @@ static void cut_end(void *arg) NO_THREAD_SAFETY_ANALYSIS
     spanning_unlock_exclusive(arg);
 }
 
+static uint32_t store_level(void *store)
+{
+    return log_store_level(store);
+}
+
 int partitions_new(const struct partitions_options *options, struct partitions **ret)
 {
     struct partitions *ps;
@@ -120,6 +125,8 @@ int partitions_new(const struct partitions_options *options, struct partitions *
         ps->o.kv.free_later = free_later;
         ps->o.kv.free_arg = ps;
     }
+    ps->o.kv.level = store_level;
+    ps->o.kv.level_arg = options->store;
     ps->freeing = mem_zalloc(sizeof(*ps->freeing));
     ps->freeing->refs = 1;
     kv_forms_default(&ps->o.kv.forms);

@@ -11,6 +11,7 @@ static const struct kind {
     {"keys", NULL, keys_start, keys_join, keys_judge},
     {"topics", topics_make, topics_start, topics_join, topics_judge},
     {"queues", queues_make, queues_start, queues_join, queues_judge},
+    {"shuffles", NULL, shuffles_start, shuffles_join, shuffles_judge},
 };
 
 static unsigned wanted; /* bit i: kinds[i] */

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "fake_workers.h"
+#include "kv_shuffle.h"
 #include "partition/partition.h"
 #include "storage.h"
 
@@ -101,6 +102,8 @@ static void read_all(struct run *r, const struct kv_model *m, uint32_t p, uint32
         if (kv_string_get(&g.kv, slice_str(m->key[p][k]), &s) == 0)
             memcpy(&found[k], s.data, sizeof(found[k]));
     }
+    if (!kv_shuffle_is_consistent(&g.kv))
+        violation(r, "p-%04u: the shuffled list does not match its step count", p);
     CHECK(partition_leave(&g) == 0);
 }
 
@@ -254,6 +257,8 @@ static void do_write(struct run *r, struct kv_model *m)
     enter(r, p, &g);
     for (unsigned n = 1 + (unsigned)draw(r, 3); n > 0; n--)
         put(r, m, &g, p, 0);
+    if (r->subject == &shuffle_subject)
+        kv_shuffle_step(&g.kv);
     err = partition_leave(&g);
     if (err != 0)
         failed(r, err, "partition=");
@@ -345,3 +350,6 @@ static void live(struct run *r)
 
 const struct subject kv_subject = {
     .name = "kv", .model_bytes = sizeof(struct kv_model), .begin = begin, .live = live};
+/* The same with LREM, LINSERT and RENAME beside the writes. */
+const struct subject shuffle_subject = {
+    .name = "shuffle", .model_bytes = sizeof(struct kv_model), .begin = begin, .live = live};

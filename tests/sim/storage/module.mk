@@ -2,7 +2,7 @@
 check_PROGRAMS += storage_sim
 TESTS += %D%/run
 EXTRA_DIST += %D%/run %D%/regressions
-storage_sim_SOURCES = $(SIM_OS_SCHED) $(SIM_OS_DISK) %D%/background.c %D%/clean_life.c %D%/identity_life.c %D%/kv_life.c \
+storage_sim_SOURCES = $(SIM_OS_SCHED) $(SIM_OS_DISK) %D%/background.c %D%/clean_life.c %D%/identity_life.c %D%/kv_life.c %D%/kv_shuffle.c %D%/kv_shuffle.h tests/sim/shuffle.h \
 	%D%/letters_life.c %D%/log_life.c %D%/log_model.c %D%/log_model.h %D%/queue_life.c %D%/raft_life.c %D%/storage.h %D%/storage_sim.c \
 	tests/unit/log/fake_workers.c tests/unit/log/fake_workers.h
 storage_sim_CPPFLAGS = $(AM_CPPFLAGS) -iquote $(srcdir)/tests/sim/os -iquote $(srcdir)/tests/unit/log
@@ -15,5 +15,6 @@ check-storage: storage_sim
 	./storage_sim --list $(srcdir)/%D%/regressions
 	./storage_sim --seeds $(SEEDS)
 	./storage_sim --only clean --seeds $$(($(SEEDS) / 5))
+	./storage_sim --only shuffle --seeds $$(($(SEEDS) / 5))
 	./storage_sim --only swarm --seeds $$(($(SEEDS) / 5))
 	./storage_sim --only holes --seeds $$(($(SEEDS) / 5))

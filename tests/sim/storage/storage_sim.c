@@ -26,7 +26,8 @@
 
 static const struct subject *const subjects[] = {&log_subject,     &queue_subject,    &kv_subject,
                                                  &raft_subject,    &identity_subject, &clean_subject,
-                                                 &letters_subject, &swarm_subject,    &holes_subject};
+                                                 &letters_subject, &swarm_subject,    &holes_subject,
+                                                 &shuffle_subject};
 
 #define IN_TURN 5 /* of them share the seeds, which plants count on; the others run by --only */
 

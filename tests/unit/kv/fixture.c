@@ -2,6 +2,8 @@
 
 #include <criterion/criterion.h>
 
+#include "kv/state.h"
+
 void fixture_init(struct fixture *f, const struct kv_options *options)
 {
     memset(f, 0, sizeof(*f));
@@ -18,6 +20,17 @@ void fixture_fini(struct fixture *f)
     batch_builder_fini(&f->batch);
     buf_fini(&f->log);
     mem_free(f->starts);
+}
+
+static uint32_t level_7(void *arg)
+{
+    (void)arg;
+    return 7;
+}
+
+void fixture_use_level_7(struct fixture *f)
+{
+    f->kv->o.level = level_7;
 }
 
 void fixture_commit(struct fixture *f)

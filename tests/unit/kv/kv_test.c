@@ -24,7 +24,7 @@ static void bytes_come_back_to_zero(struct fixture *f)
     cr_assert_eq(s.expires, 0);
 }
 
-static void run_model(uint64_t seed, const struct kv_options *options, unsigned keys, int steps, bool lists)
+static void run_model_once(uint64_t seed, const struct kv_options *options, unsigned keys, int steps, bool lists, bool level_7)
 {
     struct fixture f;
     struct model *m = model_new(keys, lists);
@@ -32,6 +32,8 @@ static void run_model(uint64_t seed, const struct kv_options *options, unsigned 
     struct kv *other;
 
     fixture_init(&f, options);
+    if (level_7)
+        fixture_use_level_7(&f);
     rand_seed(&r, seed);
     for (int i = 0; i < steps; i++) {
         model_step(m, &f, &r);
@@ -47,15 +49,23 @@ static void run_model(uint64_t seed, const struct kv_options *options, unsigned 
     other = kv_new(NULL);
     fixture_replay(&f, 0, other);
     cr_assert_eq(kv_state_hash(other), kv_state_hash(f.kv), "replay gives another state");
-    /* Effects are idempotent: the whole log, or its second half, over the final state gives that state (P17). */
-    fixture_replay(&f, f.n / 2, other);
-    cr_assert_eq(kv_state_hash(other), kv_state_hash(f.kv), "half of the log again");
-    fixture_replay(&f, 0, other);
-    cr_assert_eq(kv_state_hash(other), kv_state_hash(f.kv), "all of the log again");
+    if (level_7) {
+        /* Effects are idempotent: the whole log, or its second half, over the final state gives that state (P17). */
+        fixture_replay(&f, f.n / 2, other);
+        cr_assert_eq(kv_state_hash(other), kv_state_hash(f.kv), "half of the log again");
+        fixture_replay(&f, 0, other);
+        cr_assert_eq(kv_state_hash(other), kv_state_hash(f.kv), "all of the log again");
+    }
     kv_free(other);
     bytes_come_back_to_zero(&f);
     fixture_fini(&f);
     model_free(m);
+}
+
+static void run_model(uint64_t seed, const struct kv_options *options, unsigned keys, int steps, bool lists)
+{
+    run_model_once(seed, options, keys, steps, lists, true);
+    run_model_once(seed, options, keys, steps, lists, false);
 }
 
 Test(kv, random_commands_agree_with_the_model_and_replay_to_the_same_state)

@@ -252,7 +252,7 @@ static void check_sizes(const struct fixture *f, const char *name)
     }
 }
 
-static bool try_write(const struct write *w, size_t key_len, size_t len)
+static bool try_write_once(const struct write *w, size_t key_len, size_t len, bool level_7)
 {
     struct kv_options o = {.size_max = MAX};
     struct kv *copy = kv_new(&o);
@@ -260,6 +260,8 @@ static bool try_write(const struct write *w, size_t key_len, size_t len)
     int err;
 
     fixture_init(&f, &o);
+    if (level_7)
+        fixture_use_level_7(&f);
     err = w->run(&f.c, some(key_len), len);
     cr_assert(err == 0 || err == ERR_TOO_LARGE, "%s: key %zu, %zu bytes: %d", w->name, key_len, len, err);
     fixture_commit(&f);
@@ -270,6 +272,14 @@ static bool try_write(const struct write *w, size_t key_len, size_t len)
     kv_free(copy);
     fixture_fini(&f);
     return err == 0;
+}
+
+static bool try_write(const struct write *w, size_t key_len, size_t len)
+{
+    bool done = try_write_once(w, key_len, len, true);
+
+    cr_assert_eq(try_write_once(w, key_len, len, false), done, "%s", w->name);
+    return done;
 }
 
 Test(limits, nothing_is_written_that_replay_refuses)

@@ -274,6 +274,7 @@ static void model_copy(struct model *m, struct fixture *f, struct rand *r, struc
     unsigned ki = (unsigned)rand_below(r, m->keys);
     struct slice to_key = key_name(ki, kn);
     struct kv_ctx to = f->c;
+    bool renames = rand_below(r, 3) == 0;
     struct mkey *t;
     int err;
 
@@ -281,7 +282,7 @@ static void model_copy(struct model *m, struct fixture *f, struct rand *r, struc
     t = &m->k[to.db * m->keys + ki];
     if (t == k)
         return;
-    err = kv_key_copy(&f->c, key, &to, to_key, SIZE_MAX);
+    err = (renames ? kv_key_rename : kv_key_copy)(&f->c, key, &to, to_key, SIZE_MAX);
     cr_assert_eq(err, k->type == KV_NONE ? ERR_NOT_FOUND : 0);
     if (err != 0)
         return;
@@ -292,6 +293,8 @@ static void model_copy(struct model *m, struct fixture *f, struct rand *r, struc
         insert(t, i, k->items[i].name == NULL ? SLICE_NONE : slice_of(k->items[i].name, k->items[i].name_len), value_of(k, i));
         t->items[i].due = k->items[i].due;
     }
+    if (renames)
+        clear(k);
 }
 
 /* The fields of a hash go as they are told. */
