@@ -182,10 +182,10 @@ kv:
   outbox_max_bytes: 16MiB
   # Captures that this node enables where the cluster lacks them, as gomsgctl cdc enable does: --match user:* --topic users; --match cart:* --exchange carts
   captures: ''
-  # A partition writes a snapshot after so many bytes of log, and earlier when the disk has little left. Reloadable
-  snapshot_log_bytes: 64MiB
-  # Log that stays behind a snapshot, so that a replica that was away for a moment needs none; a node alone keeps none, nor does one whose disk has little left
-  snapshot_keep_bytes: 256MiB
+  # A partition writes a snapshot after so many bytes of log, and earlier when the disk has little left; 0: when its files reach 2.5 times the size of its keys. Unset in a cluster formed below feature level 8: 64MiB. Reloadable
+  snapshot_log_bytes: 0
+  # Log that stays behind a snapshot, so that a replica that was away for a moment needs none; a node alone keeps none, nor does one whose disk has little left; 0: in proportion to the keys, and only while a replica is out of sync. Unset in a cluster formed below feature level 8: 256MiB
+  snapshot_keep_bytes: 0
 
 # The log under everything: what is appended, when it reaches the disk, how long it stays.
 log:

@@ -105,8 +105,10 @@ int partition_prepare_cut(struct partition *p, int64_t end)
         ASTOREX(&p->snapshot_bytes, 0);
     }
     mutex_unlock(&p->replica_mutex);
-    if (removed)
+    if (removed) {
         diag_warn("the log is cut below its snapshot, which goes with it", "partition=%u end=%lld", p->index, (long long)end);
+        partition_count_snapshot_files(p);
+    }
     mem_free(dir);
     return err;
 }
@@ -183,6 +185,7 @@ static int begin_anew(struct partition *p, bool damaged) NO_THREAD_SAFETY_ANALYS
             log_store_put_aside(p->ps->o.store, dir);
         else
             log_store_discard(p->ps->o.store, dir);
+        partition_count_snapshot_files(p);
         kv_clear(p->kv);
         ASTOREX(&p->snapshot_start, -1);
         ASTOREX(&p->snapshot_data, 0);

@@ -15,7 +15,7 @@
 #define IDLE_MS 100
 #define EXPIRE_MS 100 /* as Redis' hz 10 */
 #define SNAPSHOT_MS 1000
-#define SNAPSHOT_SOON_MS 100 /* while there is little space left */
+#define SNAPSHOT_SOON_MS 100 /* while there is little space left or the logs grow fast */
 #define HOLD_US 1000
 #define EXPIRE_STEP 100
 #define EXPIRE_ALONG 64  /* keys that a writer removes at once */

@@ -210,6 +210,7 @@ void partitions_free(struct partitions *ps)
         replay_fini(&p->apply);
         if (p->main != NULL)
             log_close(p->main);
+        engine_usage_add(ENGINE_KEYS, ENGINE_DISK, -(int64_t)p->snapshot_file_bytes);
         kv_free(p->kv);
         partition_release_memory(p);
         batch_builder_fini(&p->builder);
@@ -228,9 +229,10 @@ void partitions_free(struct partitions *ps)
     mem_free(ps);
 }
 
-void partitions_set_snapshot_log_bytes(struct partitions *ps, uint64_t bytes)
+void partitions_set_snapshot_sizes(struct partitions *ps, uint64_t log_bytes, uint64_t keep_bytes)
 {
-    ASTOREX(&ps->o.snapshot_log_bytes, bytes);
+    ASTOREX(&ps->o.snapshot_log_bytes, log_bytes);
+    ASTOREX(&ps->o.snapshot_keep_bytes, keep_bytes);
 }
 
 bool partitions_ready(const struct partitions *ps)

@@ -21,6 +21,7 @@ struct retelling;
 enum partition_state { PARTITION_CLOSED, PARTITION_RECOVERING, PARTITION_OPEN, PARTITION_FAILED };
 
 #define PARTITION_KEEP_NONE 1
+#define PARTITION_PROPORTIONAL UINT64_MAX /* as snapshot_log_bytes or snapshot_keep_bytes: by the size of the keys (space.c) */
 struct partitions_options {
     uint32_t count; /* 1..16384 */
     struct log_store *store;
@@ -53,7 +54,7 @@ struct partitions_options {
 int partitions_new(const struct partitions_options *options, struct partitions **ret);
 /* The cluster id became known; before partitions_recover. */
 void partitions_set_cluster(struct partitions *ps, const uint8_t cluster_id[16]);
-void partitions_set_snapshot_log_bytes(struct partitions *ps, uint64_t bytes); /* any thread */
+void partitions_set_snapshot_sizes(struct partitions *ps, uint64_t log_bytes, uint64_t keep_bytes); /* any thread */
 /* Recovers all, in parallel on background threads; calls progress now and then (any thread) and done once on a background thread; both may be NULL. A partition that fails does not fail the others. */
 void partitions_recover(struct partitions *ps, void (*progress)(void *arg, uint32_t done, uint32_t total, uint64_t bytes), void (*done)(void *arg), void *arg);
 bool partitions_ready(const struct partitions *ps); /* any thread */
@@ -202,6 +203,8 @@ int partition_apply_snapshot(struct partition *p);
 int partition_begin_anew(struct partition *p);
 /* A replica elsewhere has no room for the main log: snapshots make it shorter, also of keys that were deleted. Any thread. */
 void partition_set_replica_full(struct partition *p, bool full);
+/* A replica is out of sync and may need log from before the last snapshot. Any thread. */
+void partition_set_replica_lagging(struct partition *p, bool lagging);
 /* Snapshots for those too far behind (rule 3); background. The newest one, opened, and the log pinned from its S on (until partition_pin(p, INT64_MAX), and within a bound); ERR_NOT_FOUND: there is none that the log continues. */
 int partition_snapshot_open(struct partition *p, int *ret_fd, int64_t *ret_start, uint64_t *ret_size);
 void partition_pin(struct partition *p, int64_t start);

@@ -63,6 +63,8 @@ struct partition {
     int64_t snapshot_start;     /* atomic; -1: none */
     uint64_t snapshot_bytes;    /* atomic: of the main log, what lies before the last snapshot */
     uint64_t snapshot_data;     /* atomic: partition_data_bytes when it was taken */
+    uint64_t snapshot_file_bytes; /* atomic: partition_count_snapshot_files */
+    bool replica_lagging;       /* atomic: partition_set_replica_lagging */
     bool replica_full;          /* atomic: partition_set_replica_full */
     uint64_t snapshot_hold_max_us; /* atomic */
     uint64_t snapshot_hold_cpu_max_us; /* atomic */
@@ -102,6 +104,8 @@ struct snapshot_request {
     uint32_t index;
     void (*done)(void *arg, int err);
     void *arg;
+    bool automatic;                 /* by partition_snapshot_due: at most one a partition */
+    struct snapshot_draft *written; /* owned, the snapshot thread's; NULL: not written yet */
 };
 
 struct partitions {
@@ -132,6 +136,7 @@ struct partitions {
     bool snapshot_running;
     uint32_t expiry_off; /* atomic: EXPIRY_… */
     uint32_t snapshot_delay_us; /* atomic */
+    uint64_t log_bytes_seen; /* of all main logs at the last look of space.c; the maintenance thread only */
     bool disk_short; /* atomic: no log is kept for who lags */
     uint32_t jobs; /* background jobs under way */
     struct freeing *freeing; /* counted: what is freed in the background may outlive this */
@@ -271,14 +276,20 @@ void partition_evict_along(struct partition_guard *g);
 bool partitions_evict_round(struct partitions *ps);
 void maintenance_stop(struct partitions *ps);
 
-/* space.c. True: there is little space left, look again soon. */
+/* space.c. True: there is little space left or the logs grow fast, look again soon. */
 bool snapshots_start_due(struct partitions *ps, uint64_t now_us);
 /* What a snapshot would write, about. */
 uint64_t partition_data_bytes(struct partition *p);
+/* How much of the main log from before the snapshot stays for replicas that lag. */
+uint64_t partition_keep_bytes(const struct partition *p);
+/* Snapshot files have come or gone: updates the disk usage of the keys. Not under replica_mutex. */
+void partition_count_snapshot_files(struct partition *p);
 /* Bytes of the main log that lie before an offset. */
 uint64_t partition_log_behind(struct partition *p, int64_t offset);
 
 /* snapshots.c */
+/* As partitions_snapshot, for one that has become due. */
+void partition_snapshot_due(struct partition *p);
 /* Log that was kept behind the snapshot goes. */
 void partition_trim(struct partition *p);
 void snapshots_stop(struct partitions *ps);

@@ -207,6 +207,7 @@ int partition_load_snapshot(struct partition *p, int64_t *ret_from, int64_t *ret
         err = kv_snapshot_end(dir, *ret_from, ret_whole);
     }
     ASTOREX(&p->snapshot_data, loaded.entry_bytes);
+    partition_count_snapshot_files(p);
     mem_free(dir);
     return err;
 }

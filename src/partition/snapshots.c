@@ -13,7 +13,9 @@
 #define DURABLE_WAIT_US (60u * 1000000)
 #define OTHERS_WAIT_US (5u * 1000000)  /* the same while other partitions wait for theirs */
 #define AGAIN_US (60u * 1000000)       /* a walk is begun again for so long */
+#define APPLY_WAIT_US 250000u          /* for a follower to apply the segment that was ended */
 #define SEAL_LEAST (1u << 20)          /* a shorter segment goes on, unless the disk is short */
+#define AHEAD_BYTES (64u << 20)        /* of snapshots that share a sync round */
 #define SEAL_SHORT (64u << 10)
 #define PIN_BYTES (UINT64_C(4) << 30) /* log that stays for a replica that gets a snapshot (rule 3); one that is slower than that begins anew */
 
@@ -80,7 +82,8 @@ static int wait_valid(struct partition *p, int64_t end, const struct ground *g)
 {
     uint64_t begun = clock_mono_us();
 
-    log_request_sync(p->main);
+    if (log_durable(p->main) < end || log_hw(p->main) < end)
+        log_request_sync(p->main);
     while (log_durable(p->main) < end || log_hw(p->main) < end) {
         if (!is_ground(p, g))
             return ERR_AGAIN;
@@ -100,13 +103,11 @@ static int cut_log(struct partition *p, int64_t snapshot) NO_THREAD_SAFETY_ANALY
 {
     struct log_segment_info *segs;
     size_t n;
-    uint64_t kept = 0, all = 0, keep = p->ps->o.snapshot_keep_bytes;
+    uint64_t kept = 0, all = 0, keep = partition_keep_bytes(p);
     int64_t start = snapshot, cut = log_start(p->main);
     bool moved;
     int err = 0;
 
-    if (keep == PARTITION_KEEP_NONE || partition_is_short(p))
-        keep = 0;
     futex_lock_take(&p->lock);
     mutex_lock(&p->replica_mutex);
     if (ALOADX(&p->snapshot_start) != snapshot) { /* it went meanwhile, with the log's end or with all of the log */
@@ -148,6 +149,15 @@ void partition_trim(struct partition *p)
         (void)cut_log(p, start); /* it is tried again */
 }
 
+/* A follower's snapshot starts at what it has applied. Below the end of a segment, all of that segment would stay. */
+static void wait_applied(struct partition *p, int64_t offset)
+{
+    uint64_t begun = clock_mono_us();
+
+    while (partition_applied(p) < offset && clock_mono_us() - begun < APPLY_WAIT_US && !ALOAD(&p->ps->stopping))
+        thread_sleep_ms(1);
+}
+
 /* The segment that is written ends here, so that all that lies before the snapshot can go. */
 static void end_segment(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partition_unlock gives it back */
 {
@@ -163,6 +173,8 @@ static void end_segment(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partit
         diag_warn("a segment cannot be ended before a snapshot", "partition=%u", p->index);
     mutex_unlock(&p->replica_mutex);
     partition_unlock(p);
+    if (n > 0)
+        wait_applied(p, segs[n - 1].bytes >= SEAL_LEAST ? segs[n - 1].next : segs[n - 1].base);
     mem_free(segs);
 }
 
@@ -204,19 +216,28 @@ uint32_t partitions_snapshot_delay(const struct partitions *ps)
     return ALOADX(&ps->snapshot_delay_us);
 }
 
-static int take_once(struct partition *p)
+/* A snapshot between its walk and its publication. */
+struct snapshot_draft {
+    struct kv_snapshot_result result;
+    struct ground ground;
+    uint64_t begun_us, data_bytes;
+    int err; /* of write_draft */
+};
+
+static int write_draft(struct partition *p, struct snapshot_draft *d)
 {
     struct kv_snapshot_lock lock = {walk_lock, walk_unlock, walk_wanted, walk_end, p, walk_has_room};
     struct kv_snapshot_result result;
     char *dir;
-    uint64_t begun = clock_mono_us();
-    struct ground ground;
-    int err = note_ground(p, &ground);
+    uint64_t data;
+    int err = note_ground(p, &d->ground);
 
+    d->begun_us = clock_mono_us();
     if (err == 0 && ALOADX(&p->snapshot_stood) == log_hw(p->main) && log_hw(p->main) < walk_end(p))
         err = ERR_TIMEOUT; /* nothing was committed since the last try, which waited long enough: replicas are missing */
     if (err != 0)
         return err;
+    d->data_bytes = partition_data_bytes(p);
     end_segment(p);
     dir = partition_kv_dir(p);
     err = kv_snapshot_write(p->kv, &lock, dir, p->ps->o.cluster_id, p->index, &result);
@@ -224,43 +245,83 @@ static int take_once(struct partition *p)
         ASTOREX(&p->snapshot_hold_max_us, result.hold_max_us);
     if (result.hold_cpu_max_us > ALOADX(&p->snapshot_hold_cpu_max_us))
         ASTOREX(&p->snapshot_hold_cpu_max_us, result.hold_cpu_max_us);
+    data = partition_data_bytes(p);
+    d->data_bytes = MAX_OF(d->data_bytes, data); /* the file may hold keys that were deleted meanwhile */
+    d->result = result;
+    mem_free(dir);
+    return err;
+}
+
+static int publish_draft(struct partition *p, const struct snapshot_draft *d)
+{
+    struct kv_snapshot_result result = d->result;
+    char *dir = partition_kv_dir(p);
+    int err = wait_valid(p, result.end, &d->ground);
+
+    if (err == 0)
+        err = publish(p, dir, result.start, &d->ground);
+    if (err != 0)
+        kv_snapshot_discard(dir, result.start);
+    partition_count_snapshot_files(p);
     if (err == 0) {
-        err = wait_valid(p, result.end, &ground);
-        if (err == 0)
-            err = publish(p, dir, result.start, &ground);
-        if (err != 0)
-            kv_snapshot_discard(dir, result.start);
-    }
-    if (err == 0) {
-        ASTOREX(&p->snapshot_data, partition_data_bytes(p));
+        ASTOREX(&p->snapshot_data, d->data_bytes);
         err = cut_log(p, result.start);
         ASTOREX(&p->snapshot_retry_us, 0);
         diag_info("snapshot", "partition=%u start=%lld end=%lld keys=%llu bytes=%llu ms=%llu hold_max_us=%llu", p->index,
                   (long long)result.start, (long long)result.end, (unsigned long long)result.keys,
-                  (unsigned long long)result.bytes, (unsigned long long)((clock_mono_us() - begun) / 1000),
+                  (unsigned long long)result.bytes, (unsigned long long)((clock_mono_us() - d->begun_us) / 1000),
                   (unsigned long long)result.hold_max_us);
     }
     mem_free(dir);
     return err;
 }
 
+/* `written` may be NULL. */
+static int take_once(struct partition *p, const struct snapshot_draft *written)
+{
+    struct snapshot_draft draft = {0};
+
+    if (written != NULL)
+        draft = *written;
+    else
+        draft.err = write_draft(p, &draft);
+    return draft.err != 0 ? draft.err : publish_draft(p, &draft);
+}
+
+/* Writes the snapshots of `r` and of the requests behind it, so that one sync round makes them all valid. A round
+ * rewrites the mapped window of every hot log, which can be more than a small snapshot. */
+static void write_ahead(struct partitions *ps, struct snapshot_request *r)
+{
+    struct list *at = &ps->snapshot_requests; /* only this thread removes requests */
+    uint64_t bytes = 0;
+
+    while (r != NULL && r->automatic && r->written == NULL && bytes < AHEAD_BYTES && !ALOADX(&ps->disk_short) && !ALOAD(&ps->stopping)) {
+        r->written = mem_zalloc(sizeof(*r->written));
+        r->written->err = write_draft(&ps->all[r->index], r->written);
+        bytes += r->written->result.bytes;
+        mutex_lock(&ps->mutex);
+        at = at->next;
+        mutex_unlock(&ps->mutex);
+        r = at == &ps->snapshot_requests ? NULL : LIST_ENTRY(at, struct snapshot_request, node);
+    }
+}
+
 /* A walk that lost its ground begins again when the partition is open again. */
-static int take(struct partition *p)
+static int take(struct partition *p, const struct snapshot_draft *written)
 {
     uint64_t begun = clock_mono_us();
     int err;
 
     while (clock_mono_us() - begun < ALOADX(&p->keys) * partitions_snapshot_delay(p->ps) && !ALOAD(&p->ps->stopping))
         thread_sleep_ms(AGAIN_MS);
-    err = take_once(p);
+    err = take_once(p, written);
     while (err == ERR_AGAIN && !ALOAD(&p->ps->stopping) && clock_mono_us() - begun < AGAIN_US) {
         thread_sleep_ms(AGAIN_MS);
         if (partition_state(p) != PARTITION_RECOVERING)
-            err = take_once(p);
+            err = take_once(p, NULL);
     }
     if (err != 0)
         diag_warn("a snapshot failed", "partition=%u error=%s", p->index, err_name(err));
-    ASTOREX(&p->snapshot_asked, false);
     return err;
 }
 
@@ -269,9 +330,9 @@ static int serve(struct partitions *ps, const struct snapshot_request *r)
     int err = 0;
 
     if (r->index != UINT32_MAX)
-        return take(&ps->all[r->index]);
+        return take(&ps->all[r->index], r->written);
     for (uint32_t i = 0; i < ps->o.count && !ALOAD(&ps->stopping); i++) {
-        int one = take(&ps->all[i]);
+        int one = take(&ps->all[i], NULL);
 
         if (err == 0)
             err = one;
@@ -302,21 +363,24 @@ static void run_snapshots(struct bg_job *job)
         }
         r = LIST_ENTRY(list_pop_front(&ps->snapshot_requests), struct snapshot_request, node);
         mutex_unlock(&ps->mutex);
+        write_ahead(ps, r);
         err = serve(ps, r);
+        if (r->automatic)
+            ASTOREX(&ps->all[r->index].snapshot_asked, false);
         if (r->done != NULL)
             r->done(r->arg, err);
+        mem_free(r->written);
         mem_free(r);
     }
     partitions_job_end(ps);
 }
 
-void partitions_snapshot(struct partitions *ps, uint32_t index, void (*done)(void *arg, int err), void *arg)
+static void submit(struct partitions *ps, struct snapshot_request request)
 {
     struct snapshot_job *s = NULL;
     struct snapshot_request *r = mem_zalloc(sizeof(*r));
 
-    CHECK(index == UINT32_MAX || index < ps->o.count);
-    *r = (struct snapshot_request){.index = index, .done = done, .arg = arg};
+    *r = request;
     mutex_lock(&ps->mutex);
     list_push_back(&ps->snapshot_requests, &r->node);
     if (!ps->snapshot_running && !ps->stopping) {
@@ -331,6 +395,18 @@ void partitions_snapshot(struct partitions *ps, uint32_t index, void (*done)(voi
         bg_submit(ps->o.workers, BG_FREE, &s->job);
 }
 
+void partitions_snapshot(struct partitions *ps, uint32_t index, void (*done)(void *arg, int err), void *arg)
+{
+    CHECK(index == UINT32_MAX || index < ps->o.count);
+    submit(ps, (struct snapshot_request){.index = index, .done = done, .arg = arg});
+}
+
+void partition_snapshot_due(struct partition *p)
+{
+    ASTOREX(&p->snapshot_asked, true);
+    submit(p->ps, (struct snapshot_request){.index = p->index, .automatic = true});
+}
+
 /* No job runs any more: who still waits is told. */
 void snapshots_stop(struct partitions *ps)
 {
@@ -341,6 +417,7 @@ void snapshots_stop(struct partitions *ps)
 
         if (r->done != NULL)
             r->done(r->arg, ERR_CANCELLED);
+        mem_free(r->written);
         mem_free(r);
     }
 }

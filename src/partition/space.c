@@ -1,7 +1,10 @@
 /* When snapshots are due: what stands in a main log behind its snapshot is gone over again at a start, and
  * takes space that only the next snapshot gives back.
  *
- *   by growth    the log has grown by kv.snapshot_log_bytes since the last one
+ *   by growth    the log has grown by kv.snapshot_log_bytes since the last one, if that is a fixed size
+ *   by ratio     otherwise: a snapshot would free 1.5 times what it writes. So snapshots add at most two thirds
+ *                to the bytes logged, and the files stay within 2.5 times the keys. Such snapshots wait until
+ *                together they free NODE_GARBAGE_BYTES, and then share a sync round.
  *   by the disk  what all main logs hold is more than a quarter of what the disk has left. Then the logs
  *                that grew most are due, as soon as that frees a quarter of what it writes, and no log stays
  *                for replicas that were away for a moment. While writes are refused, a 32nd is enough.
@@ -9,9 +12,11 @@
  *                is much next to what the disk has left.
  *   by replicas  one that lags has a full disk: the same, since it has to copy that, and no log stays.
  *
+ * What the disk has left is limited by the disk budget of the keys.
  * Logs are counted from their snapshots on: the segment that is written holds what lies before one, too. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/snapshot.h"
 #include "partition/private.h"
 
 #define LEFT_SHARE 4
@@ -19,6 +24,11 @@
 #define WORTH_SHARE_FULL 32
 #define SMALL_DISK (UINT64_C(1) << 30)
 #define LEAST_BYTES (256u << 10) /* of log, below which no snapshot is taken for the disk's sake */
+#define NODE_GARBAGE_BYTES (UINT64_C(48) << 20)
+#define GARBAGE_BYTES_MIN (UINT64_C(1) << 20) /* of one partition */
+#define FAST_GROWTH_BYTES (UINT64_C(1) << 20) /* between two looks */
+#define KEEP_BYTES_MIN (UINT64_C(4) << 20)
+#define KEEP_BYTES_MAX (UINT64_C(256) << 20)
 #define RETRY_US (60u * 1000000) /* after one that failed */
 #define SHORT_RETRY_US (5u * 1000000)
 
@@ -79,25 +89,99 @@ static bool is_halved(struct partition *p, uint64_t log)
     return stands >= LEAST_BYTES && data <= stands / 2 && data <= log_store_disk_free(p->ps->o.store);
 }
 
+void partition_count_snapshot_files(struct partition *p)
+{
+    char *dir = partition_kv_dir(p);
+    uint64_t bytes;
+
+    mutex_lock(&p->replica_mutex);
+    bytes = kv_snapshot_disk_bytes(dir);
+    engine_usage_add(ENGINE_KEYS, ENGINE_DISK, (int64_t)(bytes - ALOADX(&p->snapshot_file_bytes)));
+    ASTOREX(&p->snapshot_file_bytes, bytes);
+    mutex_unlock(&p->replica_mutex);
+    mem_free(dir);
+}
+
+static bool has_segment_to_trim(struct partition *p)
+{
+    struct log_segment_info first;
+
+    return ALOADX(&p->snapshot_bytes) >= LEAST_BYTES && log_segments(p->main, &first, 1) > 1 &&
+           first.next <= ALOADX(&p->snapshot_start);
+}
+
+/* Log from before the snapshot that stays only because its segment also holds later records. */
+static uint64_t stranded(struct partition *p)
+{
+    bool next_frees_it = partition_keep_bytes(p) == 0 && ALOADX(&p->pinned) == INT64_MAX &&
+                         partition_applied(p) == log_end(p->main) && !has_segment_to_trim(p);
+
+    return next_frees_it ? ALOADX(&p->snapshot_bytes) : 0;
+}
+
+/* What a snapshot would free; 0 unless that is 1.5 times what it writes. Keys count with their size in memory,
+ * unless the last snapshot showed them to be larger in a file, as streams can be. */
+static uint64_t reclaimable(struct partition *p)
+{
+    uint64_t file = ALOADX(&p->snapshot_file_bytes), then = ALOADX(&p->snapshot_data), log = grown(p);
+    uint64_t stored = MAX_OF(file, then) + log + stranded(p), written;
+
+    if (stored < GARBAGE_BYTES_MIN)
+        return 0;
+    written = partition_data_bytes(p);
+    if (file > then && then != 0) /* keys added since then may be of another kind */
+        written += (uint64_t)((double)(file - then) * (double)MIN_OF(written, then) / (double)then);
+    return stored >= written + MAX_OF(written + written / 2, GARBAGE_BYTES_MIN) ? stored - written : 0;
+}
+
+/* In-sync replicas have all that a valid snapshot covers. For the others, more log than data is not worth
+ * keeping: the snapshot is the shorter transfer. */
+uint64_t partition_keep_bytes(const struct partition *p)
+{
+    uint64_t keep = ALOADX(&p->ps->o.snapshot_keep_bytes), data = ALOADX(&p->snapshot_data);
+
+    if (keep == PARTITION_KEEP_NONE || partition_is_short(p))
+        return 0;
+    if (keep != PARTITION_PROPORTIONAL)
+        return keep;
+    data = MAX_OF(data, KEEP_BYTES_MIN);
+    return ALOADX(&p->replica_lagging) ? MIN_OF(data, KEEP_BYTES_MAX) : 0;
+}
+
+void partition_set_replica_lagging(struct partition *p, bool lagging)
+{
+    ASTOREX(&p->replica_lagging, lagging);
+}
+
 void partition_set_replica_full(struct partition *p, bool full)
 {
     if (ALOADX(&p->replica_full) != full)
         ASTOREX(&p->replica_full, full);
 }
 
+static bool may_start(const struct partition *p, uint64_t now_us)
+{
+    return now_us >= ALOADX(&p->snapshot_retry_us) && !ALOADX(&p->snapshot_asked);
+}
+
 bool snapshots_start_due(struct partitions *ps, uint64_t now_us)
 {
-    uint64_t left = log_store_disk_left(ps->o.store), all = 0, snapshots = 0, each;
+    uint64_t left = log_store_engine_disk_left(ps->o.store, ENGINE_KEYS), all = 0, snapshots = 0, each;
+    uint64_t limit = ALOADX(&ps->o.snapshot_log_bytes), garbage = 0;
     uint32_t n = 0;
-    bool is_short, is_much, any = false;
+    bool is_short, is_much, is_fast, any = false;
 
     for (uint32_t i = 0; i < ps->o.count; i++) {
         if (partition_state(&ps->all[i]) != PARTITION_OPEN)
             continue;
         all += log_bytes(ps->all[i].main);
         snapshots += ALOADX(&ps->all[i].snapshot_data);
+        if (limit == PARTITION_PROPORTIONAL && may_start(&ps->all[i], now_us))
+            garbage += reclaimable(&ps->all[i]);
         n++;
     }
+    is_fast = all >= ps->log_bytes_seen + FAST_GROWTH_BYTES || all + FAST_GROWTH_BYTES <= ps->log_bytes_seen;
+    ps->log_bytes_seen = all;
     is_short = all > left / LEFT_SHARE;
     is_much = all + snapshots > left / LEFT_SHARE;
     ASTOREX(&ps->disk_short, is_short);
@@ -108,19 +192,17 @@ bool snapshots_start_due(struct partitions *ps, uint64_t now_us)
         bool for_replica = ALOADX(&p->replica_full);
 
         any |= for_replica;
-        if (partition_state(p) != PARTITION_OPEN || now_us < ALOADX(&p->snapshot_retry_us) ||
-            ALOADX(&p->snapshot_asked))
+        if (partition_state(p) != PARTITION_OPEN || !may_start(p, now_us))
             continue;
         log = grown(p);
-        if (log >= ALOADX(&ps->o.snapshot_log_bytes) ||
+        if ((limit == PARTITION_PROPORTIONAL ? garbage >= NODE_GARBAGE_BYTES && reclaimable(p) != 0 : log >= limit) ||
             (is_short && log >= each && is_worth_it(p, log, left)) ||
             ((is_much || for_replica) && is_halved(p, log))) {
             ASTOREX(&p->snapshot_retry_us, now_us + (is_short || for_replica ? SHORT_RETRY_US : RETRY_US));
-            ASTOREX(&p->snapshot_asked, true);
-            partitions_snapshot(ps, i, NULL, NULL);
-        } else if ((is_short || for_replica) && ALOADX(&p->snapshot_bytes) >= LEAST_BYTES) {
+            partition_snapshot_due(p);
+        } else if (partition_keep_bytes(p) == 0 && has_segment_to_trim(p)) {
             partition_trim(p);
         }
     }
-    return is_short || any || left < SMALL_DISK;
+    return is_short || any || (is_fast && limit == PARTITION_PROPORTIONAL) || left < SMALL_DISK;
 }

@@ -34,6 +34,7 @@
 #include "server/events.h"
 #include "server/internal.h"
 #include "server/notify.h"
+#include "server/snapshot_sizes.h"
 
 enum { GIVE_UP_MS = 1000, HAND_OVER_MS = 2000, UNAPPLIED_FEW = 10000, RECORD_BYTES = 2048 };
 
@@ -253,14 +254,16 @@ static void spare_full_nodes(struct server *s)
     s->spared_table = v->partitions;
     for (uint32_t i = 0; v->partitions != NULL && i < v->total_partitions && i < partitions_count(s->partitions); i++) {
         const struct topo_partition *record = topo_partition_at(v, i);
-        bool full = false;
+        bool full = false, lagging = record != NULL && record->adding_count != 0;
 
-        for (unsigned k = 0; record != NULL && record->leader == me && k < record->replica_count; k++) {
+        for (unsigned k = 0; record != NULL && k < record->replica_count; k++) {
             const struct topo_node *n = topo_is_insync(record, record->members[k]) ? NULL : topo_node_find(v, record->members[k]);
 
-            full |= n != NULL && n->full;
+            full |= n != NULL && n->full && record->leader == me;
+            lagging |= n != NULL;
         }
         partition_set_replica_full(partitions_get(s->partitions, i), full);
+        partition_set_replica_lagging(partitions_get(s->partitions, i), lagging);
     }
 }
 
@@ -273,6 +276,7 @@ void server_cluster_published(void *arg)
     server_follow_shared(s);
     captures_follow(s); /* before this view makes the node a leader */
     spare_full_nodes(s);
+    server_set_snapshot_sizes(s);
     if (__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
         member_topology_changed(s->member);
     if (__atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE))

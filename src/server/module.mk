@@ -7,7 +7,7 @@ libserver_a_SOURCES = \
 	%D%/sink/sink.h %D%/sink/sink_admin.c %D%/sink/sink_apply.c %D%/sink/sink_private.h \
 	%D%/sink/sink_pump.c %D%/sink/sink_store.c %D%/sink/sink_window.c %D%/sink/sinks.c \
 	%D%/admin_groups.c %D%/groups.c %D%/groups.h %D%/admin_check.c %D%/admin_why.c %D%/vitals.c %D%/vitals.h \
-	%D%/admin_backup.c %D%/admin_backup.h %D%/backup_cut.c %D%/backup_cut.h \
+	%D%/admin_backup.c %D%/admin_backup.h %D%/backup_cut.c %D%/backup_cut.h %D%/snapshot_sizes.c %D%/snapshot_sizes.h \
 	%D%/policies.c %D%/queues.c %D%/redis_streams.c %D%/redis_streams.h %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
 libserver_a_SOURCES += \
 	%D%/monitor/kafka.c %D%/monitor/lag.c %D%/monitor/monitor.h %D%/monitor/page.c \

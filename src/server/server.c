@@ -45,6 +45,7 @@
 #include "server/notify.h"
 #include "server/sink/sink.h"
 #include "server/redis_streams.h"
+#include "server/snapshot_sizes.h"
 
 static const char *state_name(enum server_state state)
 {
@@ -553,8 +554,6 @@ static int open_engines(struct server *s)
         .count = (uint32_t)s->config->cluster_total_partitions,
         .workers = s->workers,
         .data_dir = s->config->node_data_dir,
-        .snapshot_log_bytes = (uint64_t)CONFIG_GET(s->config, kv_snapshot_log_bytes),
-        .snapshot_keep_bytes = server_is_clustered(s) ? (uint64_t)s->config->kv_snapshot_keep_bytes : PARTITION_KEEP_NONE, /* nobody lags behind a node that is alone (rule 3) */
         .clustered = server_is_clustered(s),
         .queue_ended = server_queue_ended,
         .queue_ended_arg = s,
@@ -606,6 +605,7 @@ static int open_engines(struct server *s)
         diag_error("the partitions cannot be made", "err=\"%s\"", err_text(err));
         return err;
     }
+    server_set_snapshot_sizes(s);
     s->streams = stream_table_new(&(struct stream_table_options){s->logs, s->workers, s->config->node_data_dir});
     server_judge_streams(s);
     return 0;
@@ -715,8 +715,7 @@ static void apply_config(void *arg)
         log_store_set_scrub(logs, (uint64_t)CONFIG_GET(s->config, log_scrub_interval_ms), (uint64_t)CONFIG_GET(s->config, log_scrub_rate));
     }
     budget_set((uint64_t)CONFIG_GET(s->config, node_memory_limit));
-    if (s->partitions != NULL)
-        partitions_set_snapshot_log_bytes(s->partitions, (uint64_t)CONFIG_GET(s->config, kv_snapshot_log_bytes));
+    server_set_snapshot_sizes(s);
     amqp_front_set_limits(s->amqp, &amqp);
     if (s->amqp != NULL)
         set_outbox_limits(s);

@@ -1092,6 +1092,65 @@ Test(snapshot, one_is_due_when_what_the_disk_holds_is_gone, .timeout = 60)
     mem_free(value);
 }
 
+static void overwrite_megabytes(struct rig *r, int megabytes)
+{
+    char *value = mem_calloc(1, 100001);
+
+    memset(value, 'v', 100000);
+    for (int i = 0; i < 10 * megabytes; i++)
+        cr_assert_eq(rig_set(r, "k", value), 0);
+    mem_free(value);
+}
+
+static void await_trimmed_log(struct partition *p)
+{
+    for (int n = 0; n < 30000 && log_bytes(p->main) >= 1 << 20; n++)
+        usleep(1000);
+    cr_assert_lt(log_bytes(p->main), 1 << 20);
+}
+
+Test(snapshot, the_disk_budget_of_the_keys_makes_one_due_and_counts_its_file, .timeout = 60)
+{
+    struct partition *p;
+    struct rig r;
+
+    rig_init(&r, 1);
+    rig_open(&r);
+    p = partitions_get(r.ps, 0);
+    overwrite_megabytes(&r, 3);
+    engine_budget_set(ENGINE_KEYS, ENGINE_DISK, 8 << 20);
+    await_trimmed_log(p);
+    cr_assert(ALOAD(&p->snapshot_file_bytes) > 100000 && ALOAD(&p->snapshot_file_bytes) < 101000);
+    cr_assert_geq(engine_usage(ENGINE_KEYS, ENGINE_DISK), ALOAD(&p->snapshot_file_bytes));
+    rig_close(&r);
+    rig_open(&r);
+    cr_assert_gt(ALOAD(&partitions_get(r.ps, 0)->snapshot_file_bytes), 100000);
+    rig_close(&r);
+    rig_fini(&r);
+}
+
+Test(snapshot, older_log_stays_only_while_a_replica_lags, .timeout = 60)
+{
+    struct waited w = {0, false};
+    struct partition *p;
+    struct rig r;
+
+    rig_init(&r, 1);
+    r.po.snapshot_keep_bytes = PARTITION_PROPORTIONAL;
+    rig_open(&r);
+    p = partitions_get(r.ps, 0);
+    partition_set_replica_lagging(p, true);
+    overwrite_megabytes(&r, 3);
+    partitions_snapshot(r.ps, 0, snapshot_done, &w);
+    wait_flag(&w.done);
+    cr_assert_gt(ALOAD(&p->snapshot_start), 0);
+    cr_assert_eq(log_start(p->main), 0);
+    partition_set_replica_lagging(p, false);
+    await_trimmed_log(p);
+    rig_close(&r);
+    rig_fini(&r);
+}
+
 /* Without it a follower had to copy all that was ever written, and never had room for what is left of it. */
 Test(snapshot, the_log_gets_short_for_a_replica_whose_disk_is_full, .timeout = 60)
 {

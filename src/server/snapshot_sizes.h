@@ -1,0 +1,10 @@
+/* From kv.snapshot_log_bytes and kv.snapshot_keep_bytes to the sizes that the partitions use. */
+#ifndef GM_SERVER_SNAPSHOT_SIZES_H
+#define GM_SERVER_SNAPSHOT_SIZES_H
+
+struct server;
+
+/* Call when the options or the topology have changed. Any thread. */
+void server_set_snapshot_sizes(struct server *s);
+
+#endif
