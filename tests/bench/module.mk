@@ -19,7 +19,7 @@ check_PROGRAMS += bench-queue
 bench_queue_SOURCES = %D%/queue_engine.c
 bench_queue_LDADD = libqueue.a liblog.a libio.a libbase.a $(LOG_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
 
-EXTRA_DIST += %D%/run %D%/dashboards %D%/peers %D%/kafka-jars.txt %D%/queue_failover.py %D%/redis_stream.py %D%/stalls.py %D%/moves.py %D%/capture.py %D%/sink.py %D%/many_queues.py
+EXTRA_DIST += %D%/run %D%/dashboards %D%/peers %D%/kafka-jars.txt %D%/queue_failover.py %D%/redis_stream.py %D%/stalls.py %D%/moves.py %D%/capture.py %D%/sink.py %D%/write_cost.py %D%/many_queues.py
 
 .PHONY: bench
 bench: gomsgd gomsgctl bench-amqp-load bench-exchanges bench-kafka-floor bench-kafka-load bench-resp-load bench-hiccups
