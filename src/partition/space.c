@@ -124,11 +124,10 @@ static uint64_t stranded(struct partition *p)
 static uint64_t reclaimable(struct partition *p)
 {
     uint64_t file = ALOADX(&p->snapshot_file_bytes), then = ALOADX(&p->snapshot_data), log = grown(p);
-    uint64_t stored = MAX_OF(file, then) + log + stranded(p), written;
+    uint64_t stored = MAX_OF(file, then) + log + stranded(p);
+    const struct kv_memory *now = &p->memory.now; /* no lock: this thread also runs the queues' timers */
+    uint64_t written = ALOADX(&now->keys) + ALOADX(&now->outbox) + ALOADX(&now->internal);
 
-    if (stored < GARBAGE_BYTES_MIN)
-        return 0;
-    written = partition_data_bytes(p);
     if (file > then && then != 0) /* keys added since then may be of another kind */
         written += (uint64_t)((double)(file - then) * (double)MIN_OF(written, then) / (double)then);
     return stored >= written + MAX_OF(written + written / 2, GARBAGE_BYTES_MIN) ? stored - written : 0;
