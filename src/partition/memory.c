@@ -94,3 +94,13 @@ bool partitions_exceed_memory(const struct partitions *ps)
 {
     return excess(ps) != 0;
 }
+
+uint64_t partitions_snapshot_workspace(const struct partitions *ps, uint64_t *ret_written)
+{
+    uint64_t largest = ALOADX(&ps->snapshot_written);
+
+    *ret_written = largest;
+    for (uint32_t i = 0; i < ps->o.count; i++)
+        largest = MAX_OF(largest, ALOADX(&ps->all[i].memory.now.keys));
+    return largest;
+}

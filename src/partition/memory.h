@@ -17,4 +17,7 @@ void partitions_measure_memory(struct partitions *ps, struct partitions_memory *
 void partitions_limit_memory(struct partitions *ps, uint64_t led_bytes);
 bool partitions_exceed_memory(const struct partitions *ps);
 
+/* The disk space that the largest partition's snapshot needs, and how much of it a running one has used. */
+uint64_t partitions_snapshot_workspace(const struct partitions *ps, uint64_t *ret_written);
+
 #endif

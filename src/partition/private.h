@@ -136,6 +136,7 @@ struct partitions {
     bool snapshot_running;
     uint32_t expiry_off; /* atomic: EXPIRY_… */
     uint32_t snapshot_delay_us; /* atomic */
+    uint64_t snapshot_written;  /* atomic: bytes of snapshots that are not published yet */
     uint64_t log_bytes_seen; /* of all main logs at the last look of space.c; the maintenance thread only */
     bool disk_short; /* atomic: no log is kept for who lags */
     uint32_t jobs; /* background jobs under way */

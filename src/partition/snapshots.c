@@ -203,7 +203,10 @@ static int publish(struct partition *p, const char *dir, int64_t start, const st
 
 static bool walk_has_room(void *arg)
 {
-    return log_store_has_rest(((struct partition *)arg)->ps->o.store);
+    struct partitions *ps = ((struct partition *)arg)->ps;
+
+    __atomic_add_fetch(&ps->snapshot_written, 1 << 20, __ATOMIC_RELAXED); /* it is asked once per MiB */
+    return log_store_has_rest(ps->o.store);
 }
 
 void partitions_set_snapshot_delay(struct partitions *ps, uint32_t us)
@@ -280,12 +283,15 @@ static int publish_draft(struct partition *p, const struct snapshot_draft *d)
 static int take_once(struct partition *p, const struct snapshot_draft *written)
 {
     struct snapshot_draft draft = {0};
+    int err;
 
     if (written != NULL)
         draft = *written;
     else
         draft.err = write_draft(p, &draft);
-    return draft.err != 0 ? draft.err : publish_draft(p, &draft);
+    err = draft.err != 0 ? draft.err : publish_draft(p, &draft);
+    ASTOREX(&p->ps->snapshot_written, 0);
+    return err;
 }
 
 /* Writes the snapshots of `r` and of the requests behind it, so that one sync round makes them all valid. A round

@@ -73,6 +73,15 @@ partition_data_bytes(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partition
     return s.entry_bytes;
 }
 
+/* With budgets, a snapshot must not take the free space below log.disk_reserve: that would stop all engines. */
+static bool fits_beside_others(const struct partition *p)
+{
+    const struct log_store *store = p->ps->o.store;
+
+    return engine_budget(ENGINE_KEYS, ENGINE_DISK) == ENGINE_UNLIMITED || !log_store_may_grow(store) ||
+           ALOADX(&p->memory.now.keys) < log_store_disk_left(store);
+}
+
 static bool is_worth_it(struct partition *p, uint64_t log, uint64_t left)
 {
     uint64_t data = log < LEAST_BYTES ? 0 : partition_data_bytes(p);
@@ -188,15 +197,17 @@ bool snapshots_start_due(struct partitions *ps, uint64_t now_us)
     for (uint32_t i = 0; i < ps->o.count; i++) {
         struct partition *p = &ps->all[i];
         uint64_t log;
-        bool for_replica = ALOADX(&p->replica_full);
+        bool for_replica = ALOADX(&p->replica_full), is_due;
 
         any |= for_replica;
         if (partition_state(p) != PARTITION_OPEN || !may_start(p, now_us))
             continue;
         log = grown(p);
-        if ((limit == PARTITION_PROPORTIONAL ? garbage >= NODE_GARBAGE_BYTES && reclaimable(p) != 0 : log >= limit) ||
-            (is_short && log >= each && is_worth_it(p, log, left)) ||
-            ((is_much || for_replica) && is_halved(p, log))) {
+        is_due = (limit == PARTITION_PROPORTIONAL ? garbage >= NODE_GARBAGE_BYTES && reclaimable(p) != 0
+                                                  : log >= limit) ||
+                 (is_short && log >= each && is_worth_it(p, log, left)) ||
+                 ((is_much || for_replica) && is_halved(p, log));
+        if (is_due && fits_beside_others(p)) {
             ASTOREX(&p->snapshot_retry_us, now_us + (is_short || for_replica ? SHORT_RETRY_US : RETRY_US));
             partition_snapshot_due(p);
         } else if (partition_keep_bytes(p) == 0 && has_segment_to_trim(p)) {

@@ -4,6 +4,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "metrics/metrics.h"
+#include "partition/memory.h"
 #include "protocols/resp/maxmemory.h"
 #include "server/internal.h"
 
@@ -98,18 +99,33 @@ static void log_change(struct server *s, enum engine e, enum engine_resource r)
                    engine_name(e), engine_resource_name(r), used_mib);
 }
 
+/* The log of keys can only be truncated after a snapshot, so the keys hold the disk space for one in advance.
+ * Returns it, and takes it from *available. */
+static uint64_t hold_snapshot_workspace(const struct server *s, uint64_t *available)
+{
+    uint64_t written, needed = partitions_snapshot_workspace(s->partitions, &written);
+    uint64_t held = MIN_OF(needed - written, *available);
+
+    *available -= held;
+    return written + held;
+}
+
 static void update_resource(struct server *s, enum engine_resource r, unsigned percent)
 {
     struct reserve *reserve = &s->budgets.reserves[r];
-    uint64_t used[ENGINES], available = r == ENGINE_MEMORY ? steady_free_memory(s) : free_bytes(s, r);
+    uint64_t available = r == ENGINE_MEMORY ? steady_free_memory(s) : free_bytes(s, r);
+    uint64_t used[ENGINES], held[ENGINES] = {0};
 
+    if (r == ENGINE_DISK)
+        held[ENGINE_KEYS] = hold_snapshot_workspace(s, &available);
     for (enum engine e = 0; e < ENGINES; e++)
-        used[e] = engine_usage(e, r);
+        used[e] = engine_usage(e, r) + held[e];
     reserve_update(reserve, used, available, percent);
     for (enum engine e = 0; e < ENGINES; e++) {
-        uint64_t automatic = percent == 0 ? ENGINE_UNLIMITED : reserve_threshold(reserve, e) + reserve->share;
+        uint64_t automatic = minus(reserve_threshold(reserve, e) + reserve->share, held[e]);
 
-        engine_budget_set(e, r, MIN_OF(automatic, configured(s->config, e, r)));
+        engine_budget_set(e, r,
+                          MIN_OF(percent == 0 ? ENGINE_UNLIMITED : automatic, configured(s->config, e, r)));
         log_change(s, e, r);
     }
 }

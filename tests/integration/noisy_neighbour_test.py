@@ -1,7 +1,8 @@
 """A protocol past its share of CPU, disk or memory costs the other two no data and gives them no error."""
 
-from node import run_tests
-from noisy_neighbour import NOISES, enter_mount_namespace, run
+from node import eventually, run_tests
+from noisy_neighbour import BLOCK, NOISES, deployment, enter_mount_namespace, light_loads, run
+from wire import Resp
 
 
 def test_of(count, noisy):
@@ -12,6 +13,16 @@ def test_of(count, noisy):
     return test
 
 
+def snapshots_of_one_large_partition_leave_disk_space_to_the_others():
+    with deployment(1) as nodes, light_loads(nodes, ("kafka", "amqp"), "snapshots"):
+        redis = Resp(nodes[0].ports["resp"])
+        for i in range(6000):
+            eventually(lambda i=i: redis.pipeline([("SET", f"{{one}}{i % 2000}", BLOCK)]) == [b"OK"], 30)
+
+
 if __name__ == "__main__":
     enter_mount_namespace()
-    run_tests([test_of(count, noisy) for count in (1, 3) for noisy in NOISES])
+    run_tests(
+        [test_of(count, noisy) for count in (1, 3) for noisy in NOISES]
+        + [snapshots_of_one_large_partition_leave_disk_space_to_the_others]
+    )
