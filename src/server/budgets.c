@@ -130,16 +130,38 @@ static void update_resource(struct server *s, enum engine_resource r, unsigned p
     }
 }
 
+/* When value sizes change, or another thread takes over a partition, evicted keys leave holes that new ones
+ * do not fit into. Returns how much of the reserve's last share such fragmentation occupies; 0 if buffers
+ * or another engine may be the cause. */
+static uint64_t reserve_lost_to_keys(const struct reserve *reserve, unsigned percent)
+{
+    uint64_t limit = budget_data_limit(), share = limit / 100 * percent, resident = budget_used(),
+             excess = minus(resident, limit - share), allocated, fragmentation, buffers;
+
+    if (excess == 0 || reserve->taken[ENGINE_QUEUES] + reserve->taken[ENGINE_TOPICS] > share / 2 ||
+        reserve->used[ENGINE_KEYS] < total_usage(ENGINE_MEMORY) / 2)
+        return 0;
+    allocated = mem_allocated();
+    fragmentation = minus(resident, allocated);
+    buffers = minus(allocated, total_usage(ENGINE_MEMORY));
+    return fragmentation > buffers ? excess : 0;
+}
+
 /* Eviction runs beside the writes, so it starts below the budget. The target lies inside the keys' own share
  * of the reserve: the growth of another engine evicts no key. */
 static uint64_t eviction_target(const struct server *s, unsigned percent)
 {
     const struct reserve *reserve = &s->budgets.reserves[ENGINE_MEMORY];
-    uint64_t target = configured(s->config, ENGINE_KEYS, ENGINE_MEMORY);
+    uint64_t target = configured(s->config, ENGINE_KEYS, ENGINE_MEMORY), keys = reserve->used[ENGINE_KEYS],
+             lost;
 
     target -= target / 16;
-    return percent == 0 ? target
-                        : MIN_OF(target, reserve_threshold(reserve, ENGINE_KEYS) + reserve->share / 4);
+    if (percent == 0)
+        return target;
+    lost = reserve_lost_to_keys(reserve, percent);
+    if (lost != 0) /* in steps, because it is unknown how many pages an eviction frees */
+        return MIN_OF(target, keys - MIN_OF(lost, keys / 16));
+    return MIN_OF(target, reserve_threshold(reserve, ENGINE_KEYS) + reserve->share / 4);
 }
 
 void budgets_update(struct server *s)

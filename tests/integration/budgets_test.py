@@ -7,7 +7,7 @@ import re
 from cluster_form_test import Cluster
 from cluster_member_test import healthy
 from node import Node, eventually, run_tests
-from noisy_neighbour import MIB, configure, engine_metric
+from noisy_neighbour import MIB, SHORT, configure, engine_metric
 from routed_clients import RoutedKafka, RoutedRedis
 from wire import Amqp, Resp, RespError, batch
 
@@ -90,6 +90,17 @@ def replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node():
             assert all(info(n, "used_memory_dataset") > MIB / 2 for n in cluster.members)
 
 
+def a_fragmented_cache_does_not_stay_at_the_node_limit():
+    limit = "0" if SHORT else "64MiB"  # sanitizers keep freed memory resident
+    with Node("--node.memory_limit=" + limit, "--kv.maxmemory=36MiB", "--kv.maxmemory_policy=allkeys-random") as node:
+        redis = Resp(node.start().ports["resp"])
+        for size in 900, 2900, 9000:
+            for mib in range(40):
+                commands = [("SET", f"{size}:{mib}:{i}", VALUE[:size]) for i in range(MIB // size)]
+                eventually(lambda commands=commands: set(redis.pipeline(commands)) == {b"OK"}, 30, 0.2)
+        assert info(node, "evicted_keys") > 0 and redis.call("DBSIZE") > 0
+
+
 def disk_usage_survives_restarts_and_follows_deletions():
     with Node() as node:
         kafka, amqp = RoutedKafka([node.start()]), Amqp(node.ports["amqp"])
@@ -161,6 +172,7 @@ if __name__ == "__main__":
             a_burst_is_refused_at_maxmemory_in_any_database,
             a_clustered_cache_keeps_its_capacity_through_a_failover,
             replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node,
+            a_fragmented_cache_does_not_stay_at_the_node_limit,
             disk_usage_survives_restarts_and_follows_deletions,
             an_exhausted_budget_is_reported_and_refuses_only_its_engine,
             the_reserve_is_kept_from_each_budget,
