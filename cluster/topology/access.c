@@ -381,7 +381,7 @@ static struct access_verdict usual_of_verbs(const struct access_rights *r, const
     if (r->tagged >= (q->verb == ACCESS_LOOKS ? TOPO_MONITORS : TOPO_ADMINISTERS))
         return because(true, "the user has the tag for it");
     if (q->local && r->scope.restricted != 0 && !q->by_redis &&
-        (q->verb != ACCESS_LOOKS || r->redis_protected))
+        (q->verb != ACCESS_LOOKS || (r->redis_protected && !slice_eq(r->user, ACCESS_NOBODY_OF_REDIS))))
         return because(false, "a restricted user needs a tag or a rule, on the server's machine too");
     if (q->verb != ACCESS_GRANTS && q->local)
         return because(true, "the client is on the server's machine");

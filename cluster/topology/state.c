@@ -98,7 +98,7 @@ void topo_insert_permission(struct topo_state *s, const struct topo_permission *
     struct topo_permission *o = topo_permission_copy(from);
     struct buf b = {0};
 
-    s->v.had_confined |= permission_is_restricted(o);
+    s->v.had_confined |= permission_is_restricted(o) || !slice_eq(o->vhost, SLICE_LIT("/"));
     topo_key_permission(&b, o->user, o->vhost);
     topo_retire_object(s, pmap_put(&s->v.permissions, buf_slice(&b), o, &s->retired.nodes));
     buf_fini(&b);

@@ -102,6 +102,9 @@ static struct summary summarize(const struct topology *v, struct slice name)
     buf_fini(&key);
     if (s.has_default_vhost) /* it has what users begin with, and other permissions only add to that */
         s.restricted &= ~RESTRICTED_IN_AMQP;
+    else if (s.has_other_grants && u != NULL && u->rules.len == 0 &&
+             topo_vhost_find(v, SLICE_LIT("/")) != NULL)
+        s.restricted |= RESTRICTED_IN_AMQP; /* it was limited to other vhosts */
     topo_each_rule_of(v, name, add_rule, &s);
     return s;
 }

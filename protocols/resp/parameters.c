@@ -569,6 +569,8 @@ static const char *set_appendfsync(struct exec *x, struct slice value, bool appl
 
     if (word == NULL)
         return "argument(s) must be one of the following: everysec, always, no";
+    if (acl_restrictions(x->s) != 0 && !acl_may_set_option(x->s, SLICE_LIT("log.fsync")))
+        return "it applies to topics and queues too: it needs the tag administrator, or a rule for verb:config.set";
     return apply ? set_option(x, "log.fsync", word) : NULL;
 }
 

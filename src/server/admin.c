@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "base/thread.h"
+#include "cluster/topology/stream_queue.h"
 #include "cluster/topology/user_scope.h"
 #include "server/admin_backup.h"
 #include "server/admin_moves.h"
@@ -218,6 +219,31 @@ static bool grants_rights(const struct topology *view, const struct resp_admin_c
     return (u != NULL && topo_tags_administer(u->tags)) || (tags < call->argc && topo_tags_administer(call->argv[tags]));
 }
 
+struct stream_search {
+    const struct topology *view;
+    struct slice vhost;
+    bool found;
+};
+
+static bool find_protected_stream(const struct topo_topic *t, void *arg)
+{
+    struct stream_search *s = arg;
+    const struct topo_queue *queue = topo_stream_queue(s->view, t->name);
+
+    s->found = queue != NULL && queue->owns_topic && slice_eq(queue->vhost, s->vhost) && topo_rules_name(s->view, RULE_TOPIC, t->name);
+    return !s->found;
+}
+
+/* Whether a stream queue of the vhost owns a topic that a Kafka ACL names. */
+static bool has_protected_stream(const struct topology *view, struct slice vhost)
+{
+    struct stream_search s = {.view = view, .vhost = vhost};
+
+    if (view->had_streams && view->rules.count != 0)
+        topo_each_topic(view, find_protected_stream, &s);
+    return s.found;
+}
+
 /* A verb that only loopback allows is no way around Kafka's ACLs. */
 static bool kafka_acls_allow(const struct topology *view, const struct resp_admin_call *call, const struct verb *v, struct slice user)
 {
@@ -235,6 +261,9 @@ static bool kafka_acls_allow(const struct topology *view, const struct resp_admi
         q.operations = MAY_ALTER_CONFIGS;
     } else if (slice_ieq(call->argv[0], "user") && user_has_kafka_rules(view, call->argv[2])) {
         q.operations = MAY_ALTER;
+    } else if ((v->handle == admin_vhost_delete || v->handle == admin_policy_set || v->handle == admin_operator_policy_set) &&
+               has_protected_stream(view, call->argv[2])) {
+        q.operations = MAY_ALTER; /* they delete the topic, or can shorten its retention */
     }
     return q.operations == 0 || view->rules.count == 0 || access_allows_as_in_kafka(view, user, &q);
 }

@@ -43,6 +43,7 @@ USERS = {
     "ctl-key-denial": (["add", "acl add --deny {} all key:*"], "queues publish"),
     "ctl-permission": (["add", "permission set {} / ^own ^own ^own"], "keys"),
     "ctl-second-vhost": (["add", "vhost add second", "permission set {} second ^own ^own ^own"], ALL),
+    "ctl-own-vhost": (["add", "vhost add own {}", "permission clear {} /"], "keys"),
     "ctl-kafka-denial": (["add", "acl add --deny {} all topic:other"], f"keys {KAFKA} bridges queues"),
     "certificate": (["user external {}"], ALL),
     "certificate-redis-acl": (["user external {}", f"setuser {READER}"], "queues"),
@@ -313,6 +314,28 @@ def no_port_leads_around_kafka_acls():
         assert write(kafka, "plain") == 0
 
 
+def vhost_verbs_do_not_bypass_the_acl_of_a_stream_queue():
+    with Node(*SMALL).start() as node:
+        admin, guest = create_bridges(node), Resp(node.ports["resp"])
+        guest.call("AUTH", "guest", "guest")
+        admin("acl add ada all topic:stream")
+        admin("vhost add other")
+        limit = 'p .* {"max-length-bytes":1}'
+        for line in "policy set %s " + limit, "operator-policy set %s " + limit, "vhost delete %s":
+            assert "administrator" in refusal(guest.call, "GOMSG", *(line % "/").split()), line
+            assert guest.call("GOMSG", *(line % "other").split())
+
+
+def a_restricted_default_user_monitors_but_does_not_change_durability():
+    with Node(*SMALL).start() as node:
+        admin, client = Admin(node), Resp(node.ports["resp"])
+        client.call("ACL", "SETUSER", "default", "-flushall")
+        assert client.call("GOMSG", "check", "ready")
+        assert "verb:config.set" in refusal(client.call, "CONFIG", "SET", "appendfsync", "no")
+        admin("acl add default run verb:config.set")
+        assert client.call("CONFIG", "SET", "appendfsync", "no") == b"OK"
+
+
 def scopes_hold_on_every_node_and_for_open_connections():
     with Cluster(3, *SMALL) as cluster:
         first = cluster.members[0]
@@ -337,5 +360,7 @@ if __name__ == "__main__":
         explicit_grants_open_bridges,
         no_port_leads_around_requirepass,
         no_port_leads_around_kafka_acls,
+        vhost_verbs_do_not_bypass_the_acl_of_a_stream_queue,
+        a_restricted_default_user_monitors_but_does_not_change_durability,
         scopes_hold_on_every_node_and_for_open_connections,
     ])  # fmt: skip
