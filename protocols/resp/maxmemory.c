@@ -81,6 +81,20 @@ static uint64_t led_limit(struct resp_front *f, const struct partitions_memory *
                                                    : for_keys + failover_allowance(f, m);
 }
 
+/* What the eviction target leaves for led keys. */
+static uint64_t led_target(uint64_t target, const struct partitions_memory *m)
+{
+    uint64_t part = led_part(target, m), all = m->led_bytes + m->replica_bytes, memory = budget_data_limit();
+
+    /* Writes are refused until pages become free, and led keys are all that this node can evict. */
+    if (budget_is_short() && all > target)
+        part = MIN_OF(part, (uint64_t)((double)m->led_bytes * (double)target / (double)all));
+    /* Lagging replicas look small, but need their proportion of the node's memory when they catch up. */
+    if (m->led < m->held && target < memory)
+        part = MIN_OF(part, (memory - memory / 6) / m->held * MAX_OF(m->led, 1u));
+    return part;
+}
+
 void maxmemory_enforce(struct resp_front *f)
 {
     enum kv_policy policy = (enum kv_policy)OPTION_OF(f, kv_maxmemory_policy);
@@ -95,7 +109,7 @@ void maxmemory_enforce(struct resp_front *f)
     limit = led_limit(f, &m);
     full = m.led_bytes > limit || (max != 0 && overhead(f) > max);
     if (evicts && target != 0) {
-        limit = MIN_OF(limit, led_part(minus(target, m.outbox_bytes), &m));
+        limit = MIN_OF(limit, led_target(minus(target, m.outbox_bytes), &m));
         full |= m.led_bytes >= limit && engine_budget_exhausted(ENGINE_KEYS, ENGINE_MEMORY);
     }
     STORE(f->evicts, evicts);

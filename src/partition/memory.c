@@ -16,13 +16,13 @@ static int64_t change_of(uint64_t *reported, uint64_t bytes)
 }
 
 /* True: the keys that this node leads have grown. */
-static bool report(struct partition *p)
+static bool report(struct partition *p, bool as_led)
 {
     struct partition_memory *m = &p->memory;
     uint64_t keys = ALOADX(&m->now.keys);
     int64_t of_keys = change_of(&m->reported_keys, keys + ALOADX(&m->now.outbox)),
             of_topics = change_of(&m->reported_internal, ALOADX(&m->now.internal)),
-            led = change_of(&m->reported_led, partition_writes(p) ? keys : 0);
+            led = change_of(&m->reported_led, as_led ? keys : 0);
 
     if (of_keys != 0)
         engine_usage_add(ENGINE_KEYS, ENGINE_MEMORY, of_keys);
@@ -48,6 +48,7 @@ void partition_note_memory(struct partition *p)
     struct partition_memory *m = &p->memory;
     struct kv_memory now;
     uint64_t total, reported;
+    bool was_replica;
 
     if (!kv_memory_changed(p->kv, &now))
         return;
@@ -58,14 +59,16 @@ void partition_note_memory(struct partition *p)
     reported = ALOADX(&m->reported_keys) + ALOADX(&m->reported_internal);
     if (now.keys != 0 && MAX_OF(total, reported) - MIN_OF(total, reported) < ALOADX(&p->ps->report_step))
         return;
-    if (report(p) && partitions_exceed_memory(p->ps))
+    /* A promoted replica counts from the next measurement on, which also raises the limit for it. */
+    was_replica = ALOADX(&m->reported_led) == 0 && ALOADX(&m->reported_keys) != 0;
+    if (report(p, partition_writes(p) && !was_replica) && partitions_exceed_memory(p->ps))
         partitions_start_eviction(p->ps, excess(p->ps));
 }
 
 void partition_release_memory(struct partition *p)
 {
     p->memory.now = (struct kv_memory){0};
-    (void)report(p);
+    (void)report(p, false);
 }
 
 void partitions_measure_memory(struct partitions *ps, struct partitions_memory *ret)
@@ -76,7 +79,7 @@ void partitions_measure_memory(struct partitions *ps, struct partitions_memory *
         enum partition_role role = partition_role(p);
         bool leads = role >= PARTITION_LEADER;
 
-        (void)report(p);
+        (void)report(p, partition_writes(p));
         *(leads ? &ret->led_bytes : &ret->replica_bytes) += ALOADX(&p->memory.now.keys);
         ret->outbox_bytes += ALOADX(&p->memory.now.outbox);
         ret->led += leads;

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 from cluster_form_test import Cluster
 from cluster_member_test import healthy
@@ -77,6 +78,21 @@ def a_clustered_cache_keeps_its_capacity_through_a_failover():
         eventually(lambda: holds_nine_mib(cluster.members[1:]))
 
 
+def a_promotion_under_writes_evicts_no_key():
+    with Cluster(3, "--kv.maxmemory=4MiB", LRU, "--cluster.total_partitions=3") as cluster:
+        healthy(cluster)
+        set_pages(RoutedRedis(cluster.members), range(800))
+        leaving, *others = cluster.members
+        clients = [Resp(n.ports["resp"]) for n in others]
+        writes = [command for key in "abc" for command in (("SET", key, VALUE * 3), ("DEL", key))]
+        with ThreadPoolExecutor() as pool:
+            stopped = pool.submit(leaving.stop)
+            eventually(lambda: sum(c.pipeline(writes).count(b"OK") for c in clients) == 3, 30, 0)
+            stopped.result()
+        eventually(lambda: sum(c.call("DBSIZE") for c in clients) >= 800)
+        assert [info(n, "evicted_keys") for n in others] == [0, 0]
+
+
 def replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node():
     for option in ("--kv.maxmemory=6MiB --kv.maxmemory_scope=node", "--kv.memory_budget=6MiB"):
         with Cluster(3, LRU, *option.split(), start=False) as cluster:
@@ -91,14 +107,20 @@ def replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node():
 
 
 def a_fragmented_cache_does_not_stay_at_the_node_limit():
-    limit = "0" if SHORT else "64MiB"  # sanitizers keep freed memory resident
-    with Node("--node.memory_limit=" + limit, "--kv.maxmemory=36MiB", "--kv.maxmemory_policy=allkeys-random") as node:
+    with Node("--node.memory_limit=64MiB", "--kv.maxmemory=36MiB", "--kv.maxmemory_policy=allkeys-random") as node:
         redis = Resp(node.start().ports["resp"])
         for size in 900, 2900, 9000:
             for mib in range(40):
                 commands = [("SET", f"{size}:{mib}:{i}", VALUE[:size]) for i in range(MIB // size)]
                 eventually(lambda commands=commands: set(redis.pipeline(commands)) == {b"OK"}, 30, 0.2)
         assert info(node, "evicted_keys") > 0 and redis.call("DBSIZE") > 0
+
+
+def led_keys_leave_room_for_replicas():
+    with Cluster(3, LRU, "--kv.maxmemory=1GiB", "--node.memory_limit=96MiB", "--cluster.total_partitions=3") as cluster:
+        healthy(cluster)
+        set_pages(RoutedRedis(cluster.members), (f"{{one-partition}}{i}" for i in range(3000)))
+        eventually(lambda: 16 * MIB < sum(info(n, "used_memory_dataset") for n in cluster.members) < 24 * MIB)
 
 
 def disk_usage_survives_restarts_and_follows_deletions():
@@ -166,13 +188,17 @@ def the_reserve_is_kept_from_each_budget():
 
 
 if __name__ == "__main__":
+    near_the_limit = [a_fragmented_cache_does_not_stay_at_the_node_limit, led_keys_leave_room_for_replicas]
+    if SHORT:
+        print("skipped near node.memory_limit: sanitizers keep freed memory resident")
     run_tests(
         [
             queues_offsets_and_connections_evict_no_key,
             a_burst_is_refused_at_maxmemory_in_any_database,
             a_clustered_cache_keeps_its_capacity_through_a_failover,
+            a_promotion_under_writes_evicts_no_key,
             replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node,
-            a_fragmented_cache_does_not_stay_at_the_node_limit,
+            *([] if SHORT else near_the_limit),
             disk_usage_survives_restarts_and_follows_deletions,
             an_exhausted_budget_is_reported_and_refuses_only_its_engine,
             the_reserve_is_kept_from_each_budget,
