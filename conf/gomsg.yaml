@@ -121,6 +121,9 @@ amqp:
   handshake_timeout: 10s
   # A channel that holds a delivery for longer is closed, unless its queue has a timeout of its own; 0: none. Reloadable
   consumer_timeout: 30m
+  # What a dead letter does at a full target when its durable queue names no strategy; auto: drop,
+  # but wait in a cluster formed below feature level 8. Reloadable
+  dead_letter_overflow: auto
   # No queue is declared through this node when the cluster has so many; 0: no limit. Reloadable
   max_queues: 0
   # No exchange is declared through this node when the cluster has so many; 0: no limit. Reloadable

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
 #include "log/senders.h"
+#include "log/sparse.h"
 #include "metrics/metrics.h"
 #include "queue/queue.h"
 
@@ -372,7 +373,7 @@ static bool covers(struct rlog *l, int64_t end)
     return l->covers >= end;
 }
 
-/* The end of the last hole in front of or between batches, -1: none. */
+/* The end of the last hole in front of, between or within batches, -1: none. */
 static int64_t last_hole(struct rlog *l, struct slice data)
 {
     int64_t next = log_end(l->log), hole = -1;
@@ -385,6 +386,8 @@ static int64_t last_hole(struct rlog *l, struct slice data)
         if (h.base_offset > next)
             hole = h.base_offset;
         next = h.base_offset + h.last_offset_delta + 1;
+        if (batch_is_compacted(&h))
+            hole = next;
         at += h.length; /* of a long one only the header is here */
     }
     return hole;
@@ -528,11 +531,23 @@ void follower_follow_start(struct rlog *l)
     }
 }
 
+/* A few bytes of acknowledgements may settle most of a long log, though its start stays. */
+static void follow_soon(struct rlog *l)
+{
+    if (l->follow_waits || log_bytes(l->log) < QUEUE_SEGMENT_BYTES / 4)
+        return;
+    l->follow_waits = l->part->retry_appends = true;
+    if (l->retry_us == 0)
+        l->retry_us = replication_now_us() + FOLLOW_AGAIN_US;
+}
+
 static void take_watermark(struct rlog *l, const struct fetch_log *a)
 {
     struct rpart *part = l->part;
     int64_t hw = MIN_OF(a->hw, log_end(l->log)); /* R18 */
 
+    if (l->key.kind == LOG_QUEUE && hw > log_hw(l->log))
+        follow_soon(l);
     if (hw > log_hw(l->log))
         log_set_hw(l->log, hw);
     if (hw == a->hw)

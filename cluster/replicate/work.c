@@ -156,8 +156,8 @@ static void follow_done(struct rlog *l, int err)
         l->covers = part->followed.covers;
         l->covers_read = true;
     }
-    l->follow_waits = part->followed.waits;
-    if (l->follow_waits) {
+    if (part->followed.waits) {
+        l->follow_waits = true;
         l->retry_us = replication_now_us() + 1000000;
         part->retry_appends = true;
     }

@@ -285,6 +285,7 @@ def the_last_cancel_leaves_letters_that_wait(t):
         only_here(t, "waiting for a classic queue's target")
         dead, q = queue_of(ch, True, arguments=args(x_max_length=1, x_overflow="reject-publish")), unique("q")
         arguments = args(x_dead_letter_exchange="", x_dead_letter_routing_key=dead)
+        arguments.update(args(x_dead_letter_strategy="at-least-once"))
         ch.queue_declare(q, durable=True, auto_delete=True, arguments=arguments)
         reject_many(ch, q, 3)
         ch.cancel()

@@ -1,10 +1,15 @@
 #include "protocols/amqp/alarm.h"
 
-#include "base/budget.h"
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
 
-enum { TELL_MS = 500, BELIEVE_US = 2000000, LEADS_AGAIN_US = 500000, ALARM_LEVEL = 3 };
+enum {
+    TELL_MS = 500,
+    BELIEVE_US = 2000000,
+    LEADS_AGAIN_US = 500000,
+    ALARM_LEVEL = 3,
+    STREAM_ALARM_LEVEL = 8
+};
 
 struct amqp_alarms {
     struct amqp_front *front; /* borrowed */
@@ -32,8 +37,9 @@ static bool is_on_here(struct amqp_worker *aw, enum amqp_alarm alarm, uint64_t n
     const struct amqp_front_options *o = &aw->front->o;
 
     if (alarm == AMQP_ALARM_MEMORY)
-        return budget_is_short();
-    return !log_store_may_grow(o->store) && (o->bus == NULL || leads_any(aw, now_us));
+        return engine_memory_is_short(ENGINE_QUEUES);
+    return !log_store_engine_may_grow(o->store, alarm == AMQP_ALARM_DISK ? ENGINE_QUEUES : ENGINE_TOPICS) &&
+           (o->bus == NULL || leads_any(aw, now_us));
 }
 
 bool amqp_alarm_is_on(struct amqp_worker *aw, enum amqp_alarm alarm, uint64_t now_us)
@@ -51,6 +57,8 @@ static void tell(struct worker *w, struct io_timer *t)
 
     for (enum amqp_alarm alarm = 0; alarm < AMQP_ALARMS; alarm++)
         bits |= (uint8_t)(is_on_here(&f->workers[worker_index(w)], alarm, worker_now_us(w)) << alarm);
+    if (topology_view(f->o.topology)->level < STREAM_ALARM_LEVEL)
+        bits &= (uint8_t) ~(1u << AMQP_ALARM_STREAM_DISK);
     if (bits != 0 && topology_view(f->o.topology)->level >= ALARM_LEVEL)
         (void)bus_cast(f->o.bus, BUS_AMQP_ALARM, slice_of(&bits, 1));
 }

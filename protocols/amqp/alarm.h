@@ -1,4 +1,4 @@
-/* A node that is short of disk or memory refuses publishes, also those that came through other nodes.
+/* A node that is short of disk or memory takes no publishes, nor those that came through other nodes.
  * So publishers of the whole cluster are told connection.blocked, as in RabbitMQ.
  *
  * While an alarm lasts, its node tells all others twice a second (AMQP_ALARM: a byte, bit n for alarm
@@ -6,9 +6,17 @@
 #ifndef GM_AMQP_ALARM_H
 #define GM_AMQP_ALARM_H
 
+#include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
 
-enum amqp_alarm { AMQP_ALARM_DISK, AMQP_ALARM_MEMORY, AMQP_ALARMS };
+/* The first two are of the budgets of queues; stream queues are topics, and have their budget. */
+enum amqp_alarm { AMQP_ALARM_DISK, AMQP_ALARM_MEMORY, AMQP_ALARM_STREAM_DISK, AMQP_ALARMS };
+
+/* Bit n: alarm n concerns publishers to this target. */
+static inline uint8_t amqp_alarms_of(const struct amqp_target *t)
+{
+    return t->stream ? 1 << AMQP_ALARM_STREAM_DISK : 1 << AMQP_ALARM_DISK | !t->durable << AMQP_ALARM_MEMORY;
+}
 
 struct amqp_alarms *amqp_alarms_new(struct amqp_front *f); /* before bus_start; mem_free frees it */
 void amqp_alarms_stop(struct amqp_alarms *a);              /* on the data worker */

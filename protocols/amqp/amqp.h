@@ -30,7 +30,9 @@ struct amqp_limits {
     uint64_t max_message_bytes;    /* default 16 MiB */
     uint32_t consumer_timeout_ms;  /* 0: none, as the next two */
     uint32_t max_queues, max_exchanges;
+    uint8_t dead_letter_overflow; /* enum amqp_overflow */
 };
+enum amqp_overflow { AMQP_OVERFLOW_AUTO, AMQP_OVERFLOW_DROP, AMQP_OVERFLOW_WAIT }; /* as in options.def */
 
 struct amqp_front_options {
     struct workers *workers; /* borrowed, as all of these */

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "protocols/amqp/batch.h"
+#include "protocols/amqp/block.h"
 #include "protocols/amqp/plugins.h"
 
 #define AGAIN_US 200 /* somebody else has the partition */
@@ -15,6 +16,7 @@ struct writing {
     struct queue_filter filter;
     struct slice body;
     bool needs_replicas; /* it is confirmed when enough have it */
+    int64_t offset;
     int err;
 };
 
@@ -44,17 +46,26 @@ static void publish_all(struct amqp_aside *a, const struct partition_guard *g)
 {
     struct queue_table *t = partition_queues(g->p);
     bool enough = partition_quorum_ok(g->p);
+    int shortage = 0, err;
 
     for (uint32_t i = 0; i < a->count; i++) {
         struct writing *w = &a->all[i];
 
-        w->err = w->needs_replicas && !enough
-                     ? ERR_NO_REPLICAS
-                     : queue_publish(queue_find(t, w->queue_id), &w->message, a->now_ms, NULL);
+        w->err = w->needs_replicas && !enough ? ERR_NO_REPLICAS : shortage;
+        if (w->err == 0)
+            w->err = queue_publish(queue_find(t, w->queue_id), &w->message, a->now_ms, &w->offset);
+        if (amqp_is_shortage(w->err))
+            shortage = w->err;
     }
     if (a->commit != NULL)
         log_commit_begin(a->commit); /* this node may have led again only since it was asked */
-    a->err = queue_table_flush(t, a->commit);
+    err = queue_table_flush(t, a->commit);
+    for (uint32_t i = 0; i < a->count && err != 0; i++) {
+        struct writing *w = &a->all[i];
+
+        if (w->err == 0 && (err != ERR_NOSPACE || queue_flush_lost(queue_find(t, w->queue_id), w->offset)))
+            w->err = err;
+    }
 }
 
 static void run(struct bg_job *job)
@@ -110,6 +121,7 @@ static void add(struct amqp_aside *a, const struct amqp_batch *b, uint32_t op)
     *w = (struct writing){.op = op,
                           .queue_id = b->ops[op].queue_id,
                           .body = p->body,
+                          .offset = INT64_MAX,
                           .needs_replicas = p->persistent && (p->confirm != 0 || b->transaction != NULL),
                           .message = {.exchange = p->exchange,
                                       .routing_key = p->routing_key,
@@ -117,6 +129,7 @@ static void add(struct amqp_aside *a, const struct amqp_batch *b, uint32_t op)
                                       .blind_keys = p->blind_keys,
                                       .body = &w->body,
                                       .body_count = 1,
+                                      .cannot_wait = amqp_batch_cannot_wait(p->channel->session),
                                       .persistent = p->persistent,
                                       .priority = p->priority,
                                       .expiration_ms = p->expiration_ms}};
@@ -167,11 +180,12 @@ bool amqp_aside_end(struct amqp_batch *b)
     b->aside = NULL;
     for (uint32_t i = 0; i < a->count && !a->nothing_done; i++) {
         struct amqp_op *op = &b->ops[a->all[i].op];
-        int err = a->all[i].err != 0 ? a->all[i].err : a->err;
 
-        if (err < 0)
-            amqp_publish_failed(b, op, err);
         op->kind = AMQP_OP_DONE;
+        if (a->all[i].err != 0)
+            amqp_publish_refused(a->session, op, a->all[i].err);
+        else if (a->err != 0)
+            amqp_publish_failed(b, op, a->err);
     }
     mem_free(a);
     return true;

@@ -236,6 +236,8 @@ static bool waits_for_publishes(const struct amqp_remote *q, const struct remote
 
     if (b == NULL || b->seq > op->after)
         return false;
+    if (b->refusals > REMOTE_DOUBLINGS_MAX) /* a lasting alarm, which this operation may be meant to end */
+        return false;
     if (!b->commit || (op->type == BUS_QUEUE_CONTROL && op->what == FORWARD_PURGE))
         return true;
     p = topo_partition_at(v, q->partition);

@@ -1,4 +1,5 @@
 #include "protocols/amqp/batch.h"
+#include "protocols/amqp/block.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/plugins.h"
@@ -58,7 +59,7 @@ static void batch_retire(struct amqp_session *s)
     }
     b->publish_count = b->op_count = b->handle_count = b->part_count = b->done_parts = b->last_part =
         b->body_count = 0;
-    b->confirming = b->settles_failed = b->refused = b->forwards = b->has_long = false;
+    b->confirming = b->settles_failed = b->refused = b->forwards = b->has_long = b->was_deferred = false;
     b->transaction = NULL;
     b->whole = 0;
     b->round = NULL;
@@ -107,6 +108,8 @@ static inline struct amqp_op *add_op(struct amqp_batch *b, struct amqp_batch_par
     part->last = index;
     b->ops[index].next = 0;
     b->ops[index].err = 0;
+    b->ops[index].part = (uint32_t)(part - b->parts);
+    b->ops[index].offset = INT64_MAX;
     b->ops[index].queue_id = queue_id;
     return &b->ops[index];
 }
@@ -158,7 +161,7 @@ void amqp_batch_publish(struct amqp_session *s, const struct amqp_publish *p, co
         struct amqp_op *op;
         bool remote = goes_elsewhere(s, b, t);
 
-        s->fills_memory |= !t->durable;
+        s->alarms |= amqp_alarms_of(t);
         b->forwards |= remote && (route->count > FORWARD_AT_ONCE || may_settle_in(b, t->partition));
         if (t->stream || (remote && !b->forwards)) {
             bool wait = p->confirm != 0 || b->transaction;
@@ -287,6 +290,18 @@ static void part_failed(struct amqp_batch *b, const struct amqp_batch_part *part
     }
 }
 
+/* The flush failed. For want of space it has lost the last messages of some queues, and kept the others. */
+static void flush_failed(struct amqp_session *s, const struct amqp_batch_part *part, const struct queue_table *t, int err)
+{
+    for (uint32_t i = part->first; i != 0; i = s->batch->ops[i].next) {
+        struct amqp_op *op = &s->batch->ops[i];
+        const struct queue *q = op->kind == AMQP_OP_PUBLISH ? queue_find(t, op->queue_id) : NULL;
+
+        if (q != NULL && (err != ERR_NOSPACE || queue_flush_lost(q, op->offset)))
+            amqp_publish_refused(s, op, err);
+    }
+}
+
 /* The partition cannot be entered at all: its settlements come to nothing, and their channels are told. (A transaction's stay with it.) */
 static void settles_failed(struct amqp_batch *b, const struct amqp_batch_part *part, int err)
 {
@@ -315,7 +330,7 @@ static void note_lost_settles(struct amqp_batch *b, const struct amqp_batch_part
     }
 }
 
-static void run_publish(struct amqp_session *s, struct amqp_batch *b, const struct amqp_op *op, struct queue *q, int64_t now_ms)
+static void run_publish(struct amqp_session *s, struct amqp_batch *b, struct amqp_op *op, struct queue *q, int64_t now_ms)
 {
     const struct amqp_publish *p = &b->publishes[op->item];
     struct queue_message m = {.exchange = p->exchange,
@@ -329,6 +344,7 @@ static void run_publish(struct amqp_session *s, struct amqp_batch *b, const stru
                               .died = false,
                               .priority = p->priority,
                               .may_overshoot = false,
+                              .cannot_wait = amqp_batch_cannot_wait(s),
                               .promised = b->transaction != NULL,
                               .expiration_ms = p->expiration_ms};
     struct queue_filter filter;
@@ -336,9 +352,9 @@ static void run_publish(struct amqp_session *s, struct amqp_batch *b, const stru
 
     if (GM_UNLIKELY(op->filter != 0))
         m.filter = amqp_filter_of(amqp_session_view(s), op->filter, p->properties, &filter);
-    err = queue_publish(q, &m, now_ms, NULL);
+    err = GM_UNLIKELY(b->shortage != 0) ? b->shortage : queue_publish(q, &m, now_ms, &op->offset);
     if (err < 0)
-        amqp_publish_failed(b, op, err);
+        amqp_publish_refused(s, op, err);
 }
 
 /* The part's publishes from op `from` on are for whoever leads, and follow the settlements of their stretch. */
@@ -350,7 +366,7 @@ static void pass_on(struct amqp_session *s, struct amqp_batch *b, struct amqp_ba
         const struct topo_queue *q = op->kind == AMQP_OP_PUBLISH ? topo_queue_by_id(amqp_session_view(s), op->queue_id) : NULL;
 
         if (q != NULL && !q->exclusive) /* else deleted meanwhile; or ours, whoever leads */
-            op->kind = AMQP_OP_FORWARD;
+            op->kind = b->shortage != 0 ? AMQP_OP_DEFERRED : AMQP_OP_FORWARD;
     }
 }
 
@@ -429,12 +445,15 @@ static void run_part(struct amqp_session *s, struct amqp_batch *b, struct amqp_b
     int err = whole == NULL ? 0 : begin_whole(s, b, part, whole, !short_of_replicas);
 
     if (err != 0) {
-        part_failed(b, part, err);
+        if (amqp_may_block(s, err))
+            b->shortage = err;
+        else
+            part_failed(b, part, err);
         return;
     }
 
     for (uint32_t i = part->first; i != 0; i = b->ops[i].next) {
-        const struct amqp_op *op = &b->ops[i];
+        struct amqp_op *op = &b->ops[i];
 
         if (GM_UNLIKELY(!needs_partition(op)))
             continue;
@@ -444,7 +463,7 @@ static void run_part(struct amqp_session *s, struct amqp_batch *b, struct amqp_b
             q = op->kind == AMQP_OP_PUBLISH ? amqp_queue_enter(s, t, last_id, &err) : queue_find(t, last_id);
             /* A queue that was deleted meanwhile counts as having taken the message (rule 16). */
             if (q == NULL && op->kind == AMQP_OP_PUBLISH && err != ERR_NOT_FOUND)
-                amqp_publish_failed(b, op, err);
+                amqp_publish_refused(s, op, err);
         }
         if (op->kind == AMQP_OP_SETTLE)
             run_settle(b, part, op, q, s->front->o.bus != NULL);
@@ -457,6 +476,7 @@ static void run_part(struct amqp_session *s, struct amqp_batch *b, struct amqp_b
         queue_whole_end(whole);
     if (b->whole != 0)
         amqp_tx_settlements_done(b->transaction);
+    b->whole = 0; /* its settlements do not run again with a deferred publish */
     if (part->commit && !short_of_replicas) { /* a refusal does not wait for the settlements beside it */
         if (b->round == NULL)
             b->round = amqp_round_new(s);
@@ -464,7 +484,7 @@ static void run_part(struct amqp_session *s, struct amqp_batch *b, struct amqp_b
     }
     err = queue_table_flush(t, commit);
     if (err < 0) {
-        part_failed(b, part, err);
+        flush_failed(s, part, t, err);
         note_lost_settles(b, part, t);
     }
     if (GM_UNLIKELY(s->front->o.bus != NULL))
@@ -691,6 +711,8 @@ int amqp_batch_flush(struct amqp_session *s)
     if (b == NULL)
         return 0;
     b->view = NULL;
+    if (GM_UNLIKELY(b->was_deferred) && io_timer_active(&s->block.retry))
+        return ERR_PARKED;
     if (GM_UNLIKELY(b->aside != NULL) && !amqp_aside_end(b))
         return ERR_PARKED;
     while (b->done_parts < b->part_count) {
@@ -699,6 +721,8 @@ int amqp_batch_flush(struct amqp_session *s)
         bool led = true;
         int err;
 
+        if (GM_UNLIKELY(part->first == 0)) /* nothing of it was deferred */
+            goto next;
         if (!part->cut)
             cut_stretch(b, part);
         if (GM_UNLIKELY(b->forwards || b->has_long) && all_done(b, part))
@@ -732,7 +756,7 @@ int amqp_batch_flush(struct amqp_session *s)
         }
         if (b->round != NULL) /* it may have waited for the partition while that was led elsewhere */
             log_commit_begin(&b->round->hold.commit);
-        if (GM_UNLIKELY(b->ops[part->first].is_long) && b->whole == 0 && led) {
+        if (GM_UNLIKELY(b->ops[part->first].is_long) && b->whole == 0 && b->shortage == 0 && led) {
             batch_own(b);
             if (amqp_aside_start(s, part, &g) == ERR_PARKED)
                 return ERR_PARKED;
@@ -751,6 +775,13 @@ int amqp_batch_flush(struct amqp_session *s)
             return ERR_PARKED;
         }
     }
+    if (GM_UNLIKELY(b->shortage != 0)) {
+        batch_own(b);
+        amqp_batch_defer(s);
+        return ERR_PARKED;
+    }
+    if (GM_UNLIKELY(b->was_deferred))
+        amqp_unblock(s);
     round = b->round;
     if (b->transaction != NULL) {
         finish_transaction(s, b);

@@ -42,7 +42,8 @@ struct amqp_publish {
 
 #define AMQP_LONG_BODY (1u << 20) /* from here on a background thread writes it (aside.c) */
 
-enum amqp_op_kind { AMQP_OP_PUBLISH, AMQP_OP_FORWARD /* a publish to a queue of another node */, AMQP_OP_SETTLE, AMQP_OP_DONE /* forwarded */ };
+enum amqp_op_kind { AMQP_OP_PUBLISH, AMQP_OP_FORWARD /* a publish to a queue of another node */, AMQP_OP_SETTLE, AMQP_OP_DONE /* forwarded */,
+                    AMQP_OP_DEFERRED /* a publish that waits for room */ };
 
 struct amqp_op {
     uint32_t next; /* of the same partition; 0: last */
@@ -54,6 +55,8 @@ struct amqp_op {
     uint64_t filter; /* of a publish, as in amqp_target */
     uint32_t item;  /* publish index, or the first handle */
     uint32_t count; /* handles */
+    uint32_t part;  /* its index */
+    int64_t offset; /* that a publish got; INT64_MAX: none */
     int err;        /* of a settle that its queue did not keep */
     struct amqp_channel *channel;
 };
@@ -83,6 +86,8 @@ struct amqp_batch {
     bool confirming;
     bool settles_failed;
     bool refused; /* a publish without a confirm */
+    bool was_deferred;
+    int shortage; /* why publishes are deferred; all later ones are, too. 0: none is */
     bool has_long; /* publishes of AMQP_LONG_BODY */
     struct amqp_aside *aside; /* owned: what a background thread writes of it; NULL: nothing */
     bool forwards; /* has AMQP_OP_FORWARD: whatever comes for other nodes goes behind those */
@@ -147,6 +152,17 @@ static inline void amqp_publish_failed(struct amqp_batch *b, const struct amqp_o
     p->err = err;
     p->err_queue = op->queue_id;
     b->refused |= p->confirm == 0;
+}
+
+/* Publishes that find no room wait in their batch (defer.c). */
+/* Defers it if `err` is a shortage that its session can wait out; else as amqp_publish_failed. */
+void amqp_publish_refused(struct amqp_session *s, struct amqp_op *op, int err);
+/* The batch has run: makes it one of what was deferred, to run again when the session continues. */
+void amqp_batch_defer(struct amqp_session *s);
+/* What was deferred has lost its connection. */
+static inline bool amqp_batch_cannot_wait(const struct amqp_session *s)
+{
+    return s->batch->was_deferred && s->state != AMQP_RUNNING;
 }
 
 /* Long messages (aside.c). Under the partition's lock, which is left: has a background thread write the stretch of `part` in

@@ -20,6 +20,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
+#include "protocols/amqp/block.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/ending.h"
 #include "protocols/amqp/methods.h"
@@ -155,6 +156,8 @@ static int look_first(struct amqp_channel *ch)
             for (k = i + 1; k < n && all[k].queue_id == all[i].queue_id; k++)
                 ;
             err = tq == NULL ? 0 : ask_queue(s, tq, &all[i], k - i);
+            if (amqp_may_block(s, err))
+                err = amqp_block(s, err);
             if (err < 0) {
                 s->method = AMQP_ID_tx_commit;
                 amqp_fail(ch, AMQP_PRECONDITION_FAILED, "%s refuses the transaction: %s",

@@ -54,7 +54,6 @@ struct errand {
     uint64_t target; /* 0: the queue's errand */
     uint32_t partition;
     bool exclusive;
-    bool may_drop; /* asked when the target refuses */
     bool read_cold;
     bool stuck;        /* the target has refused */
     unsigned failures; /* in a row */
@@ -343,13 +342,11 @@ static void step_lane(struct errand *e, struct queue *q, struct partition_guard 
 
     if (e->taken_end != 0)
         queue_parcel_done(q, e->target, e->taken_end);
-    if (e->stuck) {
+    if (e->stuck)
         queue_parcel_failed(q, e->target);
-        e->may_drop = amqp_letters_may_drop(topology_view(c->front->o.topology), e->source);
-    }
     e->taken_end = 0;
     e->read_cold = false;
-    amqp_parcel_begin(&e->request, e->target, e->source, e->may_drop);
+    amqp_parcel_begin(&e->request, e->target, e->source, amqp_letters_may_drop(c->front, e->source));
     err = queue_parcel_read(q, e->target, &p);
     queue_info(q, &info);
     log_commit_init(&e->commit, c->worker, send_parcel);

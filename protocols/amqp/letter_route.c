@@ -6,6 +6,8 @@
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/route.h"
 
+enum { DROP_SINCE_LEVEL = 8 };
+
 struct sorting {
     struct queue_routing routing; /* first */
     const struct topology *view;
@@ -162,8 +164,20 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
     return err;
 }
 
-bool amqp_letters_may_drop(const struct topology *v, uint64_t source)
+/* Without a strategy. Delayed messages are no dead letters: their publishers were promised a delivery. */
+static bool drops_by_default(const struct amqp_front *f, const struct topology *v, const struct topo_queue *q)
 {
+    uint8_t overflow = __atomic_load_n(&f->limits.dead_letter_overflow, __ATOMIC_RELAXED);
+
+    if (!q->durable || topo_queue_is_delays(q))
+        return !q->durable;
+    return overflow == AMQP_OVERFLOW_AUTO ? v->formed_level >= DROP_SINCE_LEVEL
+                                          : overflow == AMQP_OVERFLOW_DROP;
+}
+
+bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source)
+{
+    const struct topology *v = topology_view(f->o.topology);
     const struct topo_queue *q = topo_queue_by_id(v, source);
     struct buf space = {0};
     struct slice strategy;
@@ -172,7 +186,7 @@ bool amqp_letters_may_drop(const struct topology *v, uint64_t source)
     if (q == NULL)
         return true;
     strategy = text_arg(amqp_queue_effective(v, q, &space).args, "x-dead-letter-strategy");
-    may = strategy.data == NULL ? !q->durable : slice_eq(strategy, SLICE_LIT("at-most-once"));
+    may = strategy.data == NULL ? drops_by_default(f, v, q) : slice_eq(strategy, SLICE_LIT("at-most-once"));
     buf_fini(&space);
     return may;
 }

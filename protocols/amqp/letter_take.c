@@ -2,6 +2,7 @@
  * is an error, and the courier comes again. */
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
+#include "metrics/metrics.h"
 #include "protocols/amqp/letters.h"
 #include "protocols/amqp/plugins.h"
 
@@ -63,6 +64,8 @@ int amqp_parcel_take(const struct amqp_front *f, struct worker *w, struct slice 
         err = ERR_NO_REPLICAS;
     if (err == 0)
         err = queue_parcel_take(q, &receipt, worker_wall_ms(w));
+    if (err == 0)
+        metrics_add(METRIC_LETTERS_DROPPED, receipt.dropped);
     if (err == 0 && target->durable) /* a repeat, too: the first may not be committed yet */
         log_commit_add(commit, queue_log(q), log_end(queue_log(q)));
     left = partition_leave(&g);

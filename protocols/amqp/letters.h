@@ -18,7 +18,7 @@
 int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queue *q,
                        struct queue_routing *r);
 /* Whether the letters of this queue need not wait for a target that is full. */
-bool amqp_letters_may_drop(const struct topology *v, uint64_t source);
+bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source);
 
 /* ---- letter_take.c ---- */
 

@@ -2,10 +2,12 @@
 #include "base/budget.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
+#include "protocols/amqp/block.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/death.h"
 #include "protocols/amqp/flow.h"
 #include "protocols/amqp/methods.h"
+#include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/trace.h"
 #include "protocols/amqp/tx.h"
@@ -379,6 +381,32 @@ static int complete(struct amqp_channel *ch)
     return amqp_tx_publish(ch);
 }
 
+/* The shortage that one of this message's targets has; 0: none, or the channel was failed. */
+static int screen(struct amqp_channel *ch, struct slice properties)
+{
+    struct amqp_worker *aw = ch->session->aw;
+    struct amqp_content c = ch->content;
+    const struct amqp_route *route;
+    struct amqp_route *temporary;
+    int err = 0;
+
+    if (!c.borrowed)
+        amqp_content_resolve(&c);
+    c.borrowed = true;
+    c.properties = properties;
+    route = amqp_content_route(ch, &c, &(bool){false}, &temporary);
+    for (uint32_t i = 0; route != NULL && i < route->count && err == 0; i++) {
+        const struct amqp_target *t = &route->targets[i];
+
+        err = amqp_lacks_disk(aw, t->stream) ? ERR_NOSPACE : amqp_remote_shortage(aw, t->queue_id);
+        if (err == 0 && ch->session->visit && !t->durable && amqp_is_remote(aw, t->partition, t->home, t->queue_id) &&
+            amqp_alarm_is_on(aw, AMQP_ALARM_MEMORY, worker_now_us(aw->worker)))
+            err = ERR_NOMEM; /* once forwarded it would wait */
+    }
+    amqp_route_free(temporary);
+    return err;
+}
+
 static int content_header(struct amqp_channel *ch, const struct amqp_frame *f)
 {
     struct amqp_session *s = ch->session;
@@ -399,6 +427,14 @@ static int content_header(struct amqp_channel *ch, const struct amqp_frame *f)
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED,
                          "message size %llu is larger than configured max size %llu",
                          (unsigned long long)c->body_size, (unsigned long long)body_max);
+    if (GM_UNLIKELY(s->aw->screens)) {
+        int err = screen(ch, properties);
+
+        if (err != 0)
+            return amqp_may_block(s, err) ? amqp_block(s, err) : amqp_fail(ch, AMQP_PRECONDITION_FAILED, "publishers are blocked: %s", err_text(err));
+        if (list_linked(&s->failing))
+            return 0;
+    }
     c->properties = properties;
     if (!c->borrowed) {
         /* Only exchange and key are held so far. */
@@ -432,6 +468,9 @@ static int content_body(struct amqp_channel *ch, const struct amqp_frame *f)
             "more than %llu octets of unfinished messages on the channels of this connection",
             (unsigned long long)s->front->o.max_content_bytes);
     if (GM_UNLIKELY(c->body_size >= BUDGET_LARGE) && !budget_claim(f->payload.len)) {
+        c->body_got -= f->payload.len;
+        if (amqp_block_amid_body(s, c->body_size))
+            return AMQP_AGAIN;
         amqp_content_drop(ch);
         return amqp_connection_fail(s, AMQP_RESOURCE_ERROR, "there is no memory for the message");
     }

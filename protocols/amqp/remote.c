@@ -1,7 +1,9 @@
 /* Queues led elsewhere: their numbered publishes, and what wakes all of it. */
 #include "protocols/amqp/remote_private.h"
 
+#include "base/budget.h"
 #include "base/diag.h"
+#include "protocols/amqp/block.h"
 
 bool remote_is_attached(struct amqp_worker *aw, uint64_t queue_id, uint32_t node, int32_t epoch)
 {
@@ -89,13 +91,18 @@ void remote_batch_note(struct remote_batch *b, struct amqp_session *s, const str
 void amqp_remote_publish(struct amqp_session *s, const struct amqp_publish *p, const struct amqp_target *t, struct amqp_round *round)
 {
     struct amqp_remote *q = remote_get(s->aw, t->queue_id, t->partition, t->home, t->durable);
-    struct remote_batch *b = open_batch(q);
-    size_t before = b->messages.len;
+    struct remote_batch *b;
+    size_t before;
 
+    if (GM_UNLIKELY(q->shortage != 0) && amqp_is_internal(s))
+        return;
+    b = open_batch(q);
+    before = b->messages.len;
     remote_batch_note(b, s, p, round);
     forward_put_message(&b->messages, &(struct forward_message){p->exchange, p->routing_key, p->properties, p->body, p->persistent, p->priority, p->expiration_ms, t->filter, p->blind_keys});
     b->after = q->frees_keys;
     b->commit |= round != NULL && p->persistent && t->durable;
+    b->bytes += b->messages.len - before;
     s->aw->remotes->bytes += b->messages.len - before;
     remote_mark_dirty(q);
 }
@@ -115,6 +122,8 @@ static void send_batch(struct amqp_remote *q)
     if (node == 0 || topology_node_id(topology) == 0)
         return;
     b = LIST_ENTRY(q->batches.next, struct remote_batch, node);
+    if (worker_now_us(aw->worker) < b->resend_us)
+        return;
     b->closed = true;
     if (!list_empty(&q->ops) && LIST_ENTRY(q->ops.next, struct remote_op, node)->seq <= b->after)
         return;
@@ -195,22 +204,61 @@ void remote_batch_answer(struct amqp_worker *aw, struct remote_batch *b, int err
     mem_free(b->confirms);
 }
 
+/* Their publishers are blocked until all of them are taken, so they no longer count as a reason to hold up others. */
+void remote_batches_stall(struct amqp_worker *aw, struct list *batches, size_t size)
+{
+    enum { RESENT_BYTES_PER_US = 32 };
+    struct remote_batch *first = LIST_ENTRY(batches->next, struct remote_batch, node);
+    uint64_t delay_us = (uint64_t)REMOTE_RETRY_US << MIN_OF(first->refusals, (uint32_t)REMOTE_DOUBLINGS_MAX);
+
+    first->refusals++;
+    first->resend_us = worker_now_us(aw->worker) + MAX_OF(delay_us, size / RESENT_BYTES_PER_US);
+    LIST_FOREACH (n, batches) {
+        struct remote_batch *b = LIST_ENTRY(n, struct remote_batch, node);
+
+        aw->remotes->bytes -= b->bytes;
+        b->bytes = 0;
+    }
+}
+
+static void set_shortage(struct amqp_remote *q, int err)
+{
+    q->aw->stalled_queues += (uint32_t)((err != 0) - (q->shortage != 0));
+    q->shortage = err;
+}
+
+int amqp_remote_shortage(struct amqp_worker *aw, uint64_t queue_id)
+{
+    const struct amqp_remote *q = aw->stalled_queues == 0 ? NULL : remote_find(aw, queue_id);
+
+    return q == NULL ? 0 : q->shortage;
+}
+
 static void finish_batch(struct amqp_remote *q, int err, struct reader *refused)
 {
     struct remote_batch *b = LIST_ENTRY(q->batches.next, struct remote_batch, node);
 
     list_remove(&b->node);
-    q->aw->remotes->bytes -= b->messages.len;
+    q->aw->remotes->bytes -= b->bytes;
+    if (list_empty(&q->batches))
+        set_shortage(q, 0);
     remote_batch_answer(q->aw, b, err, refused);
     buf_fini(&b->messages);
     mem_free(b);
+}
+
+static size_t kept_max(const struct amqp_worker *aw)
+{
+    uint64_t share = budget_limit() / 16 / workers_client_count(aw->front->o.workers);
+
+    return budget_limit() == 0 ? REMOTE_KEPT_MAX : MIN_OF(MAX_OF(share, 4ull * REMOTE_BATCH_BYTES), (uint64_t)REMOTE_KEPT_MAX);
 }
 
 void remote_let_clients_go_on(struct amqp_worker *aw)
 {
     struct list *n;
 
-    if (aw->remotes->bytes > REMOTE_KEPT_MAX / 2)
+    if (aw->remotes->bytes > kept_max(aw) / 2)
         return;
     while ((n = list_pop_front(&aw->remotes->full)) != NULL)
         amqp_session_continue(LIST_ENTRY(n, struct amqp_session, remote_full));
@@ -243,9 +291,16 @@ static void take_answer(struct amqp_remote *q, struct reader *r)
         begin_again(q);
         break;
     case FORWARD_REFUSED: {
-        bool unsure = LIST_ENTRY(q->batches.next, struct remote_batch, node)->unsure;
+        const struct remote_batch *b = LIST_ENTRY(q->batches.next, struct remote_batch, node);
+        bool unsure = b->unsure;
+        int err = forward_get_refused(r);
 
-        finish_batch(q, forward_get_refused(r), NULL);
+        if (amqp_is_shortage(err)) {
+            set_shortage(q, err);
+            remote_batches_stall(q->aw, &q->batches, b->messages.len);
+            break;
+        }
+        finish_batch(q, err, NULL);
         /* This leader has not taken it; one that was asked before may have, and come to lead again. What got its number then would be taken for its repeat, and confirmed without being there. */
         if (unsure)
             begin_again(q);
@@ -301,7 +356,7 @@ void amqp_remote_take_part(struct amqp_session *s, struct amqp_batch *b, const s
 
 bool amqp_remote_is_full(const struct amqp_worker *aw)
 {
-    return aw->remotes != NULL && aw->remotes->bytes > REMOTE_KEPT_MAX;
+    return aw->remotes != NULL && aw->remotes->bytes > REMOTE_BATCH_BYTES && aw->remotes->bytes > kept_max(aw);
 }
 
 struct list *amqp_remote_full_list(struct amqp_worker *aw)

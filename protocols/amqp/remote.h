@@ -63,6 +63,7 @@ void amqp_remote_consumer_end(struct amqp_consumer *c);
 /* The source is used no more: what it holds is ready again. */
 void amqp_remote_source_end(struct amqp_channel *ch, uint16_t source);
 
+int amqp_remote_shortage(struct amqp_worker *aw, uint64_t queue_id); /* that its leader has answered; 0: none */
 bool amqp_remote_is_full(const struct amqp_worker *aw);       /* more waits for leaders than should */
 struct list *amqp_remote_full_list(struct amqp_worker *aw);   /* who waits for that to change: amqp_session.remote_full */
 void amqp_remote_turn(struct amqp_worker *aw);          /* the turn's end: what was gathered is sent */

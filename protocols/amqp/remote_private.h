@@ -10,6 +10,7 @@
 enum {
     REMOTE_TICK_MS = 50,
     REMOTE_RETRY_US = 20000,
+    REMOTE_DOUBLINGS_MAX = 5, /* of that, for a batch that finds no room */
     REMOTE_CALL_MS = 30000, /* of a leader that stays one; another is asked as soon as the topology names it */
     REMOTE_ASK_US = 30000000, /* then the client is told */
     REMOTE_TURN_MAX = 500, /* queues whose leaders are asked in one turn of the worker */
@@ -35,6 +36,9 @@ struct remote_batch {
     uint64_t seq;
     uint64_t after; /* it waits for the operations up to this one */
     struct buf messages;
+    size_t bytes;         /* its part of amqp_remotes.bytes */
+    uint32_t refusals;    /* for a shortage */
+    uint64_t resend_us;   /* not before */
     uint32_t count;
     bool commit;
     bool closed; /* takes no more */
@@ -127,6 +131,7 @@ struct amqp_remote {
     int32_t number; /* of the first kept batch */
     struct list batches;
     uint64_t batched; /* the last one's seq */
+    int shortage;     /* why its leader refused a batch, until all are taken; else 0 */
     bool publishing;
     uint32_t publish_node; /* who was asked, as leader of that epoch */
     int32_t publish_epoch;
@@ -178,6 +183,8 @@ void remote_round_step(struct amqp_round *r); /* one less to wait for */
 /* One more publish is in the batch: who is to hear of it. */
 void remote_batch_note(struct remote_batch *b, struct amqp_session *s, const struct amqp_publish *p, struct amqp_round *round);
 /* Tells them; `refused` (may be NULL) has the indices of single ones. Frees what noting made. */
+/* The first of these batches, of `size` bytes, found no room at its leader: sets when it is sent again. */
+void remote_batches_stall(struct amqp_worker *aw, struct list *batches, size_t size);
 void remote_batch_answer(struct amqp_worker *aw, struct remote_batch *b, int err, struct reader *refused);
 void remote_let_clients_go_on(struct amqp_worker *aw); /* if little waits by now */
 /* What clients of this worker hold of that queue was claimed at this leader; if not, that is hurried up. */

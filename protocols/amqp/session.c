@@ -6,8 +6,8 @@
 #include "cluster/topology/parameter.h"
 #include "io/stranger.h"
 #include "metrics/metrics.h"
-#include "protocols/amqp/alarm.h"
 #include "protocols/amqp/batch.h"
+#include "protocols/amqp/block.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/ending.h"
@@ -66,6 +66,7 @@ int amqp_session_open(struct conn *c)
     s->channel_max = AMQP_LIMIT(s, channel_max);
     list_init(&s->rounds);
     io_timer_init(&s->beat, beat);
+    amqp_block_init(s);
     c->session = s;
     amqp_count(&s->aw->count.connections, 1);
     metrics_add(METRIC_AMQP_CONNECTIONS_OPENED, 1);
@@ -124,6 +125,7 @@ void amqp_session_go_on(struct amqp_session *s)
         amqp_trace_send(s->aw);
         return;
     }
+    amqp_block_cancel_retry(s);
     if (s->conn == NULL) {
         session_teardown(s);
         return;
@@ -304,6 +306,7 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
 {
     struct amqp_session *s = c->session;
     uint64_t began = clock_ticks(), last_step = amqp_route_steps + AMQP_TURN_STEPS;
+    uint64_t published = s->aw->events[AMQP_EVENT_PUBLISH];
     size_t at = 0, out = conn_output_pending(c), pending;
 
     MAGIC_CHECK(s, AMQP_SESSION_MAGIC);
@@ -312,10 +315,11 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
         if (at == 0)
             return 0;
     }
+    s->aw->screens = s->visit || amqp_block_is_possible(s->aw);
     while (at < len && !s->parked && s->state != AMQP_CLOSED && !s->broken) {
         struct slice rest = slice_of(data + at, len - at);
         struct amqp_frame f = {.type = AMQP_FRAME_BODY}; /* a whole publish counts as content does */
-        ssize_t n = s->state == AMQP_RUNNING ? (ssize_t)amqp_publish_at_once(s, rest) : 0;
+        ssize_t n = s->state == AMQP_RUNNING && !s->aw->screens ? (ssize_t)amqp_publish_at_once(s, rest) : 0;
 
         if (n == 0) {
             n = amqp_frame_read(rest, s->frame_max, &f);
@@ -337,7 +341,9 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
         at = len;
     amqp_batch_flush(s);
     amqp_failures_end(s);
-    if (GM_UNLIKELY(amqp_remote_is_full(s->aw)) && !s->parked && s->conn != NULL) {
+    if (GM_UNLIKELY(s->block.err != 0) && s->batch == NULL)
+        amqp_unblock(s);
+    if (GM_UNLIKELY(amqp_remote_is_full(s->aw)) && s->aw->events[AMQP_EVENT_PUBLISH] != published && !s->parked && s->conn != NULL) {
         list_push_back(amqp_remote_full_list(s->aw), &s->remote_full);
         amqp_session_park(s);
     }
@@ -363,33 +369,6 @@ static void note_counters(struct amqp_session *s, uint64_t now_us)
         if (ch->past != NULL || memcmp(ch->events, none, sizeof(none)) != 0)
             amqp_past_note(&ch->past, now_us, ch->events, AMQP_EVENTS);
     }
-}
-
-/* Why a publisher has to wait, in RabbitMQ's words where it has some; empty: it need not. */
-static struct slice blocked_by(struct amqp_session *s, uint64_t now_us)
-{
-    bool clustered = s->front->o.bus != NULL;
-
-    if (clustered && !partitions_lease_ok(s->front->o.partitions))
-        return SLICE_LIT("cut off from the cluster");
-    if (amqp_alarm_is_on(s->aw, AMQP_ALARM_DISK, now_us))
-        return SLICE_LIT("low on disk");
-    return s->fills_memory && amqp_alarm_is_on(s->aw, AMQP_ALARM_MEMORY, now_us) ? SLICE_LIT("low on memory") : SLICE_NONE;
-}
-
-static void blocked_check(struct amqp_session *s, uint64_t now_us)
-{
-    struct slice why = blocked_by(s, now_us);
-    bool blocked = why.len != 0;
-
-    if (s->state != AMQP_RUNNING || !(s->capabilities & AMQP_CAP_BLOCKED) || blocked == s->blocked ||
-        !(s->published || s->blocked))
-        return;
-    s->blocked = blocked;
-    if (blocked)
-        amqp_put_connection_blocked(conn_out(s->conn), 0, &(struct amqp_connection_blocked){why});
-    else
-        amqp_put_connection_unblocked(conn_out(s->conn), 0, &(struct amqp_connection_unblocked){});
 }
 
 void amqp_session_tick(struct conn *c, uint64_t now_us)
@@ -419,9 +398,10 @@ void amqp_session_tick(struct conn *c, uint64_t now_us)
     case AMQP_CLOSED:
         return;
     }
-    blocked_check(s, now_us);
+    amqp_block_notify(s);
     note_counters(s, now_us);
-    amqp_end_overdue_channels(s, now_us);
+    if (!amqp_was_blocked(s, now_us))
+        amqp_end_overdue_channels(s, now_us);
     if (amqp_exclusive_is_unsure(s->front, now_us))
         amqp_exclusive_tick(s->front, now_us);
     if (s->heartbeat_s == 0)
@@ -433,6 +413,7 @@ void amqp_session_tick(struct conn *c, uint64_t now_us)
     /* Two whole intervals without a byte received: the peer is gone. One whose input waits shows that it lives
      * by what it takes. */
     heard_us = s->unread ? s->taken_us : c->last_input_us;
+    heard_us = MAX_OF(heard_us, s->block.last_us);
     if (!s->parked && now_us > heard_us && now_us - heard_us > s->heartbeat_s * 2000000ull) {
         diag_info("amqp: missed heartbeats from client", "conn=%llu heartbeat_s=%u",
                   (unsigned long long)s->conn_id, s->heartbeat_s);
@@ -465,6 +446,7 @@ void amqp_session_closed(struct conn *c, int reason)
     (void)reason;
     MAGIC_CHECK(s, AMQP_SESSION_MAGIC);
     io_timer_stop(s->aw->worker, &s->beat);
+    amqp_block_cancel_retry(s);
     login_fini(&s->login);
     c->session = NULL;
     s->conn = NULL;

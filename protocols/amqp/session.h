@@ -17,8 +17,8 @@
  * stand before it here (tests/docs/layers_test.py):
  *
  *     bytes      table policy codec fit past death selector plugins spec usage stats forward ids choose route unacked
- *     session    alarm flow enter name fail access limits overdue queue_type channels exclusive content tx hint trace
- *     delivery   reply burst round consumer source remote_queue attach remote bequest claims aside
+ *     session    alarm flow enter block name fail access limits overdue queue_type channels exclusive content tx hint trace
+ *     delivery   defer reply burst round consumer source remote_queue attach remote bequest claims aside
  *     streams    stream_record stream_scan stream_lead outbox_draft stream_call stream_write stream_letters stream_read stream_keep
  *     batches    batch deliver trace_send history event_exchange
  *     methods    ending queues queue_args stream_methods publish ack queue exchange consume get commit channel connection
@@ -117,6 +117,8 @@ struct amqp_worker {
     struct amqp_counters count;
     uint64_t events[AMQP_EVENTS];
     struct amqp_tally tally; /* of this read event */
+    bool screens;             /* in this read event, some publishes may have to wait (block.h) */
+    uint32_t stalled_queues, stalled_streams; /* whose leaders have no room for what was forwarded */
     uint64_t leads_looked_us; /* when that was looked at: */
     bool leads_any;           /* this node leads a partition */
 };
@@ -150,6 +152,7 @@ struct amqp_front {
     struct amqp_claims *claims;   /* the same */
     struct amqp_alarms *alarms;   /* the same */
     struct amqp_couriers *couriers; /* of dead letters */
+    uint64_t blocked_bytes;         /* atomic: of unfinished messages that wait for memory */
     uint64_t record_max;            /* atomic: the longest record batch of a topic that sets none */
     struct amqp_stream_keeper *keeper; /* owned; retention of stream queues */
     void (*go_on)(struct amqp_session *s); /* amqp_session_continue */
@@ -223,6 +226,15 @@ struct amqp_burst {
     uint64_t turn_us;      /* the last of them */
 };
 
+/* A publisher that waits for memory or disk space: block.c. */
+struct amqp_block {
+    struct io_timer retry;
+    int err;           /* ERR_NOMEM, ERR_NOSPACE; 0: it does not wait */
+    uint32_t delay_ms; /* of the last retry */
+    uint64_t last_us;  /* when it last had to wait */
+    uint64_t held;     /* its part of amqp_front.blocked_bytes */
+};
+
 struct amqp_session {
     uint32_t magic;
 #define AMQP_SESSION_MAGIC 0x414d5153u
@@ -230,7 +242,7 @@ struct amqp_session {
     uint8_t capabilities;
     bool blocked;      /* connection.blocked was sent */
     bool published;    /* has published: blocked concerns it */
-    bool fills_memory; /* some of it to queues that are in memory: so does blocked for want of memory */
+    uint8_t alarms;    /* bit n: it has published to something that enum amqp_alarm n concerns */
     bool parked;       /* input is paused for a wait */
     bool resting;      /* `rest` is under way */
     bool unread;       /* input is paused: the client does not read what it asked for */
@@ -260,6 +272,7 @@ struct amqp_session {
     struct amqp_batch *batch;       /* gathered, or parked; NULL: nothing */
     struct list rounds;             /* amqp_round: confirms under way, oldest first */
     struct amqp_burst burst;
+    struct amqp_block block;
     struct partition_park park;
     struct mail rest; /* to its own worker */
     struct amqp_wait *wait;

@@ -67,7 +67,7 @@ static void ask(struct stream_call *c)
     const struct topo_topic *t = topic_of(c, v);
     const struct topo_partition *p;
 
-    if (t == NULL)
+    if (t == NULL || worker_now_us(c->aw->worker) < c->not_before_us)
         return;
     c->partition = topo_topic_home(t, be32_get(c->request.data + 8), v->total_partitions);
     p = topo_partition_at(v, c->partition);

@@ -200,7 +200,7 @@ static void on_append(struct stream_job *j)
 {
     bool waits = j->in.data[STREAM_HEAD] != 0;
 
-    if (!log_store_may_grow(j->aw->front->o.store)) {
+    if (!log_store_engine_may_grow(j->aw->front->o.store, ENGINE_TOPICS)) {
         answer(j, ERR_NOSPACE);
         return;
     }

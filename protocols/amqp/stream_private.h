@@ -66,6 +66,7 @@ void stream_jobs_fini(struct amqp_streams *all);
 struct stream_call {
     struct buf request;   /* owned */
     uint64_t deadline_us; /* 0: none */
+    uint64_t not_before_us;
     /* 0; ERR_NOT_FOUND: the queue is gone; ERR_TIMEOUT; or why the leader refuses. Never from within
      * stream_call_send. It may free the call, or send it again. */
     void (*done)(struct stream_call *c, int err, struct reader *answer);

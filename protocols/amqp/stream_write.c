@@ -2,6 +2,7 @@
  * batch under way, gathers the next meanwhile, and sends the same one again after a failover. So a
  * confirmed message is there once (rule 16, forwarding). Confirms are kept as for queues of other nodes. */
 #include "base/rand.h"
+#include "protocols/amqp/block.h"
 #include "protocols/amqp/stream_private.h"
 
 enum {
@@ -13,7 +14,6 @@ enum {
 struct pending {
     struct remote_batch confirms; /* its `messages` stay empty */
     struct batch_builder records;
-    size_t bytes;
     int err;                              /* it is refused when its turn comes */
     const struct amqp_round *transaction; /* of its last record; compared only */
 };
@@ -28,6 +28,7 @@ struct writer {
     struct list pending; /* pending.confirms.node; the first may be under way */
     struct stream_call call;
     uint64_t used_us;
+    bool stalled; /* its leader had no room for a batch, and has not taken all of them since */
     /* The topic as of this view; kept by the writer of its first partition. */
     uint64_t view_index;
     uint32_t partitions;
@@ -48,12 +49,20 @@ static struct pending *first_of(const struct writer *w)
     return LIST_ENTRY(w->pending.next, struct pending, confirms.node);
 }
 
+static void set_stalled(struct writer *w, bool stalled)
+{
+    w->aw->stalled_streams += (uint32_t)(stalled - w->stalled);
+    w->stalled = stalled;
+}
+
 static void finish_first(struct writer *w, int err)
 {
     struct pending *b = first_of(w);
 
     list_remove(&b->confirms.node);
-    w->aw->remotes->bytes -= b->bytes;
+    w->aw->remotes->bytes -= b->confirms.bytes;
+    if (list_empty(&w->pending))
+        set_stalled(w, false);
     remote_batch_answer(w->aw, &b->confirms, err, NULL);
     batch_builder_fini(&b->records);
     mem_free(b);
@@ -103,6 +112,14 @@ static void appended(struct stream_call *call, int err, struct reader *answer)
     struct writer *w = CONTAINER_OF(call, struct writer, call);
 
     (void)answer;
+    if (amqp_is_shortage(err)) {
+        set_stalled(w, true);
+        remote_batches_stall(w->aw, &w->pending, call->request.len);
+        call->not_before_us = first_of(w)->confirms.resend_us;
+        stream_call_send(call);
+        send_soon(w); /* lets other clients go on */
+        return;
+    }
     buf_fini(&call->request);
     if (err == 0)
         w->sequence = (int32_t)(((uint32_t)w->sequence + (uint32_t)first_of(w)->records.count) & INT32_MAX);
@@ -221,6 +238,8 @@ void amqp_stream_publish(struct amqp_session *s, const struct amqp_publish *p, u
         look_at_topic(first, v);
     if (first->partitions > 1)
         w = writer_of(s->aw, queue_id, stream_record_partition(key, first->partitions));
+    if (w->stalled && amqp_is_internal(s))
+        return;
     if (BATCH_HEADER_SIZE + size > first->batch_max)
         err = ERR_TOO_LARGE;
     else if (first->needs_key && key.data == NULL)
@@ -231,7 +250,7 @@ void amqp_stream_publish(struct amqp_session *s, const struct amqp_publish *p, u
         stream_record_add(&b->records, worker_wall_ms(s->aw->worker), key, p->body, buf_slice(headers));
     remote_batch_note(&b->confirms, s, p, round);
     b->confirms.commit |= round != NULL; /* whatever its delivery mode, as in RabbitMQ */
-    b->bytes += size;
+    b->confirms.bytes += size;
     s->aw->remotes->bytes += size;
     send_soon(w);
 }

@@ -20,6 +20,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "log/pager_private.h"
 #include "log/private.h"
 
 void log_append_lock(struct log *l)
@@ -129,29 +130,36 @@ int log_first_segment(struct log *l)
     return 0;
 }
 
-/* A chunk of a memory log: small ones first, so that an idle transient queue costs little. */
-static int push_chunk(struct log *l, size_t need)
+void log_push_chunk(struct log *l, size_t size)
 {
-    struct segment *last = seg_active(l);
-    size_t size = 2048;
-    struct segfile *f;
+    struct segment *last;
 
-    if (last != NULL)
-        size = MIN_OF(last->file->map_len * 4, (size_t)MEMORY_CHUNK);
-    f = segfile_new_memory(l->store, MAX_OF(size, need));
     mutex_lock(log_stripe(l));
     last = seg_active(l);
-    if (last != NULL) {
+    if (last != NULL && l->pos == 0) {
+        segment_remove(l, l->seg_count - 1);
+    } else if (last != NULL) {
         last->next = l->end;
         last->bytes = l->pos;
         last->max_ts = l->seg_max_ts;
         last->flags |= SEG_SEALED;
-        l->sealed_bytes += l->pos;
+        __atomic_add_fetch(&l->sealed_bytes, l->pos, __ATOMIC_RELAXED);
     }
-    segment_push(l, l->end)->file = f;
+    segment_push(l, l->end)->file = pager_chunk_new(l, size);
     ASTORE(&l->pos, 0);
     ASTORE(&l->seg_max_ts, -1);
     mutex_unlock(log_stripe(l));
+}
+
+/* A chunk of a memory log: small ones first, so that an idle transient queue costs little. */
+static int push_chunk(struct log *l, size_t need)
+{
+    const struct segment *last = seg_active(l);
+    size_t size = 2048;
+
+    if (last != NULL && last->file->map_len != 0)
+        size = MIN_OF(last->file->map_len * 4, (size_t)MEMORY_CHUNK);
+    log_push_chunk(l, MAX_OF(size, need));
     return 0;
 }
 

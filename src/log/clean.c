@@ -112,7 +112,7 @@ static int64_t last_time(struct log *l, const struct segment *seg)
     return ms;
 }
 
-static void take_segments(struct pass *p)
+void pass_begin(struct pass *p)
 {
     struct log *l = p->log;
 
@@ -150,6 +150,18 @@ static struct cleaning *cleaning_of(const struct pass *p)
     return l->cleaning;
 }
 
+int pass_seal(const struct pass *p, const struct segment *active)
+{
+    struct log *l = p->log;
+    int err = log_told(l);
+
+    log_append_lock(l);
+    if (err == 0 && log_failed(l) == 0 && l->seg_count != 0 && seg_active(l)->base == active->base)
+        err = log_roll(l);
+    log_append_unlock(l);
+    return err;
+}
+
 /* By this node's clock, or by the times of its records. Old records alone do not make it old, or a client that
  * sends such would get a segment at each look. */
 static int seal_when_old(const struct pass *p, struct cleaning *c)
@@ -158,7 +170,6 @@ static int seal_when_old(const struct pass *p, struct cleaning *c)
     const struct segment *active = &p->segs[p->seg_count - 1];
     int64_t age_ms = MIN_OF(r->segment_ms, r->max_lag_ms);
     struct log *l = p->log;
-    int err;
 
     if (active->bytes == 0)
         return 0;
@@ -171,12 +182,7 @@ static int seal_when_old(const struct pass *p, struct cleaning *c)
         !is_older(c->active_first_ms, active->max_ts, age_ms) &&
         !is_older(c->active_first_ms, r->now_ms, r->max_lag_ms))
         return 0;
-    err = log_told(l);
-    log_append_lock(l);
-    if (err == 0 && log_failed(l) == 0 && l->seg_count != 0 && seg_active(l)->base == active->base)
-        err = log_roll(l);
-    log_append_unlock(l);
-    return err;
+    return pass_seal(p, active);
 }
 
 /* The end of the segments that lie below `bound` and may be cleaned. */
@@ -333,7 +339,7 @@ static int sift_batch(struct pass *p, void *arg, const struct batch_header *h, c
 {
     struct group *g = arg;
     struct sifted s;
-    int err = pass_sift(p, h, data, &s);
+    int err = p->sift(p, h, data, &s);
 
     if (err != 0)
         return err;
@@ -347,7 +353,7 @@ static int sift_batch(struct pass *p, void *arg, const struct batch_header *h, c
     return err != 0 ? err : put_batch(p, g, s.fate == FATE_CHANGES ? p->batch.data : data);
 }
 
-static int sift_group(struct pass *p, const struct segment *segs, uint32_t count)
+int pass_rewrite(struct pass *p, const struct segment *segs, uint32_t count)
 {
     struct group g = {.first = segs, .writes = count > 1, .same_to = segs->base};
     uint64_t bytes = 0;
@@ -401,14 +407,14 @@ static int sift_all(struct pass *p)
         i++;
     for (uint32_t n; err == 0 && i < count; i += n) {
         n = group_size(p, p->segs + i, count - i);
-        err = sift_group(p, p->segs + i, n);
+        err = pass_rewrite(p, p->segs + i, n);
     }
     return err;
 }
 
 /* ---- a pass ---- */
 
-static int prepare(struct pass *p, struct cleaning *c)
+int pass_prepare(struct pass *p, bool tidy)
 {
     struct log *l = p->log;
     int err;
@@ -420,14 +426,14 @@ static int prepare(struct pass *p, struct cleaning *c)
         return ERR_AGAIN; /* the directory may be another one's */
     log_mark_dirty(l);    /* its frame takes the place of one that failed (clean_swap.c) */
     err = log_store_sync(l->store);
-    return err != 0 || c->tidy ? err : swaps_settle(l, p->dirfd);
+    return err != 0 || tidy ? err : swaps_settle(l, p->dirfd);
 }
 
 static int run(struct pass *p, struct cleaning *c, bool horizon)
 {
     uint64_t began_us = clock_mono_us();
     int64_t from = MAX_OF(p->cleaned, c->mapped);
-    int err = prepare(p, c);
+    int err = pass_prepare(p, c->tidy);
 
     p->mapped = from;
     if (err == 0)
@@ -463,9 +469,23 @@ static int judge(const struct pass *p, int err)
     return err;
 }
 
+int pass_end(struct pass *p, int err)
+{
+    if (p->dirfd >= 0)
+        close(p->dirfd);
+    survey_fini(&p->survey);
+    key_map_fini(&p->keys);
+    buf_fini(&p->plain);
+    buf_fini(&p->records);
+    buf_fini(&p->batch);
+    mem_free(p->segs);
+    return judge(p, err);
+}
+
 int log_clean(struct log *l, const struct log_clean_rules *rules, struct log_clean_result *ret)
 {
-    struct pass p = {.log = l, .rules = rules, .result = ret, .dirfd = -1, .due_ms = INT64_MAX};
+    struct pass p = {
+        .log = l, .sift = pass_sift, .rules = rules, .result = ret, .dirfd = -1, .due_ms = INT64_MAX};
     int err = log_touch(l);
 
     CHECK(l->kind == LOG_TOPIC);
@@ -473,7 +493,7 @@ int log_clean(struct log *l, const struct log_clean_rules *rules, struct log_cle
     *ret = (struct log_clean_result){0};
     if (err != 0 || log_suspect(l) || log_store_level(l->store) < LOG_CLEAN_LEVEL)
         return err;
-    take_segments(&p);
+    pass_begin(&p);
     if (p.seg_count != 0 && !(p.cuts & 1)) {
         struct cleaning *c = cleaning_of(&p);
         bool horizon = c->due_ms <= rules->now_ms && !purges_are_deferred(l);
@@ -482,13 +502,5 @@ int log_clean(struct log *l, const struct log_clean_rules *rules, struct log_cle
         if (err == 0 && rules->now_ms >= c->not_before_ms && (horizon || has_enough_dirt(&p, c)))
             err = run(&p, c, horizon);
     }
-    if (p.dirfd >= 0)
-        close(p.dirfd);
-    survey_fini(&p.survey);
-    key_map_fini(&p.keys);
-    buf_fini(&p.plain);
-    buf_fini(&p.records);
-    buf_fini(&p.batch);
-    mem_free(p.segs);
-    return judge(&p, err);
+    return pass_end(&p, err);
 }

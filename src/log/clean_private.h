@@ -4,7 +4,8 @@
  *   clean_survey.c  reading segments; the producers and transactions of a log
  *   clean_keys.c    the last offset of each key
  *   clean_batch.c   what becomes of one batch; fillers
- *   clean_swap.c    the new file, and how it takes the place of the old ones */
+ *   clean_swap.c    the new file, and how it takes the place of the old ones
+ *   sparse.c        passes over the logs of queues */
 #ifndef GM_LOG_CLEAN_PRIVATE_H
 #define GM_LOG_CLEAN_PRIVATE_H
 
@@ -45,8 +46,11 @@ struct survey {
     int64_t stable;     /* all transactions that begin below it are decided */
 };
 
+struct sifted;
+
 struct pass {
     struct log *log;
+    int (*sift)(struct pass *p, const struct batch_header *h, const uint8_t *data, struct sifted *ret);
     const struct log_clean_rules *rules;
     struct log_clean_result *result;
     uint32_t cuts;
@@ -76,6 +80,12 @@ static inline int pass_pace(const struct pass *p, size_t bytes)
 
 /* clean.c */
 bool purges_are_deferred(const struct log *l);
+void pass_begin(struct pass *p); /* takes the list of segments */
+int pass_seal(const struct pass *p, const struct segment *active);
+/* Before the first rewrite. `tidy`: no file of an earlier pass is left. */
+int pass_prepare(struct pass *p, bool tidy);
+int pass_rewrite(struct pass *p, const struct segment *segs, uint32_t count); /* into one, by p->sift */
+int pass_end(struct pass *p, int err); /* frees it; returns what `err` means to the caller */
 
 /* clean_survey.c */
 /* Calls fn with each batch of a segment, until it returns something else than 0. Offsets,

@@ -229,6 +229,8 @@ static bool claim(const struct pass *p, const struct segment *old, uint32_t coun
 
     log_list_lock(l);
     i = find_all(p, old, count);
+    if (i >= 0 && seg_at(l, (uint32_t)i)->from != old->from) /* the one in front was dropped */
+        i = -1;
     for (uint32_t k = 0; i >= 0 && k < count; k++)
         seg_at(l, (uint32_t)i + k)->flags |= SEG_GOING;
     log_list_unlock(l);
@@ -331,7 +333,7 @@ int swap_commit(struct pass *p, struct swap *w, const struct segment *old, uint3
     mutex_unlock(&l->store->round_mutex);
     if (err != 0)
         (void)remove_name(p->dirfd, name_of(w->seg.base, "clean").text);
-    else if (!ALOAD(&l->deleted))
+    else if (l->kind == LOG_TOPIC && !ALOAD(&l->deleted))
         segment_write_index(l, f, w->seg.bytes);
     for (uint32_t k = 0; k < count; k++)
         if (files[k] != NULL)

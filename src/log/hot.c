@@ -26,6 +26,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "log/pager_private.h"
 #include "log/private.h"
 
 #ifndef MADV_POPULATE_WRITE
@@ -320,6 +321,7 @@ static void tick(struct log_store *s)
     mutex_unlock(&s->mutex);
     store_refresh_disk(s);
     spare_look(s);
+    pager_check(s);
 }
 
 void *hot_thread_main(void *arg)

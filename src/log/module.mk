@@ -7,5 +7,7 @@ liblog_a_SOURCES = \
 	%D%/replica.c %D%/retain.c %D%/salvage.c %D%/scrub.c %D%/segment.c %D%/senders.c %D%/senders.h %D%/spare.c %D%/store.c %D%/sync.c %D%/torn.c %D%/usage.c %D%/walk.c
 # What a program links behind liblog.a.
 LOG_LIBS = $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS)
+liblog_a_SOURCES += %D%/page_file.c %D%/pager.c %D%/pager.h %D%/pager_private.h
 liblog_a_SOURCES += %D%/discard.h
+liblog_a_SOURCES += %D%/ref.h %D%/sparse.c %D%/sparse.h
 liblog_a_SOURCES += %D%/lookout.c %D%/lookout.h

@@ -19,6 +19,7 @@
 #include "base/fence.h"
 #include "base/mutex.h"
 #include "log/log.h"
+#include "log/ref.h"
 
 #define SMALL_APPEND (16u * 1024)     /* from here on always pwrite (P11) */
 #define HOT_APPENDS 64                /* small appends within a second, and between two syncfs, make a log hot */
@@ -48,7 +49,9 @@ struct segfile {
     int64_t base;
     struct list lru; /* under files_mutex; unlinked: not evictable */
     bool used;       /* atomic: second chance */
-    bool memory;
+    bool memory;     /* a resident chunk: `lru` and `log` are the pager's */
+    struct page_file *page_file; /* of a paged chunk, whose map_len bytes begin at `origin` of it; owns fd */
+    uint64_t origin;
     /* Under the log's stripe: where the latest reads without a hint ended (read.c). */
     uint8_t left_off_turn;
     struct left_off {
@@ -84,6 +87,7 @@ struct segment {
     uint32_t crc; /* of the whole file, when SEG_SUMMED */
     uint32_t flags;
     uint32_t written, written_crc; /* its first bytes, as far as this process wrote them by system calls, and their sum */
+    uint32_t measured;       /* sparse.c: the records that were needed when it was last read, plus one; 0: never */
     struct segfile *file;    /* counted; NULL: not open */
     struct log_index *index; /* owned; may be NULL */
 };
@@ -259,6 +263,7 @@ struct log_store {
 
     struct log *dirty; /* atomic stack */
     uint64_t memory_appended;
+    struct pager *pager; /* owned */
 
     struct mutex mutex; /* pending, sealed, queues, lists, conditions */
     struct buf pending;       /* ledger entries for the next round */
@@ -379,8 +384,6 @@ static inline void log_cut_end(struct log *l)
 bool log_was_cut_since(const struct log *l, uint32_t cuts); /* read.c; waits for the end of one that is under way: some unlinks */
 
 /* store.c */
-void log_ref(struct log *l);
-void log_unref(struct log *l);
 struct log *log_table_find(struct log_store *s, const char *dir); /* under table_mutex */
 void log_table_add(struct log_store *s, struct log *l);           /* under table_mutex; takes a reference */
 void log_table_remove(struct log_store *s, struct log *l);        /* gives the table's back */
@@ -411,7 +414,6 @@ void segment_path(const struct log *l, int64_t base, char *out, size_t size);
 int segment_create(struct log *l, int64_t base, struct segfile **ret); /* counted */
 /* The open file of the segment with this base, opening it when needed. ERR_NOT_FOUND when there is none. Counted. */
 int segment_open(struct log *l, int64_t base, struct segfile **ret);
-struct segfile *segfile_new_memory(struct log_store *s, size_t size);
 struct segfile *segfile_new(struct log *l, int64_t base, int fd);
 void segfile_ref(struct segfile *f);
 void segfile_unref(struct segfile *f);
@@ -461,6 +463,7 @@ void log_copy_run(uint8_t *to, const uint8_t *data, size_t len);
 int log_create_files(struct log *l);
 int log_first_segment(struct log *l); /* at its end; with the files above */
 int log_roll(struct log *l);
+void log_push_chunk(struct log *l, size_t size); /* under the append lock: a memory log goes on in a new chunk */
 /* Gives a log that the ledger does not know its number there, with where it starts. Under store->mutex. */
 void log_list_name(struct log *l);
 /* Lists sealed segments the ledger has not heard of, up to `base`. Under the stripe and store->mutex. */

@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "log/pager.h"
 #include "log/private.h"
 
 #define WARM_TAIL (8u << 20) /* the last bytes of a log are taken to be in the page cache (P16) */
@@ -426,6 +427,13 @@ void log_span_release(struct log_span *span)
     *span = (struct log_span){.fd = -1};
 }
 
+uint64_t log_span_file_pos(const struct log_span *span)
+{
+    const struct segfile *f = span->ref;
+
+    return span->pos + (f == NULL ? 0 : f->origin);
+}
+
 int log_span_copy(const struct log_span *span, struct buf *out)
 {
     int err;
@@ -436,7 +444,7 @@ int log_span_copy(const struct log_span *span, struct buf *out)
         buf_put(out, span->data, span->len);
         return 0;
     }
-    err = file_pread_all(span->fd, buf_reserve(out, span->len), span->len, span->pos);
+    err = file_pread_all(span->fd, buf_reserve(out, span->len), span->len, log_span_file_pos(span));
     if (err == 0)
         buf_advance(out, span->len);
     return err == ERR_MORE ? ERR_CORRUPT : err;
@@ -450,7 +458,7 @@ bool log_span_is_warm(const struct log_span *span)
         uint8_t byte;
         struct iovec iov = {&byte, 1};
 
-        if (preadv2(span->fd, &iov, 1, (off_t)(span->pos + at), RWF_NOWAIT) < 0 && errno == EAGAIN)
+        if (preadv2(span->fd, &iov, 1, (off_t)(log_span_file_pos(span) + at), RWF_NOWAIT) < 0 && errno == EAGAIN)
             return false;
     }
     return true;
@@ -469,7 +477,7 @@ static int search_batch(struct segfile *f, uint64_t pos, const struct batch_head
     if (f->memory)
         buf_put(&bytes, f->map + pos, h->length);
     else
-        rc = file_pread_all(f->fd, buf_reserve(&bytes, h->length), h->length, pos);
+        rc = file_pread_all(f->fd, buf_reserve(&bytes, h->length), h->length, f->origin + pos);
     if (rc == 0 && !f->memory)
         buf_advance(&bytes, h->length);
     if (rc == 0)

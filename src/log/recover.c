@@ -168,7 +168,7 @@ static int list_files(struct log *l, int64_t **ret, size_t *ret_n)
     *ret_n = 0;
     if (d == NULL)
         return errno == ENOENT ? 0 : err_from_errno(errno);
-    err = l->kind == LOG_TOPIC ? swaps_settle(l, fd) : 0;
+    err = l->kind != LOG_MAIN ? swaps_settle(l, fd) : 0;
     for (struct dirent *e; err == 0 && (e = readdir(d)) != NULL;) {
         char *end;
         long long base;

@@ -131,7 +131,7 @@ int log_advance_start(struct log *l, int64_t start)
     mutex_unlock(log_stripe(l));
     put_start(l, l->start);
     hw_bound(l);
-    if (start == l->end && ALOAD(&l->pos) >= (l->memory ? MEMORY_CHUNK / 2 : ROLL_EMPTY) && log_seal(l) != 0)
+    if (start == l->end && ALOAD(&l->pos) >= (l->memory || l->kind == LOG_QUEUE ? MEMORY_CHUNK / 2 : ROLL_EMPTY) && log_seal(l) != 0)
         DIAG_EVERY(DIAG_WARN, "an emptied segment cannot be sealed", "log=\"%s\"", l->dir);
     log_drop_passed(l);
     return 0;
@@ -150,6 +150,8 @@ int log_drop_segment(struct log *l, int64_t base)
         err = ERR_NOT_FOUND;
     } else if (!(seg_at(l, (uint32_t)i)->flags & SEG_SEALED) || (uint32_t)i + 1 >= l->seg_count) {
         err = ERR_INVALID;
+    } else if ((seg_at(l, (uint32_t)i)->flags | seg_at(l, (uint32_t)i + 1)->flags) & SEG_GOING) {
+        err = ERR_BUSY; /* compaction is replacing it, or the next one, which would record the hole */
     } else {
         drop(l, (uint32_t)i);
         if (i == 0 && seg_at(l, 0)->base > l->start) {

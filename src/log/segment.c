@@ -18,6 +18,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "log/pager_private.h"
 #include "log/private.h"
 
 /* ---- open files ------------------------------------------------------------------------------------------------------ */
@@ -53,19 +54,6 @@ struct segfile *segfile_new(struct log *l, int64_t base, int fd)
     return f;
 }
 
-struct segfile *segfile_new_memory(struct log_store *s, size_t size)
-{
-    struct segfile *f = mem_zalloc(sizeof(*f));
-
-    f->refs = 1;
-    f->fd = -1;
-    f->store = s;
-    f->memory = true;
-    f->map = mem_alloc(size);
-    f->map_len = size;
-    return f;
-}
-
 void segfile_ref(struct segfile *f)
 {
     __atomic_add_fetch(&f->refs, 1, __ATOMIC_RELAXED);
@@ -76,20 +64,20 @@ void segfile_unref(struct segfile *f)
     if (__atomic_sub_fetch(&f->refs, 1, __ATOMIC_ACQ_REL) != 0)
         return;
     CHECK(!list_linked(&f->lru));
-    if (f->memory) {
-        mem_free(f->map);
-    } else {
-        if (f->map != NULL) {
-            struct job *job = mem_zalloc(sizeof(*job));
-
-            job->kind = JOB_UNMAP;
-            job->map = f->map;
-            job->map_len = f->map_len;
-            store_submit(f->store, job);
-        }
-        close(f->fd);
-        __atomic_sub_fetch(&f->store->open_files, 1, __ATOMIC_RELAXED);
+    if (f->memory || f->page_file != NULL) {
+        pager_chunk_free(f);
+        return;
     }
+    if (f->map != NULL) {
+        struct job *job = mem_zalloc(sizeof(*job));
+
+        job->kind = JOB_UNMAP;
+        job->map = f->map;
+        job->map_len = f->map_len;
+        store_submit(f->store, job);
+    }
+    close(f->fd);
+    __atomic_sub_fetch(&f->store->open_files, 1, __ATOMIC_RELAXED);
     mem_free(f);
 }
 
@@ -152,6 +140,8 @@ void segfile_evict(struct log_store *s)
 void segfile_lru_remove(struct segfile *f)
 {
     if (f->memory)
+        pager_chunk_unlist(f);
+    if (f->memory || f->page_file != NULL)
         return;
     mutex_lock(&f->store->files_mutex);
     list_remove(&f->lru);
@@ -430,21 +420,22 @@ int header_walk_at(struct header_walk *w, struct batch_header *ret)
         if (w->pos < w->buf_pos || w->pos + BATCH_HEADER_SIZE > w->buf_pos + w->buf_len) {
             bool leapt = w->buf_len != 0 && w->pos >= w->buf_pos + 2 * sizeof(w->buf); /* the next is likely as long */
             size_t n = leapt ? BATCH_HEADER_SIZE : (size_t)MIN_OF((uint64_t)sizeof(w->buf), w->limit - w->pos);
+            uint64_t at = w->file->origin + w->pos;
             int err = 0;
 
             if (w->nowait) {
                 struct iovec iov = {w->buf, n};
-                ssize_t got = preadv2(w->file->fd, &iov, 1, (off_t)w->pos, RWF_NOWAIT);
+                ssize_t got = preadv2(w->file->fd, &iov, 1, (off_t)at, RWF_NOWAIT);
 
                 if (got < BATCH_HEADER_SIZE && (got >= 0 || errno == EAGAIN))
                     return ERR_AGAIN;
                 if (got < 0 && errno == EOPNOTSUPP)
-                    got = pread(w->file->fd, w->buf, n, (off_t)w->pos); /* a file system that cannot tell (tmpfs): it has no disk to wait for */
+                    got = pread(w->file->fd, w->buf, n, (off_t)at); /* a file system that cannot tell (tmpfs): it has no disk to wait for */
                 if (got < BATCH_HEADER_SIZE)
                     return got < 0 ? err_from_errno(errno) : ERR_AGAIN;
                 n = (size_t)got;
             } else {
-                err = file_pread_all(w->file->fd, w->buf, n, w->pos);
+                err = file_pread_all(w->file->fd, w->buf, n, at);
             }
             if (err != 0)
                 return err == ERR_MORE ? ERR_CORRUPT : err;

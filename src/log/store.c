@@ -29,6 +29,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "log/effect.h"
+#include "log/pager_private.h"
 #include "log/private.h"
 
 #define STORE_MAGIC 0x106d5704u
@@ -394,6 +395,7 @@ void log_store_put_aside(struct log_store *s, const char *dir)
 
 static void free_store(struct log_store *s)
 {
+    pager_close(s);
     for (uint32_t i = 0; i < s->table_size; i++) {
         for (struct log *l = s->table[i], *next; l != NULL; l = next) {
             next = l->table_next;
@@ -578,6 +580,7 @@ int log_store_open(const struct log_store_options *options, struct workers *ws, 
     store_refresh_disk(s);
     s->spare = faccessat(s->dirfd, "spare", F_OK, 0) == 0;
     spare_look(s);
+    pager_open(s);
     start_threads(s);
     empty_trash(s);
     *ret = s;

@@ -13,6 +13,7 @@
  *               forwarding nodes */
 #include "base/diag.h"
 #include "log/clean.h"
+#include "log/pager.h"
 #include "queue/internal.h"
 
 #define READ_BYTES (256u << 10)
@@ -87,13 +88,14 @@ static void put_piece(struct buf *out, uint64_t id, uint8_t what, struct slice b
 }
 
 /* The successor would take a hole for the log's new start. Returns where the filler ends. */
-static int64_t put_filler(struct buf *out, uint64_t id, int64_t from, const struct log_span *behind)
+static int64_t put_filler(struct buf *out, uint64_t id, int64_t from, struct slice behind)
 {
-    int64_t count = MIN_OF(behind->base - from, (int64_t)INT32_MAX);
     uint8_t filler[BATCH_HEADER_SIZE];
     struct batch_header next;
+    int64_t count;
 
-    CHECK(batch_header_read(behind->data, behind->len, &next) == 0);
+    CHECK(batch_header_read(behind.data, behind.len, &next) == 0);
+    count = MIN_OF(next.base_offset - from, (int64_t)INT32_MAX);
     batch_header_write(filler, &(struct batch_header){.base_offset = from,
                                                       .length = BATCH_HEADER_SIZE,
                                                       .leader_epoch = next.leader_epoch,
@@ -107,11 +109,28 @@ static int64_t put_filler(struct buf *out, uint64_t id, int64_t from, const stru
     return from + count;
 }
 
+static int put_span(int64_t *from, uint64_t id, const struct log_span *span, struct buf *out)
+{
+    struct buf paged = {0};
+    int err = span->data == NULL ? log_span_copy(span, &paged) : 0;
+    struct slice batches = slice_of(span->data == NULL ? paged.data : span->data, span->len);
+
+    if (err == 0) {
+        while (*from < span->base)
+            *from = put_filler(out, id, *from, batches);
+        put_piece(out, id, PIECE_LOG, batches);
+        *from = span->next;
+    }
+    buf_fini(&paged);
+    return err;
+}
+
 /* True: all of the log is there. */
 static bool put_log(int64_t *from, uint64_t id, struct log *log, size_t max, struct buf *out)
 {
     while (out->len < max) {
         struct log_span span;
+        int err;
 
         *from = MAX_OF(*from, log_start(log));
         if (*from >= log_end(log))
@@ -119,11 +138,10 @@ static bool put_log(int64_t *from, uint64_t id, struct log *log, size_t max, str
         if (log_read(log, *from, log_end(log), MIN_OF(READ_BYTES, max - out->len), false, &span) != 0 ||
             span.len == 0)
             return true; /* a failed log has nothing to give */
-        while (*from < span.base)
-            *from = put_filler(out, id, *from, &span);
-        put_piece(out, id, PIECE_LOG, slice_of(span.data, span.len));
-        *from = span.next;
+        err = put_span(from, id, &span, out);
         log_span_release(&span);
+        if (err != 0)
+            return true;
     }
     return false;
 }
@@ -246,6 +264,8 @@ static int take_log(struct queue_table *t, struct queue_shelved *s, struct slice
         err = open_log(t, s->id, &s->log);
     if (err == 0 && h.base_offset != log_end(s->log)) /* what lay between, and all before it, was settled */
         err = h.base_offset < log_end(s->log) ? ERR_OUT_OF_ORDER : log_restart_at(s->log, h.base_offset);
+    if (err == 0)
+        log_paging_catch_up(s->log);
     return err != 0 ? err : log_append_replica(s->log, batches.data, batches.len, &end);
 }
 

@@ -39,7 +39,6 @@
 #define HAD_PRIORITY 0x80
 #define PRODUCERS_MAX 65536
 #define CHECKPOINT_MAX (1u << 30)
-#define SEGMENTS_MAX 4096 /* dropped by one checkpoint */
 #define SWEEP_BYTES (1u << 20) /* a shorter log in memory is not searched for settled chunks */
 /* Chunks from the first live offset to the last: memory follows it, 16 bytes each. */
 #define SPAN_MAX (1u << 26)
@@ -371,6 +370,17 @@ int queue_checkpoint_load(struct queue *q, bool *ret_found)
     return err;
 }
 
+int queue_checkpoint_load_durable(struct queue *q)
+{
+    struct buf bytes = {0};
+    int err = load(q, "checkpoint", &bytes);
+
+    if (err == 0)
+        err = queue_checkpoint_decode(q, buf_slice(&bytes));
+    buf_fini(&bytes);
+    return err;
+}
+
 static char *file_path(const char *data_dir, uint32_t partition, uint64_t queue_id, const char *suffix)
 {
     return mem_printf("%s/p-%04u/queue/%016llx/checkpoint%s", data_dir, partition, (unsigned long long)queue_id, suffix);
@@ -463,17 +473,26 @@ int queue_checkpoint_cut(const char *data_dir, uint32_t partition, uint64_t queu
     return err;
 }
 
-/* An empty chunk of a log in memory has the base of the next one, which would be dropped in its place. */
 static bool is_dead(const struct queue *q, const struct log_segment_info *s)
 {
-    return !s->active && s->base < s->next && s->next <= q->acks.end && ackmap_count_live(&q->acks, s->base, s->next) == 0 &&
+    return !s->active && s->next <= q->acks.end && ackmap_count_live(&q->acks, s->base, s->next) == 0 &&
            !queue_letters_need(q, s->base, s->next);
+}
+
+struct log_segment_info *queue_segments(const struct queue *q, size_t *ret_n)
+{
+    size_t most = log_segments(q->log, NULL, 0) + 1;
+    struct log_segment_info *segments = mem_calloc(most, sizeof(*segments));
+    size_t now = log_segments(q->log, segments, most); /* other threads may have sealed some */
+
+    *ret_n = MIN_OF(now, most);
+    return segments;
 }
 
 int64_t *queue_checkpoint_dead(struct queue *q, size_t *ret_n)
 {
-    struct log_segment_info *segments = mem_calloc(SEGMENTS_MAX, sizeof(*segments));
-    size_t n = MIN_OF(log_segments(q->log, segments, SEGMENTS_MAX), (size_t)SEGMENTS_MAX);
+    size_t n;
+    struct log_segment_info *segments = queue_segments(q, &n);
     int64_t *dead = mem_calloc(n + 1, sizeof(*dead));
 
     *ret_n = 0;
@@ -563,6 +582,7 @@ struct queue_checkpoint_job {
     char *path;
     int64_t *drop; /* bases of segments without a live message at `end` */
     size_t drop_count;
+    bool sparse;
     bool submitted;
     _Atomic bool forgotten; /* this node does not lead any more, or the queue is gone: the file is others' business now */
     int err;
@@ -598,6 +618,8 @@ static void job_done(struct queue_job *job)
             log_advance_start(q->log, j->start);
             for (size_t i = 0; i < j->drop_count; i++)
                 log_drop_segment(q->log, j->drop[i]); /* gone already: as well */
+            if (j->sparse)
+                queue_compact_later(q);
         } else {
             diag_warn("a queue's checkpoint failed; it will be tried again", "path=%s error=\"%s\"", j->path,
                       err_text(j->err));
@@ -632,7 +654,16 @@ static struct queue_checkpoint_job *job_new(struct queue *q)
     j->start = MIN_OF(j->start, queue_letters_start(q));
     queue_checkpoint_encode(q, &j->bytes);
     j->drop = queue_checkpoint_dead(q, &j->drop_count);
+    j->sparse = queue_is_sparse(q);
     return j;
+}
+
+/* By the latest messages, or by the average record of the log: the latest may be the only short ones. */
+bool queue_has_settled(const struct queue *q, uint64_t bytes)
+{
+    return q->settled_since != 0 &&
+           (q->settled_since * q->average_size >= bytes ||
+            (double)q->settled_since * (double)log_bytes(q->log) > (double)bytes * (double)(q->acks.end - log_start(q->log) + 1));
 }
 
 /* When replaying would take long, or when about as much could be given back; an empty queue keeps little. */
@@ -644,7 +675,7 @@ bool queue_checkpoint_due(const struct queue *q)
         return false;
     if (GM_UNLIKELY(q->duplicates != NULL)) /* each checkpoint has all keys: they are to be the lesser part of what is written */
         limit = MAX_OF(limit, queue_keys_count(q) * 128);
-    return q->bytes_since >= limit || q->settled_since * q->average_size >= limit ||
+    return q->bytes_since >= limit || queue_has_settled(q, limit) ||
            (q->acks.live == 0 && log_bytes(q->log) >= limit / 2 && !queue_has_letters(q));
 }
 
@@ -697,8 +728,8 @@ static void drop_dead_chunks(struct queue *q)
     if (n == 0 || (q->bytes_since < log_bytes(q->log) / 4 && MIN_OF(q->settled_since, settled) <= n / 4))
         return;
     q->bytes_since = q->settled_since = 0;
-    chunks = mem_calloc(n, sizeof(*chunks));
-    for (size_t i = MIN_OF(n, log_segments(q->log, chunks, n)); i-- > 0;)
+    chunks = queue_segments(q, &n);
+    for (size_t i = n; i-- > 0;)
         if (is_dead(q, &chunks[i]))
             (void)log_drop_segment(q->log, chunks[i].base);
     mem_free(chunks);

@@ -1,6 +1,7 @@
 /* Copies of long spans (queue.h). */
 #include "base/budget.h"
 #include "base/fileio.h"
+#include "log/pager.h"
 #include "queue/internal.h"
 
 struct queue_copy {
@@ -49,7 +50,7 @@ const uint8_t *queue_copy_of(const struct queue_copy *c, const struct log_span *
         return NULL;
     if (span->data != NULL)
         memcpy(header, span->data, sizeof(header));
-    else if (file_pread_all(span->fd, header, sizeof(header), span->pos) != 0)
+    else if (file_pread_all(span->fd, header, sizeof(header), log_span_file_pos(span)) != 0)
         return NULL;
     return memcmp(header, c->bytes.data, sizeof(header)) == 0 ? c->bytes.data : NULL;
 }

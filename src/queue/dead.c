@@ -129,17 +129,20 @@ static void raise_low(struct queue_extra *x)
         x->dead_low = MIN_OF(x->dead_low, queue_entry_offset(queue_ring_at(&x->dead, i)));
 }
 
-bool queue_dead_need(const struct queue_extra *x, int64_t from, int64_t to)
+uint64_t queue_dead_within(const struct queue_extra *x, int64_t from, int64_t to)
 {
+    int64_t count = 0;
+
     if (x->dead.count > RUNS_FEW)
-        return to > x->dead_low;
+        return to > x->dead_low ? (uint64_t)(to - from) : 0;
     for (uint32_t i = 0; i < x->dead.count; i++) {
         const struct queue_entry *run = queue_ring_at(&x->dead, i);
+        int64_t first = MAX_OF(queue_entry_offset(run), from),
+                end = MIN_OF(queue_entry_offset(run) + run->size, to);
 
-        if (queue_entry_offset(run) < to && queue_entry_offset(run) + run->size > from)
-            return true;
+        count += MAX_OF(end - first, 0);
     }
-    return false;
+    return (uint64_t)count;
 }
 
 static bool holds(const struct queue_entry *run, int64_t offset)
@@ -335,6 +338,33 @@ int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms)
     buf_fini(&r->intents);
     queue_letters_left(q);
     return err != 0 ? err : logged;
+}
+
+/* They are logged as routed to no target. */
+void queue_dead_purge(struct queue *q)
+{
+    struct queue_extra *x = q->extra;
+    uint64_t count = queue_dead_move(x) && queue_may_route(q) ? x->dead_waiting : x->dead_count, left = count;
+    struct buf routed = {0};
+    int64_t before = 0;
+
+    if (count == 0 || queue_flush(q) != 0)
+        return;
+    for (uint32_t i = 0; i < x->dead.count && left != 0; i++) {
+        const struct queue_entry *run = queue_ring_at(&x->dead, i);
+
+        for (uint32_t k = 0; k < run->size && left != 0; k++, left--) {
+            buf_put_varint(&routed, queue_entry_offset(run) + k - before);
+            before = queue_entry_offset(run) + k;
+        }
+    }
+    q->settled_since += count;
+    if (log_intents(q, SLICE_LIT(""), buf_slice(&routed)) == 0)
+        x->dead_waiting = 0;
+    buf_fini(&routed);
+    if (queue_checkpoint_due(q))
+        queue_mark_timed(q, q->table->now_ms);
+    queue_letters_left(q);
 }
 
 bool queue_letters_rest(struct queue *q)

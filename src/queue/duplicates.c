@@ -76,6 +76,7 @@ static void keys_push(struct keys *k, struct known e)
 
 static void keys_fini(struct keys *k)
 {
+    queue_memory_resized(KEY_BYTES, k->cap, 0);
     mem_free(k->ring);
     mem_free(k->newest);
 }
@@ -92,6 +93,7 @@ static void keys_rebuild(const struct queue *q, struct keys *k, int64_t now_ms)
         fresh.cap *= 2;
     if (fresh.cap * KEY_BYTES >= BUDGET_LARGE)
         budget_note(fresh.cap * KEY_BYTES);
+    queue_memory_resized(KEY_BYTES, 0, fresh.cap);
     fresh.ring = mem_alloc(fresh.cap * sizeof(*fresh.ring));
     fresh.newest = mem_calloc(fresh.cap, sizeof(*fresh.newest));
     for (uint64_t n = k->first; n < k->end; n++) {
@@ -175,13 +177,18 @@ static bool is_crowded(const struct queue *q, const struct keys *k)
     return 3 * (k->filter == 0 ? MIN_OF(count, q->acks.live) : count) > 2 * k->cap;
 }
 
+static bool may_double(const struct keys *k)
+{
+    uint64_t limit = budget_data_limit(), bytes = 2 * k->cap * KEY_BYTES;
+
+    return (limit == 0 || budget_used() + bytes <= limit) &&
+           bytes <= engine_budget_left(ENGINE_QUEUES, ENGINE_MEMORY);
+}
+
 /* `size`: the most that it is to keep. */
 static bool is_full(const struct queue *q, struct keys *k, uint64_t size)
 {
-    uint64_t limit = budget_data_limit();
-
-    if (k == NULL || size <= k->cap || !is_crowded(q, k) || limit == 0 ||
-        budget_used() + 2 * k->cap * KEY_BYTES <= limit)
+    if (k == NULL || size <= k->cap || !is_crowded(q, k) || may_double(k))
         return false;
     while (k->first < k->end && !holds(q, k, known_at(k, k->first), q->table->now_ms))
         k->first++;

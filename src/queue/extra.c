@@ -25,6 +25,7 @@ void queue_extra_free(struct queue *q)
         ackmap_fini(&x->lanes[i].intents);
     mem_free(x->lanes);
     mem_free(x->sources);
+    queue_memory_resized(sizeof(*x->returns), x->returns_cap, 0);
     mem_free(x->returns);
     queue_timers_fini(&x->retries);
     queue_timers_fini(&x->spans);
@@ -210,7 +211,7 @@ bool queue_letters_need(const struct queue *q, int64_t from, int64_t to)
 
     if (x == NULL)
         return false;
-    if (queue_dead_need(x, from, to))
+    if (queue_dead_within(x, from, to) != 0)
         return true;
     for (uint32_t i = 0; i < x->lane_count; i++) {
         const struct ackmap *m = &x->lanes[i].intents;
@@ -219,6 +220,18 @@ bool queue_letters_need(const struct queue *q, int64_t from, int64_t to)
             return true;
     }
     return false;
+}
+
+uint64_t queue_letters_within(const struct queue *q, int64_t from, int64_t to)
+{
+    const struct queue_extra *x = q->extra;
+    uint64_t count = 0;
+
+    if (x == NULL)
+        return 0;
+    for (uint32_t i = 0; i < x->lane_count; i++)
+        count = MAX_OF(count, ackmap_count_live(&x->lanes[i].intents, from, to));
+    return count + queue_dead_within(x, from, to);
 }
 
 /* ---- the leader's ---- */

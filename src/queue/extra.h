@@ -89,8 +89,9 @@ void queue_extra_trim(struct queue *q, int64_t start, int64_t end);
 /* The first offset that letters need, INT64_MAX when they need none; whether they may need one of these. */
 int64_t queue_letters_start(const struct queue *q);
 bool queue_letters_need(const struct queue *q, int64_t from, int64_t to);
-void queue_extra_enter(struct queue *q);        /* the queue was opened */
-int64_t queue_extra_due(const struct queue *q); /* when it wants a tick */
+uint64_t queue_letters_within(const struct queue *q, int64_t from, int64_t to); /* about how many */
+void queue_extra_enter(struct queue *q);                                        /* the queue was opened */
+int64_t queue_extra_due(const struct queue *q);                                 /* when it wants a tick */
 /* A record that is no message joins the pending batch. */
 void queue_log_note(struct queue *q, enum effect_kind kind, struct slice value);
 
@@ -110,13 +111,17 @@ void queue_dead_encode(const struct queue_extra *x, uint32_t from, struct buf *o
 int queue_dead_decode(struct queue *q, struct slice runs, int64_t batch, int64_t end);
 int queue_dead_apply_routed(struct queue *q, struct slice value);
 bool queue_dead_move(const struct queue_extra *x); /* some are yet to be tried */
-bool queue_dead_need(const struct queue_extra *x, int64_t from, int64_t to);
+uint64_t queue_dead_within(const struct queue_extra *x, int64_t from, int64_t to); /* at most */
+void queue_dead_purge(struct queue *q); /* those that wait for a route or for room */
 void queue_dead_trim(struct queue_extra *x, int64_t start, int64_t end);
 
 /* lanes.c */
 struct queue_lane *queue_lane_get(struct queue *q, uint64_t target, int64_t first); /* made on demand */
 int queue_lanes_apply_intent(struct queue *q, struct slice value, int64_t offset);
 int queue_lanes_apply_done(struct queue *q, struct slice value);
+uint64_t queue_letters_pending(const struct queue *q);
+/* Drops those that cannot move on. Those in transit stay: RabbitMQ would have delivered them by now. */
+void queue_letters_purge(struct queue *q);
 void queue_lanes_trim(struct queue_extra *x, int64_t start, int64_t end);
 
 /* receive.c */

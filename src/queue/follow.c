@@ -3,7 +3,7 @@
  *
  * Replayed is only what lies below the high watermark, so a cut that follows an election takes nothing of it away; who cuts below all the same lets go of it and of the checkpoints (queue_unfollow,
  * queue_checkpoint_cut). A checkpoint is encoded at S <= HW and written when the log is durable up to there (rule 7): what a power cut may take is not in one, or its offsets would be taken for others' later. It is written without
- * syncing, as at a clean stop: nothing is dropped on its strength. When a segment can go, the checkpoint that says so is synced first.
+ * syncing, as at a clean stop: nothing is dropped on its strength. When a segment can go or be compacted, the checkpoint that says so is synced first.
  *
  * A queue that this node comes to lead opens with what is kept here and replays only what arrived since the last call: a mebibyte, not a backlog. */
 #include "queue/internal.h"
@@ -15,6 +15,7 @@ struct queue_frozen {
     int64_t end;
     int64_t *dead; /* bases of segments that nothing was live in at `end` */
     size_t dead_count;
+    bool sparse;
     bool durable;
 };
 
@@ -109,7 +110,7 @@ static int begin(struct queue_table *t, uint64_t id, struct log *log, struct que
     queue_spec_init(&spec, id);
     spec.durable = true;
     q = queue_new(t, &spec);
-    q->apart = q->followed = true;
+    q->apart = q->followed = q->just_loaded = true;
     q->log = log;
     err = queue_load_state(q, &found);
     q->bytes_inexact = true; /* replaying does not count them, and its checkpoints must not say so */
@@ -128,9 +129,17 @@ static void freeze(struct queue *q, bool durable)
     q->frozen = f;
     f->end = q->acks.end;
     f->dead = queue_checkpoint_dead(q, &f->dead_count);
-    f->durable = durable || f->dead_count != 0;
+    f->sparse = queue_is_sparse(q);
+    f->durable = durable || f->dead_count != 0 || f->sparse;
     queue_checkpoint_encode(q, &f->bytes);
-    q->bytes_since = 0;
+    q->bytes_since = q->settled_since = 0;
+}
+
+static bool is_due(const struct queue *q)
+{
+    uint64_t limit = q->table->options.checkpoint_bytes;
+
+    return q->bytes_since >= limit || queue_has_settled(q, limit);
 }
 
 static int write_checkpoint(struct queue *q, bool durable, struct queue_followed *ret)
@@ -138,9 +147,13 @@ static int write_checkpoint(struct queue *q, bool durable, struct queue_followed
     struct queue_frozen *f = q->frozen;
     int err;
 
+    if (q->just_loaded && q->acks.end <= log_hw(q->log)) { /* after a start, or from its leader */
+        q->just_loaded = false;
+        durable |= queue_is_sparse(q);
+    }
     if (f == NULL || (durable && !f->durable)) {
         /* An empty log has no directory; a checkpoint of a leader may lie ahead of this log for a while. */
-        if (q->acks.end == 0 || q->acks.end > log_hw(q->log) || (!durable && q->bytes_since < q->table->options.checkpoint_bytes))
+        if (q->acks.end == 0 || q->acks.end > log_hw(q->log) || (!durable && !is_due(q)))
             return 0;
         freeze(q, durable);
         f = q->frozen;
@@ -157,8 +170,11 @@ static int write_checkpoint(struct queue *q, bool durable, struct queue_followed
         for (size_t i = 0; i < f->dead_count; i++)
             ret->dropped += log_drop_segment(q->log, f->dead[i]) == 0;
     }
+    if (f->sparse)
+        queue_compact_later(q);
     queue_frozen_free(f);
     q->frozen = NULL;
+    ret->waits = is_due(q); /* by what came while this one waited */
     return 0;
 }
 

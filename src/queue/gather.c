@@ -55,11 +55,10 @@ static bool is_worth_it(const struct queue *q, const struct log_segment_info *s)
 /* Puts gather_at into the next segment that is worth it, and returns where that ends; 0: there is none. */
 static int64_t find_segment(struct queue *q)
 {
-    size_t count = log_segments(q->log, NULL, 0);
-    struct log_segment_info *all = mem_calloc(count + 1, sizeof(*all));
+    size_t count;
+    struct log_segment_info *all = queue_segments(q, &count);
     int64_t end = 0;
 
-    count = MIN_OF(count, log_segments(q->log, all, count));
     for (size_t i = 0; i < count && end == 0; i++) {
         if (is_worth_it(q, &all[i])) {
             q->extra->gather_at = MAX_OF(q->extra->gather_at, all[i].base);

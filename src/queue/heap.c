@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "queue/memory.h"
 
 /* Higher priority first, then the lower offset. */
 static inline bool before(const struct queue_entry *a, const struct queue_entry *b)
@@ -17,6 +18,7 @@ void queue_heap_push(struct queue_heap *h, struct queue_entry e)
 
     if (i == h->cap) {
         h->cap = h->cap == 0 ? 8 : h->cap * 2;
+        queue_memory_resized(sizeof(e), i, h->cap);
         h->entries = mem_realloc(h->entries, h->cap * sizeof(*h->entries));
     }
     while (i > 0 && before(&e, &h->entries[(i - 1) / 2])) {
@@ -70,6 +72,7 @@ void queue_heap_remove(struct queue_heap *h, size_t i)
 
 void queue_heap_fini(struct queue_heap *h)
 {
+    queue_memory_resized(sizeof(*h->entries), h->cap, 0);
     mem_free(h->entries);
     *h = (struct queue_heap){0};
 }
@@ -85,6 +88,7 @@ void queue_ring_push(struct queue_ring *r, struct queue_entry e)
         mem_free(r->entries);
         r->entries = entries;
         r->head = 0;
+        queue_memory_resized(sizeof(e), r->cap, cap);
         r->cap = cap;
     }
     r->entries[(r->head + r->count++) & (r->cap - 1)] = e;
@@ -148,6 +152,7 @@ bool queue_ring_remove(struct queue_ring *r, int64_t offset)
 
 void queue_ring_fini(struct queue_ring *r)
 {
+    queue_memory_resized(sizeof(*r->entries), r->cap, 0);
     mem_free(r->entries);
     *r = (struct queue_ring){0};
 }

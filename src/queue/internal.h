@@ -21,6 +21,7 @@
 #include "queue/absent.h"
 #include "queue/ackmap.h"
 #include "queue/heap.h"
+#include "queue/memory.h"
 #include "queue/queue.h"
 
 #define QUEUE_MAGIC 0x51c0de01u
@@ -94,7 +95,8 @@ struct queue {
     bool wait_cold;     /* waiter waits for a cold read, not for a reservation */
     bool tick_cold;     /* what the expiry tick wants was warmed */
     bool apart;         /* opened in the background, or followed: not in the table, and nobody holds the lock for it */
-    bool followed;      /* ... the latter */
+    bool followed : 1;  /* ... the latter */
+    bool just_loaded : 1; /* ... and nobody has looked yet whether its log is sparse */
     _Atomic bool stop;  /* ... give up */
     bool unclaimed;     /* clients may hold deliveries of a former leader, and have not told yet */
     bool forwarding;    /* between queue_forward_begin and _end, or queue_whole_begin and _end: one batch, whatever its size */
@@ -212,6 +214,8 @@ struct queue_table {
     bool *stirred;      /* options.stirred, or unlooked */
     bool unlooked;
     int flush_error;    /* messages were lost since the last queue_table_flush */
+    struct buf losses;  /* which ones (pending.c) */
+    bool losses_told;   /* ... by a flush that has ended: the next loss begins a new list */
     _Atomic int64_t next_tick;
     queue_bequest_fn *bequest;       /* NULL: there is no other leader */
     void *bequest_arg;               /* borrowed */
@@ -228,6 +232,10 @@ struct queue_table {
     struct list followed;  /* of struct queue, by follow_node, under it */
     struct mutex shelf_mutex; /* before a log's own locks */
     struct list shelf;     /* of struct queue_shelved: queues in memory that are not open (carry.c) */
+    struct mutex compact_mutex;   /* before a log's own locks */
+    struct list compactions;      /* requests (compact.c), under it */
+    _Atomic int64_t reclaim_ms;   /* when empty queues are next looked for, during a disk alarm */
+    _Atomic bool compaction_filed; /* a new one waits for the next tick */
     _Atomic uint64_t replayed_background, replayed_locked, replayed_followed; /* records */
 };
 
@@ -254,8 +262,8 @@ struct queue_pending *queue_pending_open(struct queue *q);
 void queue_pending_free(struct queue_pending *p);
 void queue_note_settled(struct queue *q, int64_t first, int64_t count); /* an acknowledgement to be logged */
 int queue_flush(struct queue *q);                                       /* appends; grants nothing */
-/* 0, or why nothing may be added: no space on the disk, or, to a queue in memory, no memory. What a consumer
- * awaits passes on at once and may. */
+/* 0, or why nothing may be added: no space on the disk, or no memory for a queue whose backlog needs some. What a
+ * consumer awaits passes on at once and may, unless paging lags. */
 int queue_lacks_room(const struct queue *q);
 /* Where nothing is delivered any more: below it something may have been, here or before the last start. (Of a priority queue that is the end: its cursor is always there.) */
 int64_t queue_reserve_exact(const struct queue *q);
@@ -336,6 +344,9 @@ bool queue_reserve_stalls(struct queue *q); /* the next message may not be deliv
 int queue_checkpoint_load(
     struct queue *q, bool *ret_found); /* fills acks, reserve_logged, counts; found false: there is none */
 int queue_checkpoint_write_clean(struct queue *q); /* at a clean stop */
+int queue_checkpoint_load_durable(struct queue *q); /* that file alone; background */
+/* About so many bytes were settled since the last checkpoint. */
+bool queue_has_settled(const struct queue *q, uint64_t bytes);
 bool queue_checkpoint_due(const struct queue *q);
 void queue_checkpoint_tick(struct queue *q);   /* starts one when due, submits one that became durable */
 void queue_checkpoint_forget(struct queue *q); /* the queue goes while one is under way */
@@ -343,12 +354,21 @@ void queue_checkpoint_forget(struct queue *q); /* the queue goes while one is un
 void queue_checkpoint_encode(struct queue *q, struct buf *out);
 int queue_checkpoint_write(struct queue *q, bool durable); /* at once; background */
 int queue_checkpoint_put(struct queue *q, struct slice bytes, int64_t end, bool durable); /* one that was encoded, with its S; background */
+struct log_segment_info *queue_segments(const struct queue *q, size_t *ret_n); /* owned by the caller */
 /* Bases of the sealed segments below S without a live message there; owned by the caller. */
 int64_t *queue_checkpoint_dead(struct queue *q, size_t *ret_n);
 void queue_chunks_encode(const struct ackmap *m, struct buf *out);
 int queue_chunks_decode(struct ackmap *m, struct reader *r, uint64_t end); /* into an empty one that begins at 0 */
 int queue_checkpoint_decode(struct queue *q, struct slice in);
 void queue_drop_settled(struct queue *q); /* memory logs: give back what lies below the first live message */
+
+/* compact.c */
+bool queue_is_sparse(const struct queue *q);     /* compaction may pay behind a checkpoint of this state */
+void queue_compact_later(const struct queue *q); /* that checkpoint is durable. Any thread */
+void queue_compactions_tick(struct queue_table *t, int64_t now_ms);
+int64_t queue_reclaim_due(const struct queue_table *t); /* INT64_MAX: no disk alarm. Any thread */
+void queue_reclaim_empty(struct queue_table *t, int64_t now_ms);
+void queue_compactions_free(struct queue_table *t);
 
 /* recover.c */
 int queue_recover(struct queue *q);

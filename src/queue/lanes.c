@@ -1,5 +1,6 @@
 /* Lanes: for each target, the intents that it is not known to have (letters.h, steps 3 and 4). A target that
  * is down costs a bit an offset; the letters themselves stay in the log. */
+#include "log/pager.h"
 #include "queue/extra.h"
 
 #define PARCEL_COUNT 1024
@@ -211,9 +212,33 @@ bool queue_has_letters(const struct queue *q)
     return queue_dead_count(q) != 0 || any_lane(q, true);
 }
 
+uint64_t queue_letters_pending(const struct queue *q)
+{
+    uint64_t count = queue_dead_count(q);
+
+    for (uint32_t i = 0; q->extra != NULL && i < q->extra->lane_count; i++)
+        count += q->extra->lanes[i].intents.live;
+    return count;
+}
+
+void queue_letters_purge(struct queue *q)
+{
+    struct queue_extra *x = q->extra;
+
+    if (x == NULL || q->failed != 0)
+        return;
+    queue_dead_purge(q);
+    for (uint32_t i = x->lane_count; i-- > 0;) {
+        if (x->lanes[i].stuck)
+            queue_parcel_done(q, x->lanes[i].target, INT64_MAX);
+    }
+}
+
 bool queue_may_route(const struct queue *q)
 {
-    return !q->on_disk || log_store_may_grow(q->table->options.store) ||
+    if (!q->on_disk)
+        return !log_paging_lags(q->log) || !any_lane(q, true);
+    return log_store_engine_may_grow(q->table->options.store, ENGINE_QUEUES) ||
            (queue_letters_may_trickle(q) && !any_lane(q, true));
 }
 

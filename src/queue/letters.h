@@ -89,7 +89,8 @@ struct queue_receipt {
     const struct queue_filter *(*filter_of)(const void *arg, uint64_t id, struct slice properties,
                                             struct queue_filter *space);
     const void *arg;
-    int64_t end; /* result: for queue_parcel_done, once the log's end is committed */
+    int64_t end;      /* result: for queue_parcel_done, once the log's end is committed */
+    uint32_t dropped; /* result: by may_drop */
 };
 /* Takes the letters that it has not yet, as far as there is room. 0: it has one at least; ERR_MALFORMED;
  * ERR_AGAIN: not before its claims are in; or what queue_publish says. */

@@ -179,6 +179,33 @@ static int append(struct queue *q, struct queue_pending *p)
     return 0;
 }
 
+/* The messages of a queue from this offset on did not reach its log. */
+struct loss {
+    uint64_t queue_id;
+    int64_t from;
+};
+
+static void note_loss(const struct queue *q, int64_t from)
+{
+    struct queue_table *t = q->table;
+
+    if (t->losses_told)
+        buf_clear(&t->losses);
+    t->losses_told = false;
+    buf_put(&t->losses, &(struct loss){q->spec.id, from}, sizeof(struct loss));
+}
+
+bool queue_flush_lost(const struct queue *q, int64_t offset)
+{
+    const struct loss *all = (const struct loss *)q->table->losses.data;
+
+    for (size_t i = 0; i < q->table->losses.len / sizeof(*all); i++) {
+        if (all[i].queue_id == q->spec.id && offset >= all[i].from)
+            return true;
+    }
+    return false;
+}
+
 int queue_flush(struct queue *q)
 {
     struct queue_pending *p = q->pending;
@@ -205,6 +232,8 @@ int queue_flush(struct queue *q)
         q->table->flush_error = err;
         *q->table->stirred = true;
     }
+    if (lossy)
+        note_loss(q, p->base);
     take_back(q, p);
     if (queue_may_pass(err) && p->range_count > 0) {
         /* What was settled is small and may still fit. If not, it holds in memory and goes with the next

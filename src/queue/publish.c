@@ -1,8 +1,9 @@
 /* Publishing. */
-#include "base/budget.h"
+#include "log/pager.h"
 #include "queue/extra.h"
 
 #define PENDING_BYTES_MAX (1u << 20) /* a batch larger than this is written at once */
+#define LONG_BACKLOG 16384            /* messages */
 
 /* RabbitMQ hands a message to a consumer with room at once, so it never counts towards a length limit. Here it is
  * ready until that consumer's turn. A queue may be over its limits by such messages, but by no more than this. */
@@ -88,11 +89,21 @@ static bool is_awaited(const struct queue *q)
     return q->unclaimed; /* nothing is dealt or expires now */
 }
 
+/* On disk, only priorities, timers and counts of returns take memory for each message. */
+static bool lacks_memory(const struct queue *q)
+{
+    if (!q->on_disk)
+        return engine_memory_is_short(ENGINE_QUEUES);
+    return (q->rings != NULL || q->extra != NULL) && q->ready >= LONG_BACKLOG && engine_budget_exhausted(ENGINE_QUEUES, ENGINE_MEMORY);
+}
+
 int queue_lacks_room(const struct queue *q)
 {
-    if (q->on_disk)
-        return log_store_may_grow(q->table->options.store) ? 0 : ERR_NOSPACE;
-    return GM_UNLIKELY(budget_is_short()) && !is_awaited(q) ? ERR_NOMEM : 0;
+    if (q->on_disk && !log_store_engine_may_grow(q->table->options.store, ENGINE_QUEUES))
+        return ERR_NOSPACE;
+    if (!q->on_disk && GM_UNLIKELY(log_paging_lags(q->log)))
+        return ERR_NOMEM;
+    return GM_UNLIKELY(lacks_memory(q)) && !is_awaited(q) ? ERR_NOMEM : 0;
 }
 
 /* Where the longest would fit as the last, each fits in its place. */
@@ -180,7 +191,7 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
     queue_see_time(q->table, now_ms);
     if (q->failed != 0)
         return q->failed;
-    if (!q->forwarding && (err = queue_lacks_room(q)) != 0)
+    if (!q->forwarding && (err = queue_lacks_room(q)) != 0 && !m->cannot_wait)
         return err;
     if (GM_UNLIKELY(keyed) && !q->forwarding && !m->promised && queue_lacks_room_for_keys(q, m))
         return ERR_NOMEM;

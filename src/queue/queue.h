@@ -4,7 +4,7 @@
  * cursor on. What is settled is a bit an offset; what was delivered is known to the channel that holds its
  * 16-byte handle; what came back is in a small heap that is served before the cursor. A durable queue's log
  * is on disk and holds every message whatever its delivery mode; other queues use the same code on a log in
- * memory.
+ * memory, whose backlog is paged to disk (log/pager.h).
  *
  * Life of a queue: declared in the topology -> opened on first use (queue_open: checkpoint, then replay of
  * what follows it; a log of some size on a background thread, without the lock: open.c) -> used -> closed with its table (checkpoint written), or deleted with its log.
@@ -163,6 +163,8 @@ void queue_shelf_clear(struct queue_table *t, uint64_t id);
  * what was published in this acquisition. Acks survive a full disk: they hold in memory and are written with
  * the next flush. */
 int queue_table_flush(struct queue_table *t, struct log_commit *commit);
+/* Directly after such an error: whether the message that got this offset is among those that are gone. */
+bool queue_flush_lost(const struct queue *q, int64_t offset);
 /* A checkpoint out of turn, in place of a file that is damaged: the next tick begins it. */
 void queue_checkpoint_renew(struct queue *q);
 /* Expiry of messages and queues, checkpoints, idle memory. Call when queue_table_next_tick says so, and at
@@ -232,7 +234,7 @@ void queue_respec(struct queue *q, const struct queue_spec *spec, int64_t now_ms
  * opened, whose directory then goes. Handles that channels still hold mean nothing from now on. True: it was
  * open. */
 bool queue_delete(struct queue_table *t, uint64_t id);
-/* Settles all ready messages (unacked ones stay); returns how many. */
+/* Settles all ready messages (unacked ones stay); returns how many. Dead letters that cannot move on go, too. */
 uint64_t queue_purge(struct queue *q);
 /* Counts as a use for x-expires: declare, get. Consuming does by itself. */
 void queue_touch(struct queue *q, int64_t now_ms);
@@ -240,6 +242,7 @@ void queue_touch(struct queue *q, int64_t now_ms);
 struct queue_info {
     uint64_t id;
     uint64_t ready, unacked, consumers;
+    uint64_t letters;                 /* dead letters that wait here, once for each target */
     uint64_t memory_bytes;            /* RAM of the engine for it */
     uint64_t ready_bytes;             /* bodies; exact only with x-max-length-bytes, else 0 */
     uint64_t published, delivered, redelivered, acked, expired, dropped; /* since opened */

@@ -2,6 +2,7 @@
  * how far into a batch it came, so taking 64 messages of a large batch at a time does not walk its beginning
  * again. */
 #include "base/diag.h"
+#include "log/sparse.h"
 #include "queue/internal.h"
 
 #define FETCH_MIN 128u /* bytes of a record; the processor foresees shorter ones, and the rest of longer ones */
@@ -169,7 +170,7 @@ int queue_reader_find(struct queue_reader *r, struct queue *q, int64_t offset, s
             return err;
         if (r->header.base_offset > offset)
             return corrupt(q, offset, "a hole");
-        if (r->header.base_offset == q->cursor_batch && q->cursor_left <= r->header.record_count &&
+        if (r->header.base_offset == q->cursor_batch && !batch_is_compacted(&r->header) && q->cursor_left <= r->header.record_count &&
             q->cursor_pos <= r->header.length - BATCH_HEADER_SIZE &&
             offset >= q->cursor_batch + r->header.record_count - q->cursor_left) {
             r->records.r.p += q->cursor_pos;

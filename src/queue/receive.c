@@ -104,8 +104,7 @@ static bool is_sound(struct slice letters)
 }
 
 /* The first one opens the batch. */
-static int take_letter(struct queue *q, const struct queue_receipt *r, const struct queue_letter *l,
-                       int64_t now_ms)
+static int take_letter(struct queue *q, struct queue_receipt *r, const struct queue_letter *l, int64_t now_ms)
 {
     struct queue_message m = queue_message_of(&l->m);
     struct queue_filter filter;
@@ -127,6 +126,7 @@ static int take_letter(struct queue *q, const struct queue_receipt *r, const str
     /* One that can never fit would hold up its lane for ever. No limit, -1, is the highest. */
     m.may_overshoot = l->m.body.len > (uint64_t)q->spec.max_length_bytes && !queue_refuses_into_letters(q);
     err = queue_publish(q, &m, now_ms, NULL);
+    r->dropped += err == ERR_LIMIT && r->may_drop && !queue_refuses_into_letters(q);
     return err == ERR_LIMIT && (r->may_drop || queue_refuses_into_letters(q)) ? 0 : err;
 }
 
@@ -162,6 +162,7 @@ int queue_parcel_take(struct queue *q, struct queue_receipt *r, int64_t now_ms)
     if (i < x->source_count && x->sources[i].id == r->source)
         last = x->sources[i];
     r->end = 0;
+    r->dropped = 0;
     while (err == 0 && queue_letter_next(&in, &l)) {
         if (l.offset > last.offset || l.time_ms > last.time_ms) {
             err = take_letter(q, r, &l, now_ms);

@@ -16,7 +16,7 @@ static int apply_ack(struct queue *q, struct slice value)
         if (r.bad || gap > INT64_MAX >> 16 || count > INT64_MAX >> 16 || at > INT64_MAX >> 2)
             return ERR_CORRUPT;
         at += (int64_t)gap;
-        ackmap_settle_range(&q->acks, at, at + (int64_t)count);
+        q->settled_since += ackmap_settle_range(&q->acks, at, at + (int64_t)count);
         at += (int64_t)count;
     }
     return 0;

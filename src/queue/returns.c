@@ -52,6 +52,7 @@ void queue_returns_sweep(struct queue *q)
         if (is_kept(q, &was[i]))
             *slot_of(x, queue_handle_offset(&was[i].handle)) = was[i];
     }
+    queue_memory_resized(sizeof(*was), was_cap, x->returns_cap);
     mem_free(was);
 }
 

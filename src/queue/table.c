@@ -35,6 +35,8 @@ struct queue_table *queue_table_new(const struct queue_table_options *options)
     list_init(&t->followed);
     list_init(&t->shelf);
     mutex_init(&t->shelf_mutex);
+    list_init(&t->compactions);
+    mutex_init(&t->compact_mutex);
     mutex_init(&t->opening_mutex);
     mutex_init(&t->follow_mutex);
     mutex_init(&t->files_mutex);
@@ -268,6 +270,8 @@ void queue_table_free(struct queue_table *t)
     queue_unfollow(t, 0);
     queue_shelf_clear(t, 0);
     mutex_fini(&t->shelf_mutex);
+    queue_compactions_free(t);
+    mutex_fini(&t->compact_mutex);
     mutex_fini(&t->hw_mutex);
     mutex_fini(&t->opening_mutex);
     mutex_fini(&t->follow_mutex);
@@ -279,6 +283,7 @@ void queue_table_free(struct queue_table *t)
     }
     buf_fini(&t->window);
     buf_fini(&t->scratch);
+    buf_fini(&t->losses);
     mem_free(t->buckets);
     mem_free((char *)t->options.data_dir);
     mem_free(t);
@@ -349,6 +354,7 @@ int queue_table_flush(struct queue_table *t, struct log_commit *commit)
         }
     }
     list_splice(&t->dirty, &again);
+    t->losses_told = true;
     *t->stirred = !list_empty(&t->dirty);
     if (t->flush_error != 0)
         err = t->flush_error;
@@ -414,6 +420,8 @@ void queue_table_tick(struct queue_table *t, int64_t now_ms)
     queue_see_time(t, now_ms);
     atomic_store_explicit(&t->next_tick, INT64_MAX, memory_order_relaxed);
     queue_openings_tick(t);
+    queue_compactions_tick(t, now_ms);
+    queue_reclaim_empty(t, now_ms);
     list_init(&later);
     while (budget-- > 0 && (n = list_pop_front(&t->timed)) != NULL) {
         struct queue *q = LIST_ENTRY(n, struct queue, timed_node);
@@ -439,7 +447,10 @@ void queue_table_tick(struct queue_table *t, int64_t now_ms)
 
 int64_t queue_table_next_tick(const struct queue_table *t)
 {
-    return atomic_load_explicit(&((struct queue_table *)t)->next_tick, memory_order_relaxed);
+    int64_t next = atomic_load_explicit(&((struct queue_table *)t)->next_tick, memory_order_relaxed);
+    int64_t reclaim = queue_reclaim_due(t);
+
+    return t->compaction_filed ? 0 : MIN_OF(next, reclaim);
 }
 
 uint64_t queue_table_count(const struct queue_table *t)
@@ -490,6 +501,8 @@ void queue_enter(struct queue_table *t, struct queue *q)
     if (q->has_ttl && q->ready > 0)
         queue_mark_timed(q, t->now_ms);
     queue_extra_enter(q);
+    if (q->on_disk && queue_is_sparse(q)) /* the last process did not get to compact it */
+        queue_checkpoint_renew(q);
     /* A queue that never held anything has given nobody anything. */
     q->unclaimed = !q->spec.exclusive && queue_has_past(q) && t->options.ask_claims != NULL &&
                    t->options.ask_claims(t->options.arg, q->spec.id, q->opened);
@@ -570,6 +583,7 @@ void queue_info(const struct queue *q, struct queue_info *ret)
         .ready = q->ready,
         .unacked = q->unacked - waiting,
         .consumers = q->consumer_count,
+        .letters = queue_letters_pending(q),
         .memory_bytes = memory,
         .ready_bytes = q->bytes_inexact ? 0 : q->ready_bytes,
         .published = q->published,

@@ -3,6 +3,7 @@
 #include <stdbool.h>
 
 #include "base/mem.h"
+#include "queue/memory.h"
 
 static bool before(const struct queue_timer *a, const struct queue_timer *b)
 {
@@ -15,6 +16,7 @@ void queue_timers_push(struct queue_timers *h, struct queue_timer t)
 
     if (i == h->cap) {
         h->cap = h->cap == 0 ? 8 : h->cap * 2;
+        queue_memory_resized(sizeof(t), i, h->cap);
         h->all = mem_realloc(h->all, h->cap * sizeof(*h->all));
     }
     for (; i > 0 && before(&t, &h->all[(i - 1) / 2]); i = (i - 1) / 2)
@@ -42,6 +44,7 @@ struct queue_timer queue_timers_pop(struct queue_timers *h)
 
 void queue_timers_fini(struct queue_timers *h)
 {
+    queue_memory_resized(sizeof(*h->all), h->cap, 0);
     mem_free(h->all);
     *h = (struct queue_timers){0};
 }

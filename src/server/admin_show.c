@@ -309,10 +309,10 @@ counted:
         strcat(flags, "X");
     if (q->auto_delete)
         strcat(flags, "A");
-    row = json_pack("{s:o, s:o, s:I, s:I, s:I, s:I, s:s, s:i, s:s}", "vhost", admin_json_slice(q->vhost), "name",
+    row = json_pack("{s:o, s:o, s:I, s:I, s:I, s:I, s:s, s:i, s:s, s:I}", "vhost", admin_json_slice(q->vhost), "name",
                     admin_json_slice(q->name), "ready", (json_int_t)info.ready, "unacked", (json_int_t)info.unacked, "consumers",
                     (json_int_t)info.consumers, "bytes", (json_int_t)bytes, "flags", flags, "partition",
-                    (int)q->partition, "error", err == 0 ? led : err_text(err));
+                    (int)q->partition, "error", err == 0 ? led : err_text(err), "dead_letters", (json_int_t)info.letters);
 gone:
     topology_unpin(s->topology);
     return row;

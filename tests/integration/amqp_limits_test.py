@@ -5,7 +5,7 @@ import signal
 import struct
 import sys
 
-from amqp_cluster import amqp, confirmed_to, formed, queue_led_by, roles
+from amqp_cluster import amqp, confirmed_to, formed, idle, queue_led_by, roles
 from dead_letter_test import bind, count, ctl, exchange, into, publish, table
 from node import Node, eventually, run_tests
 from wire import Amqp, AmqpClosed, Notified, Resp, Stream, longstr, shortstr
@@ -167,10 +167,11 @@ def the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes():
         for limit, told in ((1, (10, 60, shortstr("low on memory"))), (0, (10, 61, b""))):
             cluster.write_config(**{"node.memory_limit": limit})
             leader.process.send_signal(signal.SIGHUP)
-            assert c.step() == told
+            assert c.expect(*told[:2]) == told[2]
             c.publish(q, b"m")
             c.sent += 1
-            assert len(confirmed_to(c, c.sent)) == limit
+            assert limit == 0 or (idle(c, 0.5) and count(strict, q) == 0)
+        assert not confirmed_to(c, c.sent) and count(strict, q) == 2
 
 
 def a_full_disk_blocks_publishers():

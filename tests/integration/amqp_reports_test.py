@@ -11,7 +11,7 @@ from typing import Any
 
 from amqp_cluster import confirmed_to, formed, partition_of_queue, queue_led_by
 from node import Node, eventually, run_tests
-from wire import Amqp, AmqpClosed, Resp, longstr, shortstr
+from wire import Amqp, AmqpClosed, Notified, Resp, longstr, shortstr
 
 REPLY_TO = "amq.rabbitmq.reply-to"
 QUORUM: dict[str, Any] = {"x_queue_type": "quorum"}
@@ -171,7 +171,8 @@ def only_a_quorum_queue_takes_the_message_that_crosses_its_bytes() -> None:
 def a_dead_letter_that_can_never_fit_does_not_hold_up_others() -> None:
     c = Client()
     target = c.queue("narrow", x_max_length_bytes=10, x_overflow="reject-publish")
-    q = c.queue("wide", x_max_length=0, x_dead_letter_exchange="", x_dead_letter_routing_key=target)
+    waits = {"x_dead_letter_strategy": "at-least-once", "x_dead_letter_exchange": ""}
+    q = c.queue("wide", x_max_length=0, **waits, x_dead_letter_routing_key=target)
     c.put(q, [bytes(11), b"next"])
     for body in bytes(11), b"next":
         eventually(lambda: c.depth(target) == 1)
@@ -401,7 +402,7 @@ def a_hash_exchange_routes_by_the_bindings_that_are_left() -> None:
 
 
 def a_transaction_is_not_cut_short_by_the_memory_for_its_keys() -> None:
-    c, other, control = Client(), Client(), Resp(node.control)
+    c, other, control = Client(), Notified(node.ports["amqp"]), Resp(node.control)
     queues = c.queue("keyed", x_message_deduplication=True), c.queue("unkeyed")
     c.call(90, 10)
     control.call("GOMSG", "config", "set", "node.memory_limit", "1MiB")
@@ -411,9 +412,11 @@ def a_transaction_is_not_cut_short_by_the_memory_for_its_keys() -> None:
         c.call(90, 20)
         assert [c.depth(q) for q in queues] == [30, 30]
         new = table(x_deduplication_header="new")
-        assert other.put(queues[0], [b"m"], headers=new) == [1], "memory is short"
+        other.send(message(queues[0], b"m", headers=new))
+        assert other.expect(10, 60) == shortstr("low on memory") and c.depth(queues[0]) == 30
     finally:
         control.call("GOMSG", "config", "set", "node.memory_limit", "0")
+    eventually(lambda: c.depth(queues[0]) == 31)
 
 
 def a_key_is_free_however_its_message_has_left() -> None:

@@ -41,7 +41,7 @@ integration_tests = \
 	%D%/dead_letter_test.py \
 	%D%/outbox_test.py \
 	%D%/amqp_routing_test.py \
-	%D%/amqp_limits_test.py %D%/amqp_work_test.py \
+	%D%/amqp_limits_test.py %D%/amqp_work_test.py %D%/back_pressure_test.py \
 	%D%/alone_damage_test.py \
 	%D%/damage_test.py \
 	%D%/hostile_test.py \

@@ -301,13 +301,14 @@ OF_LOGINS = ["kafka.max_reauth"] + ["security." + name for name in (
 OF_METRICS = ["http.metrics_objects"]  # metrics_test.py
 # budgets_test.py, noisy_neighbour_test.py
 OF_BUDGETS = ["node.engine_reserve", "kv.maxmemory_scope"] + ["%s.%s_budget" % (s, r) for s in ("kv", "amqp", "kafka") for r in ("memory", "disk")]
+OF_DEAD_LETTERS = ["amqp.dead_letter_overflow"]  # back_pressure_test.py
 OF_THE_CLEANER = ["log.cleaner_interval", "log.cleaner_rate", "log.cleaner_memory"]  # compaction_test.py
 
 
 def every_option_that_can_be_changed_has_a_row():
     with open(os.path.join(TOP, "src", "config", "options.def")) as f:
         table = re.findall(r"^OPTION\((\w+), (\w+), [^\n]* (?:RELOAD|SHARED), ", f.read(), re.M)
-    assert sorted([*ROWS, *OF_LOGINS, *OF_METRICS, *OF_BUDGETS, *OF_THE_CLEANER]) == sorted("%s.%s" % o for o in table)
+    assert sorted([*ROWS, *OF_LOGINS, *OF_METRICS, *OF_DEAD_LETTERS, *OF_BUDGETS, *OF_THE_CLEANER]) == sorted("%s.%s" % o for o in table)
 
 
 def each_is_followed_when_gomsgctl_sets_it():

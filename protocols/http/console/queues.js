@@ -155,6 +155,7 @@ async function loadQueue(vhost, name) {
   const q = await get(path`queues/${vhost}/${name}`), consumers = q.consumer_details;
   return [
     card(null, facts([["Ready", number(q.messages_ready)], ["Unacked", number(q.messages_unacknowledged)],
+      ...q.messages_dlx > 0 ? [["Pending dead letters", number(q.messages_dlx)]] : [],
       ["Consumers", number(q.consumers)], ["In", rate(q.message_stats?.publish_details)],
       ["Out", rate(q.message_stats?.deliver_get_details)], ["Node", q.node?.replace("gomsg@", "") ?? "–"]]),
     settings(q), q.type === "stream" && note(h("a", {href: href("topic", {name})}, "Read it as a topic"))),

@@ -112,6 +112,7 @@ static void put_open_queue(struct counting *c, const struct queue *q)
         return;
     }
     count.ready_bytes = i.ready == 0 ? 0 : (uint64_t)(queue_ready_bytes(q) + 1);
+    count.letters = i.letters;
     count.idle_since_ms = noted.since_ms + IDLE_MS <= c->now_ms ? (uint64_t)noted.since_ms : 0;
     put_count(c, &count);
 }

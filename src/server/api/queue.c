@@ -181,6 +181,7 @@ static void fill_counts(struct row *row, struct queues *qs, const struct topo_qu
         return;
     ROW_NUMBER(row, "consumers", c->consumers);
     ROW_NUMBER(row, "memory", c->memory);
+    ROW_NUMBER(row, "messages_dlx", c->letters);
     fill_bytes(row, c);
     if (c->consumers == 0) {
         ROW_NUMBER(row, "consumer_capacity", 0);

@@ -59,6 +59,7 @@ struct api_count {
     struct api_levels now, before;
     uint64_t ready_bytes;   /* plus one; 0: not known, or nothing is ready */
     uint64_t idle_since_ms; /* 0: it is busy, or that is not known */
+    uint64_t letters;       /* dead letters that wait in it */
 };
 struct api_counts {
     struct api_reports reports;

@@ -169,7 +169,7 @@ struct queues {
     const struct topology *view;
     struct api_counts counts;
     struct metrics_table table;
-    uint64_t led, failed, opening;
+    uint64_t led, failed, opening, letters;
     int64_t rest[COLUMNS]; /* of those that have no row */
 };
 
@@ -198,6 +198,7 @@ static void add_queue(const struct topo_queue *q, const struct api_count *count,
     bool led = api_node_of_queue(s, all->view, q) == topology_node_id(s->topology);
 
     all->led += led;
+    all->letters += count->letters;
     if (told && !count->failed)
         add_count(all, q, count);
     else if (told ||
@@ -213,6 +214,7 @@ static void put_queue_counts(const struct queues *all, struct buf *out)
         {"rabbitmq_queues", "Queues that this node leads", (double)all->led},
         {"gomsg_queues_failed", "Queues led here that cannot be opened or have stopped", (double)all->failed},
         {"gomsg_queues_opening", "Queues led here whose messages are not counted yet", (double)all->opening},
+        {"gomsg_amqp_letters_pending", "Dead letters that wait in queues led here", (double)all->letters},
     };
 
     metrics_put_figures(out, figures, ARRAY_LEN(figures));

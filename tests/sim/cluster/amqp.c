@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/crc32c.h"
 #include "base/mem.h"
 #include "link.h"
 #include "world.h"
@@ -94,7 +95,7 @@ static void skip_short(struct reader *r)
 }
 
 /* Header and body frames behind a delivery. */
-static bool read_content(struct amqp *c, char *body, size_t room)
+static bool read_content(struct amqp *c, struct amqp_event *e)
 {
     uint64_t until = sched_now_ns() + c->timeout_ns, size;
     unsigned type;
@@ -107,16 +108,16 @@ static bool read_content(struct amqp *c, char *body, size_t room)
     reader_take(&r, 4);
     size = reader_be64(&r);
     frame_done(c);
-    CHECK(size < room);
     while (n < size) {
         if (read_frame(c, until, &type, &r) != 1)
             return false;
         CHECK(type == BODY && reader_left(&r) <= size - n);
-        memcpy(body + n, r.p, reader_left(&r));
+        if (n == 0)
+            memcpy(e->body, r.p, MIN_OF(reader_left(&r), sizeof(e->body) - 1));
+        e->crc = crc32c(e->crc, r.p, reader_left(&r));
         n += reader_left(&r);
         frame_done(c);
     }
-    body[n] = '\0';
     return true;
 }
 
@@ -161,7 +162,7 @@ static int step(struct amqp *c, uint64_t until, uint32_t *ret)
             .kind = AMQP_DELIVERY, .tag = reader_be64(&r), .redelivered = reader_u8(&r) & 1};
         frame_done(c);
         *ret = 0;
-        return read_content(c, e->body, sizeof(e->body)) ? 1 : -1;
+        return read_content(c, e) ? 1 : -1;
     case ID(60, 80): /* basic.ack and basic.nack of publishes */
     case ID(60, 120):
         e = event_add(c);
@@ -289,13 +290,13 @@ struct amqp *amqp_open(unsigned host, uint64_t timeout_ms)
     return NULL;
 }
 
-bool amqp_declare(struct amqp *c, const char *queue)
+bool amqp_declare(struct amqp *c, const char *queue, bool durable)
 {
     size_t at = method(c, 1, ID(50, 10));
 
     buf_put_be16(&c->out, 0);
     put_short(&c->out, queue);
-    buf_put_u8(&c->out, 2);
+    buf_put_u8(&c->out, durable ? 2 : 0);
     buf_put_be32(&c->out, 0);
     frame_end(c, at);
     return expect(c, ID(50, 11));

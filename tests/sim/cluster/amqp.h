@@ -12,7 +12,8 @@ struct amqp_event {
     uint64_t tag;
     bool redelivered;        /* a delivery */
     bool positive, multiple; /* a confirm */
-    char body[64];
+    char body[64];           /* its beginning */
+    uint32_t crc;            /* of all of it */
 };
 
 struct amqp;
@@ -21,7 +22,7 @@ struct amqp;
 struct amqp *amqp_open(unsigned host, uint64_t timeout_ms);
 void amqp_close(struct amqp *c); /* NULL: nothing */
 
-bool amqp_declare(struct amqp *c, const char *queue); /* durable */
+bool amqp_declare(struct amqp *c, const char *queue, bool durable);
 bool amqp_confirm_select(struct amqp *c);
 bool amqp_qos(struct amqp *c, unsigned count);
 bool amqp_consume(struct amqp *c, const char *queue);

@@ -28,6 +28,12 @@ void topics_make(void);
 void topics_start(void);
 void topics_join(void);
 void topics_judge(uint64_t until);
+void backlogs_make(void);
+void backlogs_start(void);
+void backlogs_join(void);
+void backlogs_judge(uint64_t until);
+
+void queues_add_user(void);
 void queues_make(void);
 void queues_start(void);
 void queues_join(void);

@@ -32,9 +32,11 @@ static unsigned any_host(void)
     return 1 + (unsigned)sched_below(world.machines);
 }
 
-void queues_make(void)
+void queues_add_user(void)
 {
-    for (unsigned tries = 0;; tries++) {
+    static bool added;
+
+    for (unsigned tries = 0; !added; tries++) {
         char *text = resp_verb(world.machine[any_host()].name, "GOMSG user add rig rig administrator");
         bool made = text != NULL;
 
@@ -45,6 +47,12 @@ void queues_make(void)
             world_fail("no user can be added");
         world_sleep_ms(100);
     }
+    added = true;
+}
+
+void queues_make(void)
+{
+    queues_add_user();
     for (unsigned i = 0; i < QUEUES; i++) {
         struct queue *q = &queues[i];
 
@@ -52,7 +60,7 @@ void queues_make(void)
         q->messages = mem_calloc(MESSAGES_MAX, sizeof(q->messages[0]));
         for (unsigned tries = 0;; tries++) {
             struct amqp *c = amqp_open(any_host(), 5000);
-            bool made = c != NULL && amqp_declare(c, q->name);
+            bool made = c != NULL && amqp_declare(c, q->name, true);
 
             amqp_close(c);
             if (made)

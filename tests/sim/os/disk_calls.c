@@ -531,6 +531,10 @@ int __wrap_fallocate(int fd, int mode, off_t at, off_t n)
 
     if (slot == NONE)
         return __real_fallocate(fd, mode, at, n);
+    if (mode & FALLOC_FL_PUNCH_HOLE) {
+        errno = EOPNOTSUPP;
+        return -1;
+    }
     CHECK((mode & ~FALLOC_FL_KEEP_SIZE) == 0); /* blocks, which the host needs none of, and the size */
     pause_here(DISK_WRITE, 0);
     last = begin();

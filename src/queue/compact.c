@@ -1,0 +1,216 @@
+/* Compaction of durable queues, so that a few live messages do not keep whole segments (log/sparse.h).
+ *
+ * The durable checkpoint file decides what is needed, as it does for dropping segments (rule 7,
+ * checkpoints). So a pass needs nothing of the queue's memory, runs without the partition's lock, and is
+ * the same on a leader and on a follower.
+ *
+ *   1. A durable checkpoint with a sparse segment files a request with the table.
+ *   2. The request waits DELAY_MS, in which most such segments go by themselves.
+ *   3. A background job runs a pass over what the log had before that wait.
+ *   4. The request waits again, and ends after ROUNDS passes without a new checkpoint.
+ *
+ * A process runs one job at a time, which leaves the other background threads free. */
+#include "base/diag.h"
+#include "log/ref.h"
+#include "log/sparse.h"
+#include "queue/extra.h"
+
+enum { DELAY_MS = 3000, BUSY_MS = 50, ROUNDS = 3, RECLAIM_BYTES = 32 << 10 };
+
+struct request {
+    struct list node; /* table->compactions */
+    struct queue_job job;
+    struct queue_table *table; /* borrowed */
+    struct log *log;           /* counted */
+    uint64_t queue_id;
+    int64_t due_ms; /* 0: the next tick sets it */
+    unsigned rounds;
+    bool running;
+    /* the job's, while it runs */
+    int64_t below;
+    struct queue *state; /* owned: the checkpoint */
+    bool more;
+};
+
+static atomic_bool busy;
+
+/* ---- what is needed ---- */
+
+static bool needs(void *arg, int64_t from, int64_t to)
+{
+    const struct queue *q = ((const struct request *)arg)->state;
+
+    return to > q->acks.end || ackmap_count_live(&q->acks, from, to) != 0 || queue_letters_need(q, from, to);
+}
+
+/* Where consumers have been, a few settled records may be most of the bytes. Ahead of them, settled records
+ * are mostly short acknowledgements, and a backlog is not read for those. */
+static int64_t count_if_sparse(const struct queue *q, const struct log_segment_info *s)
+{
+    int64_t records = s->next - s->base, known = MIN_OF(s->next, q->acks.end), needed;
+
+    if (known <= s->base || s->bytes < q->table->options.segment_bytes / (s->active ? 4 : 256))
+        return -1;
+    needed = (int64_t)(ackmap_count_live(&q->acks, s->base, known) + queue_letters_within(q, s->base, known));
+    needed += s->next - known;
+    if (s->base >= q->reserve_logged)
+        return needed <= records / 8 ? needed : -1;
+    return needed < records - records / 64 ? needed : -1;
+}
+
+static int64_t count_needed(void *arg, const struct log_segment_info *s)
+{
+    return count_if_sparse(((const struct request *)arg)->state, s);
+}
+
+bool queue_is_sparse(const struct queue *q)
+{
+    size_t n;
+    struct log_segment_info *segments;
+    uint64_t bytes = 0;
+
+    if (log_store_level(q->table->options.store) < LOG_SPARSE_LEVEL ||
+        (q->acks.live == 0 && !queue_has_letters(q)))
+        return false;
+    segments = queue_segments(q, &n);
+    for (size_t i = 0; i < n; i++)
+        bytes += count_if_sparse(q, &segments[i]) < 0 ? 0 : segments[i].bytes;
+    mem_free(segments);
+    return bytes > log_bytes(q->log) / LOG_SPARSE_SHARE;
+}
+
+/* ---- the job ---- */
+
+/* A follower may have its leader's checkpoint before it has that much of the log. */
+static int load_checkpoint(void *arg)
+{
+    struct request *r = arg;
+    int err = queue_checkpoint_load_durable(r->state);
+
+    return err != 0 || r->state->acks.end > log_hw(r->log) ? ERR_CANCELLED : 0;
+}
+
+static void job_run(struct queue_job *job)
+{
+    struct request *r = CONTAINER_OF(job, struct request, job);
+    struct log_sparse_rules rules = {load_checkpoint, count_needed, needs, r, r->below};
+    struct queue_spec spec;
+    int err;
+
+    queue_spec_init(&spec, r->queue_id);
+    r->state = queue_new(r->table, &spec);
+    err = log_compact_sparse(r->log, &rules, &r->more);
+    queue_free(r->state);
+    if (err != 0 && err != ERR_AGAIN && err != ERR_CANCELLED && err != ERR_NOT_FOUND)
+        DIAG_EVERY(DIAG_WARN, "a queue's log cannot be compacted", "dir=%s error=\"%s\"", log_dir(r->log),
+                   err_text(err));
+    atomic_store(&busy, false);
+}
+
+static void request_free(struct request *r)
+{
+    list_remove(&r->node);
+    log_unref(r->log);
+    mem_free(r);
+}
+
+static void job_done(struct queue_job *job)
+{
+    struct request *r = CONTAINER_OF(job, struct request, job);
+    struct queue_table *t = r->table;
+
+    t->jobs--;
+    mutex_lock(&t->compact_mutex);
+    r->running = false;
+    r->due_ms = r->more ? t->now_ms : 0;
+    if (!r->more && --r->rounds == 0)
+        request_free(r);
+    mutex_unlock(&t->compact_mutex);
+    queue_tick_by(t, t->now_ms + BUSY_MS);
+}
+
+/* ---- requests ---- */
+
+void queue_compact_later(const struct queue *q)
+{
+    struct queue_table *t = q->table;
+    struct request *r = NULL;
+
+    mutex_lock(&t->compact_mutex);
+    LIST_FOREACH (n, &t->compactions) {
+        if (LIST_ENTRY(n, struct request, node)->log == q->log)
+            r = LIST_ENTRY(n, struct request, node);
+    }
+    if (r == NULL) {
+        r = mem_alloc(sizeof(*r));
+        *r = (struct request){
+            .job = {.run = job_run, .done = job_done}, .table = t, .log = q->log, .queue_id = q->spec.id};
+        log_ref(r->log);
+        list_push_back(&t->compactions, &r->node);
+        atomic_store(&t->compaction_filed, true);
+    }
+    r->rounds = ROUNDS + r->running;
+    mutex_unlock(&t->compact_mutex);
+}
+
+void queue_compactions_tick(struct queue_table *t, int64_t now_ms)
+{
+    struct request *first = NULL;
+    int64_t due_ms;
+    bool starts;
+
+    mutex_lock(&t->compact_mutex);
+    atomic_store(&t->compaction_filed, false);
+    LIST_FOREACH (n, &t->compactions) {
+        struct request *r = LIST_ENTRY(n, struct request, node);
+
+        if (r->running)
+            continue;
+        if (r->due_ms == 0 || r->due_ms > now_ms + DELAY_MS) { /* or the clock was set back */
+            r->due_ms = now_ms + DELAY_MS;
+            r->below = log_end(r->log);
+        }
+        if (first == NULL || r->due_ms < first->due_ms)
+            first = r;
+    }
+    due_ms = first == NULL ? INT64_MAX : MAX_OF(first->due_ms, now_ms + BUSY_MS);
+    starts = first != NULL && first->due_ms <= now_ms && !atomic_exchange(&busy, true);
+    if (starts)
+        first->running = true;
+    mutex_unlock(&t->compact_mutex);
+    queue_tick_by(t, due_ms);
+    if (starts)
+        queue_submit(t, &first->job);
+}
+
+void queue_compactions_free(struct queue_table *t)
+{
+    LIST_FOREACH_SAFE (n, &t->compactions)
+        request_free(LIST_ENTRY(n, struct request, node));
+}
+
+/* ---- empty queues ---- */
+
+int64_t queue_reclaim_due(const struct queue_table *t)
+{
+    const struct log_store *s = t->options.store;
+
+    return log_store_engine_may_grow(s, ENGINE_QUEUES) || !log_store_may_copy(s, 0) ? INT64_MAX
+                                                                                    : t->reclaim_ms;
+}
+
+/* An empty queue keeps a short log until more is published. Many of them could keep up a disk alarm that
+ * no consumer can end. */
+void queue_reclaim_empty(struct queue_table *t, int64_t now_ms)
+{
+    if (queue_reclaim_due(t) > now_ms)
+        return;
+    t->reclaim_ms = now_ms + DELAY_MS;
+    for (uint32_t i = 0; i < t->bucket_count; i++) {
+        for (struct queue *q = t->buckets[i]; q != NULL; q = q->hash_next) {
+            if (q->acks.live == 0 && q->failed == 0 && q->checkpoint == NULL && !queue_has_letters(q) &&
+                log_bytes(q->log) >= RECLAIM_BYTES && log_start(q->log) < log_end(q->log))
+                queue_checkpoint_renew(q);
+        }
+    }
+}
