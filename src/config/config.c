@@ -278,6 +278,17 @@ static void check_order(struct check *c, const char *low, int64_t low_ms, const 
     config_error(c->errors, &c->count, where, "%s must be shorter than %s", low, high);
 }
 
+/* A smaller size is probably a number without its unit, and would cause a snapshot every second. */
+static void check_snapshot_size(struct check *c, const char *option, int64_t bytes)
+{
+    char where[4200];
+
+    if (bytes == 0 || bytes >= 1 << 20)
+        return;
+    where_of(c->cfg, option, where, sizeof(where));
+    config_error(c->errors, &c->count, where, "%s must be 0 or at least 1MiB", option);
+}
+
 static void check_seeds(struct check *c)
 {
     const struct config_list *seeds = &c->cfg->cluster_seeds;
@@ -357,6 +368,8 @@ static int config_check(const struct config *cfg, struct buf *errors)
                      "cluster.min_insync must not be above cluster.replication_factor (%lld)",
                      (long long)cfg->cluster_replication_factor);
     }
+    check_snapshot_size(&c, "kv.snapshot_log_bytes", cfg->kv_snapshot_log_bytes);
+    check_snapshot_size(&c, "kv.snapshot_keep_bytes", cfg->kv_snapshot_keep_bytes);
     check_seeds(&c);
     check_listeners(&c);
     return c.count == 0 ? 0 : ERR_INVALID;

@@ -219,6 +219,8 @@ Test(config, options_are_checked_against_each_other)
     refused("resp:\n  listen: 127.0.0.1:9092\n", "resp.listen and kafka.listen both want 127.0.0.1:9092");
     refused("cluster:\n  lease: 2s\n",
             "t.yaml:2: cluster.lease must be shorter than cluster.failure_timeout");
+    refused("kv:\n  snapshot_log_bytes: 64\n", "t.yaml:2: kv.snapshot_log_bytes must be 0 or at least 1MiB");
+    refused("kv:\n  snapshot_keep_bytes: 1\n", "t.yaml:2: kv.snapshot_keep_bytes must be 0 or at least 1MiB");
     refused("cluster:\n  min_insync: 4\n", "must not be above cluster.replication_factor (3)");
     refused("cluster:\n  replication_factor: 1\n", "t.yaml:2: cluster.min_insync must not be above");
     config_free(load("resp:\n  listen: 127.0.0.1:0\nkafka:\n  listen: 127.0.0.1:0\n"));
