@@ -2,6 +2,12 @@
 #include "kv/origins.h"
 
 #include "base/mem.h"
+#include "kv/snapshot.h"
+
+enum {
+    RUNS_MAX = 65536,  /* each adds a range, which can be several times the size of its elements */
+    RUN_BYTES_MIN = 2, /* in a KV_LIST_REMOVE */
+};
 
 /* ---- names ---- */
 
@@ -100,9 +106,10 @@ static void begin_database(struct origins *o, uint32_t db)
     o->family = 0;
 }
 
-void origins_init(struct origins *o, struct kv *kv)
+void origins_init(struct origins *o, struct kv *kv, bool may_restart)
 {
     o->kv = kv;
+    o->runs_left = may_restart ? RUNS_MAX : SIZE_MAX;
     table_init(&o->names, kv_name_hash_of);
     list_init(&o->scanned);
     list_init(&o->moved);
@@ -241,13 +248,26 @@ void origins_note_insert(const struct kv_ref *list, enum kv_end side, int64_t in
     buf_fini(&old);
 }
 
+/* False: the snapshot restarts. The first run is free, so that removing single elements never causes that. */
+static bool reserve_runs(struct origins *o, const struct list_runs *runs)
+{
+    size_t count = reader_left(&runs->rest) / RUN_BYTES_MIN;
+
+    if (count > o->runs_left) {
+        kv_snapshot_restart(o->kv);
+        return false;
+    }
+    o->runs_left -= count;
+    return true;
+}
+
 void origins_note_remove(const struct kv_ref *list, enum kv_end side, struct list_runs runs)
 {
     struct origin *k = track(list);
     int64_t shift = side == KV_HEAD ? runs.total : 0, kept_from = INT64_MIN;
     struct buf old;
 
-    if (k == NULL)
+    if (k == NULL || !reserve_runs(list->kv->origins, &runs))
         return;
     old = take_ranges(k, list);
     for (size_t i = 0; i < range_count(&old);) {

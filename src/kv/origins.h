@@ -40,10 +40,12 @@ struct origins {
     struct table names;  /* struct kv_name, owned: the current names that the scan skips */
     struct list scanned; /* struct origin, owned: large keys that the scan has found */
     struct list moved;   /* struct origin, owned: keys that moved before the scan reached them */
+    size_t runs_left;    /* of removals with several runs, before the snapshot restarts */
 };
 
 /* ---- for the snapshot writer ---- */
-void origins_init(struct origins *o, struct kv *kv); /* at S */
+/* At S. With `may_restart`, removals that would need too many ranges restart the snapshot instead. */
+void origins_init(struct origins *o, struct kv *kv, bool may_restart);
 void origins_fini(struct origins *o);
 /* Visits the entries of the next bucket family, all in database o->db. False: the scan is complete. */
 bool origins_scan(struct origins *o, table_visit_fn *visit, void *arg);

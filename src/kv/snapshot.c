@@ -568,7 +568,7 @@ static int walk_once(struct walk *w, const uint8_t cluster_id[16], uint32_t part
     take(w);
     w->kv->walking = true;
     w->kv->walk_restart = false;
-    origins_init(&w->origins, w->kv);
+    origins_init(&w->origins, w->kv, w->result->restarts + 1 < RESTARTS_MAX);
     w->result->start = w->lock->log_end(w->lock->arg);
     give(w);
     write_bytes(w, header, sizeof(header));

@@ -9,7 +9,7 @@
 #include "kv/snapshot.h"
 #include "kv/state.h"
 
-enum { DATABASES = 3, STEPS_MAX = 3000, FAR_MS = 1000000 };
+enum { DATABASES = 3, STEPS_MAX = 3000, FAR_MS = 1000000, FILL_KEYS = 1000 };
 static const uint8_t cluster[16] = "test cluster id";
 static const struct kv_options options = {.forms = {.hash_listpack_max_entries = 4, .list_chunk_bytes = 64},
                                           .element_copy_max = 16};
@@ -19,6 +19,7 @@ struct world {
     struct kv *follower; /* owned; NULL: the leader takes the snapshot */
     size_t applied;      /* batches, by the follower */
     unsigned keys, values, pace, steps;
+    bool snapshot_running; /* at the previous unlock */
 };
 
 static unsigned draw(struct world *w, unsigned below)
@@ -135,25 +136,29 @@ static int64_t log_end(void *arg)
     return (int64_t)(w->follower != NULL ? w->applied : w->leader.n);
 }
 
+static void load(struct world *w, const char *dir, int64_t start)
+{
+    cr_assert_eq(kv_snapshot_rename(dir, start), 0);
+    kv_free(w->follower);
+    w->follower = kv_new(&options);
+    cr_assert_eq(kv_snapshot_load(w->follower, dir, cluster, 0, &start), 0);
+    w->applied = (size_t)start;
+    file_remove_tree(dir);
+}
+
 /* The follower becomes one that has loaded a new snapshot. */
 static void snapshot_and_load(struct world *w)
 {
     struct kv_snapshot_lock lock = {on_lock, on_unlock, is_wanted, log_end, w, NULL};
     struct kv_snapshot_result result;
     char dir[] = "/tmp/gomsg-kv-XXXXXX";
-    int64_t start;
 
     cr_assert_not_null(mkdtemp(dir));
     cr_assert_eq(
         kv_snapshot_write(w->follower != NULL ? w->follower : w->leader.kv, &lock, dir, cluster, 0, &result),
         0);
     cr_assert_eq(result.restarts, 0);
-    cr_assert_eq(kv_snapshot_rename(dir, result.start), 0);
-    kv_free(w->follower);
-    w->follower = kv_new(&options);
-    cr_assert_eq(kv_snapshot_load(w->follower, dir, cluster, 0, &start), 0);
-    w->applied = (size_t)start;
-    file_remove_tree(dir);
+    load(w, dir, result.start);
 }
 
 /* Key by key: a flush would reset the count. */
@@ -204,6 +209,84 @@ Test(moves, any_replica_may_take_a_snapshot_while_data_moves)
 
     for (unsigned seed = 1; seed <= seeds; seed++)
         run(seed);
+}
+
+static void fill(struct world *w)
+{
+    for (unsigned i = 0; i < FILL_KEYS; i++) {
+        char key[16];
+
+        sprintf(key, "%u", i);
+        cr_assert_eq(kv_string_set(&w->leader.c, slice_str(key), S("v"), KV_EXPIRE_NONE), 0);
+    }
+    fixture_commit(&w->leader);
+}
+
+static void flush_and_fill_once(void *arg)
+{
+    struct world *w = arg;
+
+    if (w->steps++ == 0) {
+        kv_db_flush(&w->leader.c);
+        fill(w);
+    }
+}
+
+Test(moves, a_flush_ends_the_scan_of_its_database_only)
+{
+    struct world w = {0};
+    struct kv_snapshot_lock lock = {on_lock, flush_and_fill_once, is_wanted, log_end, &w, NULL};
+    struct kv_snapshot_result result;
+    char dir[] = "/tmp/gomsg-kv-XXXXXX";
+
+    fixture_init(&w.leader, &options);
+    w.leader.c.db = 1;
+    fill(&w);
+    w.leader.c.db = 0;
+    fill(&w);
+    cr_assert_not_null(mkdtemp(dir));
+    cr_assert_eq(kv_snapshot_write(w.leader.kv, &lock, dir, cluster, 0, &result), 0);
+    file_remove_tree(dir);
+    cr_assert_eq(result.keys, FILL_KEYS);
+    fixture_fini(&w.leader);
+}
+
+/* Once for each attempt, right after it has started. */
+static void remove_every_fourth(void *arg)
+{
+    struct world *w = arg;
+    bool was_running = w->snapshot_running;
+    uint64_t removed;
+
+    w->snapshot_running = kv_snapshot_running(w->leader.kv);
+    if (was_running)
+        return;
+    cr_assert_eq(
+        kv_list_remove(&w->leader.c, S("l"), 0, slice_of(&"abcd"[w->steps++], 1), SIZE_MAX, &removed), 0);
+    fixture_commit(&w->leader);
+}
+
+Test(moves, scattered_removals_restart_a_snapshot_but_do_not_starve_it)
+{
+    struct world w = {0};
+    struct kv_snapshot_lock lock = {on_lock, remove_every_fourth, is_wanted, log_end, &w, NULL};
+    struct slice values[] = {S("a"), S("b"), S("c"), S("d")};
+    struct kv_snapshot_result result;
+    char dir[] = "/tmp/gomsg-kv-XXXXXX";
+    uint64_t len;
+
+    fixture_init(&w.leader, NULL);
+    for (unsigned i = 0; i < 70000; i++)
+        kv_list_push(&w.leader.c, S("l"), KV_TAIL, values, ARRAY_LEN(values), false, &len);
+    fixture_commit(&w.leader);
+    cr_assert_not_null(mkdtemp(dir));
+    cr_assert_eq(kv_snapshot_write(w.leader.kv, &lock, dir, cluster, 0, &result), 0);
+    cr_assert_eq(result.restarts, 2);
+    load(&w, dir, result.start);
+    follow(&w, w.leader.n);
+    cr_assert_eq(kv_state_hash(w.follower), kv_state_hash(w.leader.kv));
+    kv_free(w.follower);
+    fixture_fini(&w.leader);
 }
 
 Test(moves, malformed_effects_are_corruption)
