@@ -11,10 +11,13 @@ from access_wire import Client
 from budgets_test import info
 from cluster_form_test import Cluster
 from cluster_member_test import healthy
+from cluster_replicate_test import UNKNOWN
+from cluster_replicate_test import Client as KeyClient
 from contents import check
 from kafka_configs_test import ALL, RETENTION, SET, alter
-from node import Node, eventually, run_tests
+from node import PATIENCE, Node, eventually, run_tests
 from noisy_neighbour import engine_metric
+from write_cost_test import MIB, snapshot_sizes
 
 RELEASES = sorted(d for d in HERE.iterdir() if d.is_dir() and any(d.glob("*.tar.xz")))
 
@@ -73,6 +76,27 @@ def an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory():
         assert engine_metric(node, "budget_bytes", "keys", "memory") >> 30 == 63
 
 
+def an_upgraded_cluster_keeps_the_fixed_snapshot_sizes():
+    """New keys never trigger a proportional snapshot, and it would keep no log for replicas that are in sync."""
+
+    def largest(member):
+        return max(member.gomsg("partitions"), key=lambda p: p["log_bytes"])
+
+    with Cluster(3, f"--cluster.failure_timeout={3 * PATIENCE:.0f}s", start=False) as c:
+        unpack(HERE / "88918cd1", "three-stopped", c.members)
+        c.form()
+        healthy(c)
+        client = KeyClient(c)
+        for i in range(66):
+            key = f"{{a}}{i}"
+            while client.call(key, "SET", key, b"v" * MIB) is UNKNOWN:
+                pass
+        client.close()
+        for member in c.members:
+            eventually(lambda m=member: max(snapshot_sizes(m), default=0) > 32 * MIB, 60)
+            assert largest(member)["log_bytes"] > 64 * MIB
+
+
 def test_of(opens, release, name):
     def test():
         opens(release, name)
@@ -91,5 +115,6 @@ run_tests(
     + [
         defaults_of_topics_wait_for_the_last_node_of_level_6,
         an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory,
+        an_upgraded_cluster_keeps_the_fixed_snapshot_sizes,
     ]
 )
