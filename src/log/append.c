@@ -336,7 +336,7 @@ static void note_small(struct log *l)
         l->small_since_ms = now;
         count = 0;
     }
-    if (++count >= HOT_APPENDS && store_fsync(l->store) != LOG_FSYNC_ALWAYS) {
+    if (++count >= (ALOADX(&l->low_rate) ? HOT_APPENDS_PERIODIC : HOT_APPENDS) && store_fsync(l->store) != LOG_FSYNC_ALWAYS) {
         count = 0;
         hot_promote(l);
     }

@@ -9,7 +9,8 @@
  * append calls the thread, which faults the window in anew (P26).
  *
  * A syncfs writes each window to the disk and takes its pages' right to be written, which costs more than a few appends by pwrite. So a log with
- * few between two such rounds stays cold, or cools: there commits are waited for.
+ * few between two such rounds stays cold, or cools: there commits are waited for. Periodic rounds also cool a main log that gets less than about a
+ * window of data between two of them: the window would multiply its disk writes.
  *
  * h->mutex orders everything that writes at or beyond `zeroed`: the thread's zeros and the owner's pwrites. A log cools when it was idle for 10 s or when another one
  * wants its place: the mapping stays with the segfile until its last reader lets go, the list gets a descriptor of its own. */
@@ -135,11 +136,18 @@ void hot_demote(struct log *l, bool truncate)
     __atomic_sub_fetch(&s->hot_count, 1, __ATOMIC_RELAXED);
 }
 
-void hot_note_syncfs(struct log *l, struct hot *h, int64_t records)
+void hot_note_syncfs(struct log *l, struct hot *h, int64_t records, bool periodic)
 {
+    bool low_rate = periodic && l->kind == LOG_MAIN && records < HOT_APPENDS_PERIODIC / 2;
+    unsigned lean = 0;
+
     ASTOREX(&l->small_count, 0);
-    if (h != NULL)
-        ASTOREX(&h->lean_rounds, (uint8_t)(records >= HOT_APPENDS / 2 ? 0 : MIN_OF(ALOADX(&h->lean_rounds) + 1, HOT_LEAN_ROUNDS)));
+    if (h == NULL)
+        return;
+    if (low_rate || records < HOT_APPENDS / 2)
+        lean = ALOADX(&h->lean_rounds) + (low_rate ? HOT_PERIODIC_WEIGHT : 1u);
+    ASTOREX(&l->low_rate, low_rate && lean >= HOT_LEAN_ROUNDS);
+    ASTOREX(&h->lean_rounds, (uint8_t)MIN_OF(lean, (unsigned)HOT_LEAN_ROUNDS));
 }
 
 static bool is_lean(const struct hot *h)

@@ -24,6 +24,8 @@
 #define SMALL_APPEND (16u * 1024)     /* from here on always pwrite (P11) */
 #define HOT_APPENDS 64                /* small appends within a second, and between two syncfs, make a log hot */
 #define HOT_LEAN_ROUNDS 8             /* rounds by syncfs in a row that find fewer than half as many records cool it */
+#define HOT_APPENDS_PERIODIC 2048     /* the same for a main log and the rounds of log.fsync_interval */
+#define HOT_PERIODIC_WEIGHT 3         /* such a round counts as this many of HOT_LEAN_ROUNDS */
 #define PREFAULT_STEP (64u * 1024)
 #define PREFAULT_WINDOW (128u * 1024)
 #define PREFAULT_WINDOW_MAX (1024u * 1024)
@@ -153,6 +155,7 @@ struct log {
     uint32_t index_pos;     /* position of the active segment's last index entry */
     uint32_t reserved;      /* blocks are allocated up to here (log_append_prepare) */
     uint32_t reported_blocks; /* atomic: usage.c */
+    bool low_rate;          /* atomic: periodic rounds cooled it; it needs HOT_APPENDS_PERIODIC to become hot */
     uint64_t written_back;  /* write-back was started up to here */
 
     int64_t start;   /* atomic */
@@ -494,7 +497,7 @@ int swaps_settle(struct log *l, int dirfd);
 /* hot.c */
 void hot_promote(struct log *l);             /* under the append lock */
 void hot_demote(struct log *l, bool truncate); /* under the append lock */
-void hot_note_syncfs(struct log *l, struct hot *h, int64_t records); /* a round made so many durable; h may be NULL */
+void hot_note_syncfs(struct log *l, struct hot *h, int64_t records, bool periodic); /* a round made so many durable; h may be NULL */
 void hot_want(struct log *l, struct hot *h);   /* asks for prefault */
 int hot_extend(struct log *l, struct hot *h, uint64_t to); /* zeroes up to `to` at once; h->mutex is taken */
 void hot_unref(struct hot *h);

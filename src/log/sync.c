@@ -60,6 +60,7 @@ struct round {
     uint64_t began_us;  /* from here on it is the disk that takes its time */
     size_t pending_len; /* of entries, the rest are marks */
     bool new_names, by_syncfs;
+    bool periodic;   /* nobody requested it */
     int64_t records; /* made durable */
 };
 
@@ -126,6 +127,7 @@ static void cut(struct round *r) ACQUIRE(r->s->round_mutex) NO_THREAD_SAFETY_ANA
     take_positions(r, false);
     take_positions(r, true);
     mutex_lock(&s->mutex);
+    r->periodic = s->round_wanted < r->number;
     list_splice(&r->sealed, &s->sealed);
     r->entries = s->pending;
     s->pending = (struct buf){0};
@@ -298,7 +300,7 @@ static bool run_round(struct log_store *s, uint64_t *ret_gather_us) NO_THREAD_SA
 
         r.records += records;
         if (r.by_syncfs && !it->clean)
-            hot_note_syncfs(it->log, it->hot, records);
+            hot_note_syncfs(it->log, it->hot, records, r.periodic);
         ASTORE(&it->log->durable, it->end);
         ASTOREX(&it->log->verdict, VERDICT_CLEAN); /* whatever it was: the ledger has its mark */
     }

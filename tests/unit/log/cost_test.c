@@ -202,6 +202,54 @@ static uint64_t hot_behind_a_round(struct rig *r, struct log *l[5], unsigned app
     return st.hot_logs;
 }
 
+static uint64_t hot_logs(struct rig *r)
+{
+    struct log_store_stats st;
+
+    log_store_stats(r->s, &st);
+    return st.hot_logs;
+}
+
+/* 200 appends to each of five logs, and the periodic round that syncs them. */
+static void append_for_a_periodic_round(struct rig *r, struct log *l[5])
+{
+    for (int i = 0; i < 5; i++)
+        rig_append(r, l[i], 200, 10);
+    while (log_durable(l[4]) < log_end(l[4]))
+        usleep(1000);
+}
+
+Test(cost, main_logs_with_a_low_write_rate_stay_cold_until_it_rises, .timeout = 120)
+{
+    struct rig r;
+    struct log *l[5];
+    char dir[64];
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.sync_interval_ms = 500;
+    r.opt.segment_bytes = 64 << 20;
+    rig_open(&r);
+    for (int i = 0; i < 5; i++) {
+        snprintf(dir, sizeof(dir), "p-%04d/main", i);
+        l[i] = rig_log(&r, LOG_MAIN, dir, 1);
+    }
+    for (int rounds = 0, cold = 0; cold < 3; rounds++) {
+        cr_assert_lt(rounds, 40, "they stay hot");
+        append_for_a_periodic_round(&r, l);
+        cold = hot_logs(&r) == 0 ? cold + 1 : 0;
+    }
+    for (int bursts = 0; hot_logs(&r) == 0; bursts++) {
+        cr_assert_lt(bursts, 100, "it stays cold");
+        rig_append(&r, l[0], 1000, 10);
+    }
+    for (int i = 0; i < 5; i++) {
+        cr_assert_eq(rig_check(l[i], 0, log_end(l[i])), log_end(l[i]));
+        log_close(l[i]);
+    }
+    rig_fini(&r);
+}
+
 Test(cost, logs_with_few_appends_between_rounds_by_syncfs_are_cold, .timeout = 120)
 {
     struct rig r;
