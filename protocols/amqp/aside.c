@@ -75,7 +75,7 @@ static void run(struct bg_job *job)
     int err;
 
     /* The work that ends a handover needs these threads: none of them waits for that. */
-    while ((err = partition_enter(a->partition, 0, NULL, &g)) == ERR_BUSY &&
+    while ((err = partition_enter(a->partition, PARTITION_NO_KEYS, NULL, &g)) == ERR_BUSY &&
            partition_role(a->partition) != PARTITION_PARKED)
         thread_sleep_us(AGAIN_US);
     a->nothing_done = err != 0;

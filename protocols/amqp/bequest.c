@@ -99,7 +99,7 @@ static int take_queue(const struct bequest *b, uint64_t id)
     struct queue *q;
     int err = ERR_AGAIN;
 
-    partition_enter_background(partitions_get(f->o.partitions, b->partition), 0, &g);
+    partition_enter_background(partitions_get(f->o.partitions, b->partition), PARTITION_NO_KEYS, &g);
     if (partition_state(g.p) == PARTITION_OPEN && partition_role(g.p) == PARTITION_LEADER &&
         partition_epoch(g.p) - 1 == b->epoch)
         err = amqp_queue_open_in(v, partition_queues(g.p), id, clock_wall_ms(), &q);

@@ -93,7 +93,7 @@ static void tell_queues(struct bg_job *job)
     struct census *c = CONTAINER_OF(job, struct census, job);
     struct partition_guard g;
 
-    partition_enter_background(partitions_get(c->claims->front->o.partitions, c->partition), 0, &g);
+    partition_enter_background(partitions_get(c->claims->front->o.partitions, c->partition), PARTITION_NO_KEYS, &g);
     for (size_t i = 0; i < c->queue_count; i++) {
         if (c->lacks)
             queue_spare(queue_find(partition_queues(g.p), c->queues[i].id),
@@ -376,7 +376,7 @@ static bool adopt(struct telling_part *part)
     if (err == ERR_BUSY || err == ERR_AGAIN)
         return false;
     if (err != 0)
-        partition_enter_background(p, 0, &g); /* it has failed: the lock is free */
+        partition_enter_background(p, PARTITION_NO_KEYS, &g); /* it has failed: the lock is free */
     a.queues = partition_queues(g.p);
     worker_each_conn(part->aw->worker, adopt_conn, &a);
     (void)partition_leave(&g);

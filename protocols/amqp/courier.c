@@ -488,7 +488,7 @@ static void step_of_outbox(struct errand *e)
     struct partition_guard g;
     int err = e->opened != __atomic_load_n(&f->couriers->terms[e->partition], __ATOMIC_ACQUIRE)
                   ? ERR_NOT_LEADER
-                  : amqp_letters_enter(f, e->partition, false, &g);
+                  : partition_enter(partitions_get(f->o.partitions, e->partition), 0, NULL, &g);
 
     if (err == 0)
         (e->target == 0 ? step_outbox : step_outbox_lane)(e, &g);

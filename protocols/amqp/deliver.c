@@ -227,7 +227,7 @@ static void served_by_another(struct amqp_worker *aw, struct amqp_consumer *c)
     if (err == ERR_PARKED)
         return;
     if (err < 0 && err != ERR_AGAIN) { /* failed: the lock is free; while keys are rebuilt it is not */
-        partition_enter_background(partitions_get(aw->front->o.partitions, c->partition), 0, &g);
+        partition_enter_background(partitions_get(aw->front->o.partitions, c->partition), PARTITION_NO_KEYS, &g);
         err = 0;
     }
     if (err == 0 && c->qc.lost)

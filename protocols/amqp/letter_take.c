@@ -19,7 +19,7 @@ int amqp_letters_enter(const struct amqp_front *f, uint32_t partition, bool excl
     struct partition *p = partitions_get(f->o.partitions, partition);
 
     return exclusive && f->o.bus != NULL ? partition_enter_upkeep(p, NULL, g)
-                                         : partition_enter(p, 0, NULL, g);
+                                         : partition_enter(p, PARTITION_NO_KEYS, NULL, g);
 }
 
 /* An id that this view has not given out yet is of a queue to come. */

@@ -859,7 +859,7 @@ void amqp_serve_free(struct amqp_serve *v)
             struct partition_guard g;
 
             if (c->attached) {
-                partition_enter_background(partitions_get(v->front->o.partitions, c->partition), 0, &g);
+                partition_enter_background(partitions_get(v->front->o.partitions, c->partition), PARTITION_NO_KEYS, &g);
                 served_take_off(c, 0);
                 (void)partition_leave(&g);
             }

@@ -176,7 +176,7 @@ void errand_perform(struct kafka_front *f, struct errand_result *r, bool open, s
         r->code = code_of(see_start(f, &r->order, open));
         return;
     }
-    err = partition_enter(p, KV_DB_INTERNAL, NULL, &g);
+    err = partition_enter(p, PARTITION_NO_KEYS, NULL, &g);
     if (err == 0 && r->order.kind >= ERRAND_SHARE_ENROL) {
         if (r->order.kind >= ERRAND_GROUP_RESET)
             r->code = group_errand_step(f, &g, &r->order);

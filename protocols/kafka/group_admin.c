@@ -253,7 +253,7 @@ int kafka_handle_delete_groups(struct kafka_session *s, struct kafka_request *rq
         int entered = kafka_refusal(s, RULE_GROUP, MAY_DELETE, id) != 0 ? ERR_AUTH
                       : i == 0 ? kafka_enter_coordinator(s, partition, &g)
                                : partition_enter(partitions_get(s->front->options.partitions, partition),
-                                                 KV_DB_INTERNAL, NULL, &g);
+                                                 PARTITION_NO_KEYS, NULL, &g);
 
         if (entered == KAFKA_RETRY) {
             mem_free(codes);

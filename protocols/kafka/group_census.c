@@ -128,7 +128,7 @@ static void put_partition(struct kafka_front *f, uint32_t index, struct slice on
     struct partition_guard g;
     struct buf ids = {0};
 
-    partition_enter_background(p, KV_DB_INTERNAL, &g);
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
     if (only.data != NULL) {
         buf_put_lslice(&ids, only);
     } else if (is_served_here(f, p)) {
@@ -145,7 +145,7 @@ static void put_partition(struct kafka_front *f, uint32_t index, struct slice on
             put_group(f, &g.kv, group, out);
         if (partition_is_wanted(p)) {
             (void)kafka_group_leave(f, &g, index, NULL);
-            partition_enter_background(p, KV_DB_INTERNAL, &g);
+            partition_enter_background(p, PARTITION_NO_KEYS, &g);
         }
     }
     buf_put_u8(out, 0);
@@ -193,7 +193,7 @@ static void put_share_position(struct kafka_front *f, const struct share_key *k,
     bool known = false;
 
     if (k->group.len != 0) {
-        partition_enter_background(p, KV_DB_INTERNAL, &g);
+        partition_enter_background(p, PARTITION_NO_KEYS, &g);
         known = is_served_here(f, p) && share_state_load(&g.kv, k, &state) == 0;
         if (known)
             share_follow_stream(&state, st);

@@ -281,7 +281,7 @@ static void drop_run(struct bg_job *bg)
     struct partition *p = partitions_get(d->f->options.partitions, d->partition);
     struct partition_guard g;
 
-    partition_enter_background(p, KV_DB_INTERNAL, &g);
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
     if (partition_role(p) != PARTITION_LEADER || partition_epoch(p) != atomic_load(&part->epoch)) {
         groups_clear(&part->groups);
         part->all_loaded = false;
@@ -336,7 +336,7 @@ void kafka_groups_tick(struct kafka_front *f, struct worker *w)
         drop_lost(f, i);
         if (atomic_load_explicit(&part->deadline_ms, memory_order_relaxed) > now_ms)
             continue;
-        if (partition_enter(partitions_get(f->options.partitions, i), KV_DB_INTERNAL, NULL, &g) != 0)
+        if (partition_enter(partitions_get(f->options.partitions, i), PARTITION_NO_KEYS, NULL, &g) != 0)
             continue; /* busy: the next tick comes soon */
         kafka_groups_refresh(f, &g, i);
         groups_each(&part->groups, tick_group, &t);

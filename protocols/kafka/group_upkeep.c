@@ -93,7 +93,7 @@ void kafka_groups_forget(struct kafka_front *f, int64_t now_ms)
 
         if (partition_state(p) != PARTITION_OPEN)
             continue;
-        partition_enter_background(p, KV_DB_INTERNAL, &g);
+        partition_enter_background(p, PARTITION_NO_KEYS, &g);
         if (partition_role(p) == PARTITION_LEADER) { /* else they are their coordinator's to forget */
             x.view = topology_pin(f->options.topology);
             share_forget_topics(&g.kv, topic_is_gone, &x);

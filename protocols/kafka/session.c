@@ -277,7 +277,7 @@ int kafka_open_start(struct kafka_session *s, struct kafka_open *o)
 int kafka_enter(struct kafka_session *s, uint32_t partition, struct partition_guard *g)
 {
     struct partition *p = partitions_get(s->front->options.partitions, partition);
-    int err = partition_enter(p, KV_DB_INTERNAL, &s->park, g);
+    int err = partition_enter(p, PARTITION_NO_KEYS, &s->park, g);
 
     return err == ERR_PARKED ? KAFKA_RETRY : err;
 }

@@ -44,7 +44,7 @@ static int visit_begin(struct visit *v, struct share_session *ss, struct stream 
         return ERR_NO_REPLICAS;
     *v = (struct visit){
         .ss = ss, .stream = st, .key = {buf_slice(&ss->group), stream_topic(st), topic_id, (uint32_t)index}};
-    err = partition_enter(p, KV_DB_INTERNAL, NULL, &v->g);
+    err = partition_enter(p, PARTITION_NO_KEYS, NULL, &v->g);
     if (err != 0)
         return err;
     err = stream_is_closed(st) ? ERR_NOT_LEADER : share_state_load(&v->g.kv, &v->key, &v->state);

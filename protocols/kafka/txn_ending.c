@@ -200,7 +200,7 @@ void kafka_txns_tick(struct kafka_front *f, struct worker *w)
 
         if (partition_role(p) != PARTITION_LEADER ||
             (part->epoch == partition_epoch(p) && part->due_ms > worker_wall_ms(w)) ||
-            partition_enter(p, KV_DB_INTERNAL, NULL, &g) != 0)
+            partition_enter(p, PARTITION_NO_KEYS, NULL, &g) != 0)
             continue;
         list_init(&endings);
         gather_endings(f, &g, worker_now_us(w), &endings);
@@ -226,7 +226,7 @@ void kafka_txns_forget(struct kafka_front *f)
 
             if (partition_state(p) != PARTITION_OPEN)
                 break;
-            partition_enter_background(p, KV_DB_INTERNAL, &g);
+            partition_enter_background(p, PARTITION_NO_KEYS, &g);
             cursor = 0;
             if (partition_role(p) == PARTITION_LEADER) {
                 (void)txn_offsets_forget(&g.kv, from, g.fx.now_ms - MARKERS_KEPT_MS);

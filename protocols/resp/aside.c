@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "partition/reserve.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/captured.h"
 #include "protocols/resp/cluster.h"
@@ -95,14 +96,15 @@ static int leave(struct aside *a)
                      : partition_leave_set(a->w->front->o.partitions, a->guards, a->n);
 }
 
-static bool is_handed_over(const struct aside *a)
+static bool must_wait_long(const struct aside *a)
 {
-    bool parked = false;
+    for (uint32_t i = 0; i < a->n; i++) {
+        const struct partition *p = partitions_get(a->w->front->o.partitions, a->indexes[i]);
 
-    for (uint32_t i = 0; i < a->n; i++)
-        parked = parked ||
-                 partition_role(partitions_get(a->w->front->o.partitions, a->indexes[i])) == PARTITION_PARKED;
-    return parked;
+        if (partition_role(p) == PARTITION_PARKED || partition_is_reserved(p))
+            return true;
+    }
+    return false;
 }
 
 /* A busy script leaves its partitions now and then, but not for commands. */
@@ -128,7 +130,7 @@ static void run(struct bg_job *job)
 
     take_database(a);
     /* The work that ends a handover needs these threads: none of them waits for that, nor for a script without end. */
-    while ((a->err = enter(a, NULL)) == ERR_BUSY && !is_handed_over(a) && !busy_is_on(a->w->front))
+    while ((a->err = enter(a, NULL)) == ERR_BUSY && !must_wait_long(a) && !busy_is_on(a->w->front))
         thread_sleep_us(AGAIN_US);
     if (a->err != 0)
         return;

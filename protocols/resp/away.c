@@ -2,7 +2,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "base/thread.h"
+#include "partition/reserve.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/busy.h"
 #include "protocols/resp/pause.h"
@@ -18,6 +18,7 @@ struct away {
     uint32_t *indexes;              /* owned */
     uint32_t guards_cap;
     struct mail *deferred, **deferred_end;
+    struct reservation keys;
 };
 
 void away_begin(struct exec *x)
@@ -46,6 +47,7 @@ void away_end(struct exec *x)
     struct resp_worker *w = x->w;
     struct away *a = w->away;
 
+    reservation_end(&a->keys);
     request_parser_free(w->parser);
     mem_free(w->guards);
     mem_free(w->indexes);
@@ -68,13 +70,15 @@ void away_end(struct exec *x)
     pause_wake_all(w->front);
 }
 
-/* Others wait for the lock of a partition that has failed, which they take to be free. */
-static bool holds_failed(const struct exec *x)
+void away_lock(struct exec *x)
 {
-    for (uint32_t i = 0; i < x->guards_count; i++)
-        if (partition_state(x->guards[i].p) != PARTITION_OPEN)
-            return true;
-    return false;
+    reservation_resume(&x->w->away->keys);
+}
+
+int away_leave(struct exec *x)
+{
+    reservation_end(&x->w->away->keys);
+    return exec_leave(x);
 }
 
 /* The rules of users may have been read again, and a connection that has ended is not told so. */
@@ -96,17 +100,10 @@ void away_serve(struct exec *x, unsigned wait_ms)
     struct session *current = w->current;
     size_t current_len = w->current_len;
 
-    if (holds_failed(x)) {
-        thread_sleep_ms(wait_ms);
-        return;
-    }
     w->hold = NULL;
     w->current = NULL;
-    if (x->guards_count == 1)
-        partition_guard_rest(x->guards);
+    reservation_suspend(&w->away->keys, x->guards, x->guards_count);
     worker_serve_others(w->worker, wait_ms);
-    if (x->guards_count == 1)
-        partition_guard_resume(x->guards);
     w->hold = hold;
     w->current = current;
     w->current_len = current_len;

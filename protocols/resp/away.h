@@ -11,8 +11,11 @@
 
 /* x has all partitions that its session holds. */
 void away_begin(struct exec *x);
-/* A turn for the others, which waits so long for something to do. */
+/* A turn for the others, which waits so long for something to do. From then on the command has only the
+ * keys of its partitions (partition/reserve.h); each of the next three takes their locks again. */
 void away_serve(struct exec *x, unsigned wait_ms);
+void away_lock(struct exec *x);
+int away_leave(struct exec *x); /* as exec_leave */
 void away_end(struct exec *x);
 
 /* DEBUG SLEEP outside of scripts: commands of the whole node wait meanwhile. */

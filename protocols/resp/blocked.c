@@ -201,7 +201,7 @@ static void settle(struct blocked *b)
 
         if (b->keys[b->at].settled)
             continue;
-        err = partition_enter_upkeep(partitions_get(ps, index), &b->park, &g);
+        err = partition_enter_key_upkeep(partitions_get(ps, index), &b->park, &g);
         if (err == ERR_PARKED)
             return;
         for (uint32_t i = b->at; i < b->count; i++) {

@@ -8,14 +8,20 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "partition/reserve.h"
 #include "protocols/resp/away.h"
 #include "protocols/resp/debugger.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/lua_state.h"
 #include "protocols/resp/pause.h"
 
-#define ALONE_NS 100000000ull /* so long a script has its worker to itself */
-#define TURN_NS 1000000ull
+#define ALONE_NS 250000ull /* so long a script has its worker to itself */
+#define SHORT_NS 50000ull /* or only so long, once a pipeline has kept the worker for PIPELINE_NS */
+#define PIPELINE_NS 500000ull
+#define TURN_NS 50000ull
+#define TURN_PARTITION_NS 250ull /* more for each partition, whose lock a turn releases */
+#define SLICE_MAX_NS 1000000ull
+#define ENTERED_NS 1000000ull /* a busy script keeps its partitions at least so long */
 #define LAST_NS 5000000000ull /* a node that ends waits for no script that has run longer */
 #define THRESHOLD_MS 5000     /* without a configuration */
 #define BUSY_FUNCTION                                                                                        \
@@ -34,7 +40,7 @@ struct long_run {
     const struct lua_home *home;
     bool is_function;
     uint64_t number; /* among all that became busy, from 1; 0: it is not busy */
-    uint64_t turn_ns;
+    uint64_t next_turn_ns, entered_ns;
     bool overdue; /* it was killed for its time */
     /* while it has left its partitions */
     struct partition_guard *guards; /* borrowed: where they were */
@@ -150,7 +156,15 @@ static void leave(struct exec *x, struct long_run *r)
         r->indexes[i] = partition_index(p);
         r->left[i] = (struct left){r->guards[i].kv.now_ms, partition_cuts(p), partition_epoch(p)};
     }
-    r->lost = exec_leave(x) != 0;
+    r->lost = away_leave(x) != 0;
+}
+
+static bool keys_are_awaited(const struct long_run *r)
+{
+    for (uint32_t i = 0; i < r->n; i++)
+        if (partition_keys_are_awaited(partitions_get(r->w->front->o.partitions, r->indexes[i])))
+            return true;
+    return false;
 }
 
 /* 0, ERR_BUSY, or why they are not to be had. */
@@ -162,6 +176,7 @@ static int enter_again(struct exec *x, struct long_run *r)
 
     if (err != 0)
         return err;
+    r->entered_ns = clock_mono_ns();
     x->guards = r->guards;
     x->guards_count = r->n;
     for (uint32_t i = 0; i < r->n; i++) {
@@ -200,44 +215,81 @@ const char *busy_why_killed(const struct lua_home *h)
     return "Script killed by user with SCRIPT KILL...";
 }
 
-void busy_look(struct lua_home *h)
+static uint64_t threshold_ns(const struct resp_front *f)
+{
+    return 1000000 * (uint64_t)(f->o.config != NULL ? CONFIG_GET(f->o.config, resp_busy_reply_threshold_ms)
+                                                    : THRESHOLD_MS);
+}
+
+static bool turn_is_due(const struct lua_home *h, uint64_t now_ns)
+{
+    uint64_t ran_ns = now_ns - h->began_ns;
+
+    if (h->long_run != NULL)
+        return now_ns >= h->long_run->next_turn_ns;
+    return ran_ns >= ALONE_NS ||
+           (ran_ns >= SHORT_NS && now_ns - worker_now_us(h->w->worker) * 1000 >= PIPELINE_NS);
+}
+
+static struct long_run *advance_phase(struct lua_home *h, uint64_t now)
 {
     struct resp_front *f = h->w->front;
     struct long_run *r = h->long_run;
-    struct exec *x = h->x;
-    uint64_t now = clock_mono_ns();
-    uint64_t threshold_ns =
-        1000000 * (uint64_t)(f->o.config != NULL ? CONFIG_GET(f->o.config, resp_busy_reply_threshold_ms)
-                                                 : THRESHOLD_MS);
 
-    if (GM_UNLIKELY(h->debugger != NULL) && debugger_is_forked(h->debugger))
-        return; /* the loop is the parent's */
     if (r == NULL) {
-        if (GM_LIKELY(now - h->began_ns < MIN_OF(threshold_ns, ALONE_NS)))
-            return;
         r = h->long_run = mem_zalloc(sizeof(*r));
         *r = (struct long_run){.w = h->w, .home = h, .is_function = h->functions != NULL};
-        away_begin(x);
+        away_begin(h->x);
     }
-    if (now - r->turn_ns < TURN_NS)
-        return;
-    if (r->number == 0 && now - h->began_ns >= threshold_ns)
+    if (r->number == 0 && now - h->began_ns >= threshold_ns(f))
         become_busy(h, r);
     if (is_overdue(h, now) && phase_of(h->w) == LUA_RUNS)
         r->overdue = kill_script(h->w);
     if (__atomic_load_n(&f->stopping, __ATOMIC_RELAXED) && (r->number != 0 || now - h->began_ns >= LAST_NS))
         end_with_node(h);
+    return r;
+}
+
+/* The script runs for as long as the others just did: Redis clients wait for it, so a saturated worker must
+ * not starve it. */
+static void schedule_turn(struct long_run *r, uint64_t turn_began_ns)
+{
+    uint64_t now = clock_mono_ns(), slice_ns = MIN_OF(now - turn_began_ns, SLICE_MAX_NS);
+
+    r->next_turn_ns = now + MAX_OF(slice_ns, TURN_NS + r->home->held * TURN_PARTITION_NS);
+}
+
+void busy_look(struct lua_home *h)
+{
+    struct exec *x = h->x;
+    uint64_t now = clock_mono_ns();
+    struct long_run *r;
+
+    if (GM_LIKELY(!turn_is_due(h, now)))
+        return;
+    if (h->debugger != NULL && debugger_is_forked(h->debugger))
+        return; /* the loop is the parent's */
+    r = advance_phase(h, now);
     if (r->number != 0 && x->guards_count != 0 && !x->in_exec && !x->guards[0].stale &&
-        phase_of(h->w) == LUA_RUNS && all_have_heard(f, r))
+        phase_of(h->w) == LUA_RUNS && now - r->entered_ns >= ENTERED_NS && all_have_heard(h->w->front, r))
         leave(x, r);
     away_serve(x, 0);
-    r->turn_ns = clock_mono_ns();
+    schedule_turn(r, now);
+}
+
+void busy_serve(struct lua_home *h, unsigned wait_ms)
+{
+    (void)advance_phase(h, clock_mono_ns());
+    away_serve(h->x, wait_ms);
 }
 
 bool busy_hold(struct lua_home *h)
 {
     struct long_run *r = h->long_run;
 
+    away_lock(h->x);
+    if (h->x->guards_count == 0 && keys_are_awaited(r))
+        away_serve(h->x, 1);
     while (r->left != NULL && h->x->guards_count == 0 && !r->lost) {
         int err = enter_again(h->x, r);
 

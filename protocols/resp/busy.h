@@ -1,12 +1,13 @@
 /* Scripts and functions that run long. One goes through these phases:
  *
  *   1. It has its worker to itself.
- *   2. After 100 ms the worker's loop turns from within it, once a millisecond (away.h).
+ *   2. After 250 us the worker's loop turns from within it every 50 us (away.h, script_watchdog.h). It keeps
+ *      the keys of its partitions, but their locks only for its commands, so Kafka and AMQP go on.
  *   3. After resp.busy_reply_threshold it is busy: commands of the whole node are answered BUSY, but for the
  *      few that Redis allows then. SCRIPT KILL or FUNCTION KILL ends it unless it has written.
  *   4. Once every worker knows that, no client changes keys any more; expiry and eviction rest. While the script
  *      has written nothing it then leaves its partitions for each turn and enters them again for its next
- *      command, so that queues and consumer groups there go on. Not within EXEC, whose partitions they are.
+ *      command, so that snapshots and changes of leader go on. Not within EXEC, whose partitions they are.
  *
  * On the script's worker, unless said otherwise. */
 #ifndef GM_RESP_BUSY_H
@@ -31,6 +32,8 @@ static inline bool busy_is_on(const struct resp_front *f)
 
 /* Now and then while a script runs. */
 void busy_look(struct lua_home *h);
+/* A turn of the worker's loop that waits so long for events. Also on the watchdog's thread. */
+void busy_serve(struct lua_home *h, unsigned wait_ms);
 /* The error of one that was killed. */
 const char *busy_why_killed(const struct lua_home *h);
 /* Before a command of a script that has a long_run. False: it has not got its partitions again, and is killed. */

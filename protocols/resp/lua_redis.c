@@ -13,6 +13,7 @@
 #include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/debugger.h"
 #include "protocols/resp/script.h"
+#include "protocols/resp/script_watchdog.h"
 
 void lua_push_error(lua_State *L, const char *text, size_t len)
 {
@@ -217,6 +218,9 @@ static int call(lua_State *L, bool raise)
         return fail(L, raise, "Please specify at least one argument for this redis lib call");
     if (!take_arguments(h, L, n))
         return fail(L, raise, "Lua redis lib command arguments must be strings or integers");
+    script_acquire_worker(h);
+    if (h->calls++ != 0) /* slow commands take few instructions, so the hook would come late */
+        busy_look(h);
     if (GM_UNLIKELY(h->long_run != NULL) && !busy_hold(h))
         return fail(L, true, busy_why_killed(h));
     buf_clear(&h->out);
@@ -243,6 +247,7 @@ static int call(lua_State *L, bool raise)
         lua_push_error(L, why, strlen(why));
         why = why[0] == '-' ? why + 1 : "ERR ";
         session_count_error(h->w, (const uint8_t *)why, strlen(why));
+        script_release_worker(h);
         return pass_on(L, raise);
     }
     if (!exec_refuse_large(&x) && (GM_LIKELY(h->debugger == NULL) || !debugger_answers(h->debugger, &x)))
@@ -250,6 +255,7 @@ static int call(lua_State *L, bool raise)
     CHECK(x.outcome == EXEC_DONE);
     if (GM_UNLIKELY(h->debugger != NULL))
         debugger_note_reply(h->debugger, buf_slice(&h->out));
+    script_release_worker(h);
     if (h->out.len == 0)
         return 0;
     lua_settop(L, 0); /* as many arguments as Lua allows leave no room for the answer */
@@ -403,8 +409,14 @@ static int redis_acl_check_cmd(lua_State *L)
     c = command_resolve(h->argv, n);
     if (c == NULL || c->handler == NULL)
         return fail(L, true, "Invalid command passed to redis.acl_check_cmd()");
-    lua_pushboolean(L, h->x == NULL || h->x->s->acl == NULL ||
+    if (h->x == NULL) {
+        lua_pushboolean(L, true);
+        return 1;
+    }
+    script_acquire_worker(h);
+    lua_pushboolean(L, h->x->s->acl == NULL ||
                            acl_rules_check(h->x->s->acl, h->x->s->host, c, h->argv, n, &at) == ACL_ALLOWED);
+    script_release_worker(h);
     return 1;
 }
 

@@ -9,6 +9,7 @@
 #include "protocols/resp/debugger.h"
 #include "protocols/resp/functions.h"
 #include "protocols/resp/script.h"
+#include "protocols/resp/script_watchdog.h"
 
 #define HOOK_EVERY 1000 /* instructions */
 #define GARBAGE_MAX (16u << 20)
@@ -99,6 +100,7 @@ static void hook(lua_State *L, lua_Debug *ar)
             luaL_error(L, "FUNCTION LOAD timeout");
         return;
     }
+    script_acquire_worker(h);
     busy_look(h);
     if (is_killed(h)) {
         /* Behind a pcall it would go on: from now on every line fails. */
@@ -106,6 +108,7 @@ static void hook(lua_State *L, lua_Debug *ar)
         h->spent = true;
         luaL_error(L, "%s", busy_why_killed(h));
     }
+    script_release_worker(h);
 }
 
 /* ---- the sandbox ---- */
@@ -671,6 +674,12 @@ struct lua_home *lua_home_new(struct resp_worker *w, struct functions *functions
     return h;
 }
 
+void lua_home_collect(struct lua_home *h)
+{
+    if (GM_UNLIKELY(h->memory >= h->kept + GARBAGE_MAX))
+        lua_gc(h->L, LUA_GCCOLLECT, 0);
+}
+
 void lua_home_tidy(struct lua_home *h)
 {
     static const char *const arguments[] = {"KEYS", "ARGV"};
@@ -739,6 +748,7 @@ void lua_home_free(struct lua_home *h)
 {
     if (h == NULL)
         return;
+    script_watchdog_free(h->watchdog);
     h->limited = false;
     lua_close(h->L);
     tell_memory(h);

@@ -38,6 +38,7 @@ struct lua_home {
     uint32_t argv_cap;
     uint32_t wrote_to; /* in a cluster: the one partition that it changes */
     uint32_t held;     /* partitions it holds */
+    uint32_t calls;    /* commands it has called */
     uint8_t proto;     /* redis.setresp */
     bool readonly, over_memory;
     bool limited;              /* memory beyond LUA_MEMORY_MAX is refused */
@@ -45,6 +46,8 @@ struct lua_home {
     bool too_deep;             /* the reply that is being written has met the end of the stack */
     struct long_run *long_run; /* owned: of a script that runs long (busy.c); NULL mostly */
     struct debugger *debugger; /* borrowed: of the script that runs; NULL mostly */
+
+    struct script_watchdog *watchdog; /* owned; NULL before the first script */
     size_t memory;
     size_t kept;     /* of it, what the last collection left */
     size_t claimed;  /* grown by since the budget was asked */
@@ -63,6 +66,8 @@ enum { LUA_AT_GLOBALS = 1, LUA_AT_HANDLER }; /* what always stands on the stack 
 /* `functions` NULL: for scripts. */
 struct lua_home *lua_home_new(struct resp_worker *w, struct functions *functions);
 void lua_home_free(struct lua_home *h);
+/* Collects much garbage while the script's result is still on the stack. */
+void lua_home_collect(struct lua_home *h);
 /* Behind a script: much garbage goes now, its arguments too, as no other script may ever run here. */
 void lua_home_tidy(struct lua_home *h);
 /* While the text of a library runs it sees only what registers functions. */

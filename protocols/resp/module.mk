@@ -14,7 +14,7 @@ libresp_a_SOURCES = \
 	%D%/away.h \
 	%D%/blocked.c \
 	%D%/blocked.h \
-	%D%/busy.c \
+	%D%/script_watchdog.c %D%/script_watchdog.h %D%/busy.c \
 	%D%/busy.h \
 	%D%/change.c \
 	%D%/change.h \

@@ -17,6 +17,7 @@
 #include "protocols/resp/holdups.h"
 #include "protocols/resp/lua_state.h"
 #include "protocols/resp/monitor.h"
+#include "protocols/resp/script_watchdog.h"
 #include "protocols/resp/strmap.h"
 #include "protocols/resp/transaction.h"
 
@@ -537,6 +538,7 @@ static void run(struct exec *x, struct lua_home *h, const struct script_entry *c
 
     h->x = x;
     h->proto = 2;
+    h->calls = 0;
     h->held = x->guards_count;
     h->wrote_to = UINT32_MAX;
     h->home_key = keys != 0 ? x->argv[3] : SLICE_NONE;
@@ -556,8 +558,11 @@ static void run(struct exec *x, struct lua_home *h, const struct script_entry *c
     x->w->script_time_us = exec_time_us != NULL ? *exec_time_us : 0;
     __atomic_store_n(&x->w->script_phase, LUA_RUNS, __ATOMIC_RELEASE);
     h->limited = true;
+    script_release_worker(h);
     err = lua_pcall(h->L, c->is_function ? 2 : 0, 1, LUA_AT_HANDLER);
     h->limited = false;
+    lua_home_collect(h);
+    script_acquire_worker(h);
     lost = GM_UNLIKELY(h->long_run != NULL) && !busy_end(h);
     wrote = __atomic_exchange_n(&x->w->script_phase, LUA_IDLE, __ATOMIC_ACQ_REL) == LUA_WROTE;
     x->s->db = db;
@@ -692,7 +697,10 @@ bool script_sleep(struct resp_worker *w, uint64_t us)
     uint64_t until = clock_mono_us() + us;
 
     while (clock_mono_us() < until && __atomic_load_n(&w->script_phase, __ATOMIC_RELAXED) != LUA_KILLED) {
-        thread_sleep_ms(1);
+        if (h->debugger == NULL)
+            busy_serve(h, 1);
+        else
+            thread_sleep_ms(1);
         busy_look(h);
     }
     return h->long_run == NULL || busy_hold(h);

@@ -70,7 +70,7 @@ static void reap(struct reaper *r)
     while (!list_empty(&r->watched)) {
         struct partition_guard g;
         uint32_t index = LIST_ENTRY(r->watched.next, struct watched, node)->index;
-        int err = partition_enter_upkeep(partitions_get(r->ps, index), &r->park, &g);
+        int err = partition_enter_key_upkeep(partitions_get(r->ps, index), &r->park, &g);
 
         if (err == ERR_PARKED)
             return;

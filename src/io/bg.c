@@ -17,6 +17,7 @@
 
 #include "base/mem.h"
 #include "base/thread.h"
+#include "io/blocking.h"
 #include "io/internal.h"
 
 enum { BG_CLASSES = 2, BG_THREADS_MAX = 64 };
@@ -27,8 +28,10 @@ struct bg_queue {
     struct list jobs;
     pthread_cond_t wake;
     pthread_t threads[BG_THREADS_MAX];
-    unsigned count, idle, max;
+    unsigned count, idle, blocked, max;
 };
+
+static __thread struct bg_queue *own_queue;
 
 struct grace {
     struct grace *next;
@@ -133,9 +136,10 @@ static void *job_main(void *arg) NO_THREAD_SAFETY_ANALYSIS /* waits on a conditi
     if (q->klass == BG_DISK)
         setpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid), 10);
     mem_thread_common_arena();
+    own_queue = q;
     mutex_lock(&bg->mutex);
     for (;;) {
-        struct list *n = list_pop_front(&q->jobs);
+        struct list *n = q->count - q->idle - q->blocked <= q->max ? list_pop_front(&q->jobs) : NULL;
 
         if (n != NULL) {
             mutex_unlock(&bg->mutex);
@@ -154,6 +158,29 @@ static void *job_main(void *arg) NO_THREAD_SAFETY_ANALYSIS /* waits on a conditi
     return NULL;
 }
 
+/* Under the mutex. */
+static void wake_or_start_thread(struct bg_queue *q)
+{
+    if (q->idle > 0)
+        pthread_cond_signal(&q->wake);
+    else if (q->count - q->blocked < q->max && q->count < BG_THREADS_MAX &&
+             thread_start(&q->threads[q->count], q->klass == BG_DISK ? "bg-disk" : "bg-free", job_main, q) == 0)
+        q->count++;
+}
+
+void bg_set_blocked(bool blocked)
+{
+    struct bg_queue *q = own_queue;
+
+    if (q == NULL)
+        return;
+    mutex_lock(&q->bg->mutex);
+    q->blocked = blocked ? q->blocked + 1 : q->blocked - 1;
+    if (blocked && !list_empty(&q->jobs))
+        wake_or_start_thread(q);
+    mutex_unlock(&q->bg->mutex);
+}
+
 void bg_submit(struct workers *ws, enum bg_class klass, struct bg_job *job)
 {
     struct bg *bg = ws->bg;
@@ -165,11 +192,7 @@ void bg_submit(struct workers *ws, enum bg_class klass, struct bg_job *job)
     mutex_lock(&bg->mutex);
     bg->unfinished++;
     list_push_back(&q->jobs, &job->node);
-    if (q->idle > 0)
-        pthread_cond_signal(&q->wake);
-    if (q->idle == 0 && q->count < q->max &&
-        thread_start(&q->threads[q->count], klass == BG_DISK ? "bg-disk" : "bg-free", job_main, q) == 0)
-        q->count++;
+    wake_or_start_thread(q);
     CHECK(q->count > 0);
     await = must_await(bg);
     mutex_unlock(&bg->mutex);

@@ -23,6 +23,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "io/blocking.h"
 #include "io/internal.h"
 
 static __thread struct worker *current;
@@ -30,6 +31,16 @@ static __thread struct worker *current;
 struct worker *worker_current(void)
 {
     return current;
+}
+
+void worker_set_current(struct worker *w)
+{
+    current = w;
+}
+
+void worker_interrupt_poll(struct worker *w)
+{
+    ev_async_send(w->loop, &w->async);
 }
 
 unsigned worker_index(const struct worker *w)

@@ -107,7 +107,7 @@ static uint32_t sample(struct partition *p, enum kv_policy policy, uint64_t *ret
     struct partition_guard g;
     uint32_t n;
 
-    partition_enter_background(p, 0, &g);
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
     n = partition_state(p) == PARTITION_OPEN ? kv_evict_sample(&g.kv, policy, ret, max) : 0;
     partition_leave(&g);
     return n;
@@ -151,7 +151,7 @@ static uint64_t evict_hold(struct partition *p, enum kv_policy policy, uint64_t 
     uint64_t begun, freed = 0, more;
     struct partition_guard g;
 
-    partition_enter_background(p, 0, &g);
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
     begun = clock_mono_us();
     /* Deletions may use the reserve of a full disk. */
     if (candidates(p, policy) != 0 && !partition_keys_rest(p) &&

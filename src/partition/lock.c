@@ -12,16 +12,17 @@
  *
  * Clang's analysis cannot follow sets of locks taken in order: the functions here that take or give them are exempt. */
 #include <sched.h>
-#include <time.h>
 
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "io/blocking.h"
 #include "io/conn.h"
 #include "partition/private.h"
 
 #define SPIN_NS 5000
+#define SPANNING_SPINS 512
 #define WAIT_NS 500000
 #define POLITE_MAX_US 100000 /* a background holder waits no longer for workers to be done */
 
@@ -125,12 +126,8 @@ static bool is_free(struct parking *k) NO_THREAD_SAFETY_ANALYSIS
 {
     if (k->for_opening)
         return false;
-    if (k->p == NULL) {
-        if (pthread_rwlock_tryrdlock(&k->ps->spanning) != 0)
-            return false;
-        pthread_rwlock_unlock(&k->ps->spanning);
-        return true;
-    }
+    if (k->p == NULL)
+        return ALOAD(&k->ps->spanning.word) == 0;
     if (hands_over(k) || !futex_lock_try(&k->p->lock))
         return false;
     futex_lock_release(&k->p->lock);
@@ -214,16 +211,28 @@ void partition_park_opening(struct partition_guard *g, struct partition_park *pa
     (void)now_waits(park);
 }
 
+int partition_park_reserved(struct partition *p, struct partition_park *park)
+{
+    if (park != NULL)
+        park_add(&p->reserved_parking, park);
+    partition_unlock(p);
+    return park != NULL ? now_waits(park) : ERR_BUSY;
+}
+
+void parking_wake_all(struct parking *k)
+{
+    for (uint32_t n = ALOAD(&k->count); n > 0; n--)
+        wake_one(k);
+}
+
 void partition_unpark_opened(struct partition *p)
 {
-    for (uint32_t n = ALOAD(&p->opening.count); n > 0; n--)
-        wake_one(&p->opening);
+    parking_wake_all(&p->opening);
 }
 
 void partition_unpark_all(struct partition *p)
 {
-    for (uint32_t n = ALOAD(&p->parking.count); n > 0; n--)
-        wake_one(&p->parking);
+    parking_wake_all(&p->parking);
 }
 
 /* ---- the lock of one ------------------------------------------------------------------------------------------------------ */
@@ -234,36 +243,6 @@ static void relax(void)
     __builtin_ia32_pause();
 #endif
 }
-
-static struct timespec deadline_in(uint64_t ns)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    ns += (uint64_t)ts.tv_nsec;
-    ts.tv_sec += (time_t)(ns / 1000000000);
-    ts.tv_nsec = (long)(ns % 1000000000);
-    return ts;
-}
-
-/* gcc 12's ThreadSanitizer does not know the clock variants of the waits, and takes their locks for not held. */
-#if defined(__SANITIZE_THREAD__)
-#define WAIT_UNTIL(until, try)                                                                               \
-    ({                                                                                                       \
-        struct timespec now_;                                                                                \
-        int err_;                                                                                            \
-        while ((err_ = (try)) != 0) {                                                                        \
-            clock_gettime(CLOCK_MONOTONIC, &now_);                                                           \
-            if (now_.tv_sec > (until)->tv_sec || (now_.tv_sec == (until)->tv_sec && now_.tv_nsec > (until)->tv_nsec)) \
-                break;                                                                                       \
-            thread_sleep_us(10);                                                                             \
-        }                                                                                                    \
-        err_;                                                                                                \
-    })
-#define RWLOCK_WAIT(l, until) WAIT_UNTIL(until, pthread_rwlock_tryrdlock(l))
-#else
-#define RWLOCK_WAIT(l, until) pthread_rwlock_clockrdlock(l, CLOCK_MONOTONIC, until)
-#endif
 
 int partition_lock_slow(struct partition *p, struct partition_park *park) NO_THREAD_SAFETY_ANALYSIS
 {
@@ -315,7 +294,7 @@ bool partition_is_wanted(const struct partition *p)
     return ALOADX(&p->waiters) != 0 || ALOADX(&p->parking.count) != 0;
 }
 
-void partition_lock_background(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
+void partition_lock_no_keys(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
 {
     if (ALOAD(&p->waiters) != 0) {
         uint64_t begun = clock_mono_us();
@@ -328,50 +307,105 @@ void partition_lock_background(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
             }
         }
     }
+    if (GM_LIKELY(!ALOADX(&p->reserved))) {
+        futex_lock_take(&p->lock);
+        return;
+    }
+    /* A long command releases the lock only for a moment, unless it sees a waiter. */
+    __atomic_fetch_add(&p->waiters, 1, __ATOMIC_SEQ_CST);
     futex_lock_take(&p->lock);
+    __atomic_fetch_sub(&p->waiters, 1, __ATOMIC_SEQ_CST);
+}
+
+void partition_lock_background(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
+{
+    partition_lock_no_keys(p);
+    if (GM_LIKELY(!p->reserved))
+        return;
+    __atomic_fetch_add(&p->reservation_waiters, 1, __ATOMIC_SEQ_CST);
+    do {
+        partition_unlock(p);
+        bg_set_blocked(true);
+        futex_lock_take(&p->reservation);
+        futex_lock_release(&p->reservation);
+        bg_set_blocked(false);
+        futex_lock_take(&p->lock);
+    } while (p->reserved);
+    __atomic_fetch_sub(&p->reservation_waiters, 1, __ATOMIC_SEQ_CST);
 }
 
 /* ---- the spanning lock ------------------------------------------------------------------------------------------------------- */
 
-int spanning_lock_shared(struct partitions *ps, struct partition_park *park) NO_THREAD_SAFETY_ANALYSIS
+/* Not a pthread rwlock: a script's watchdog thread releases what the script's thread has taken. */
+static bool spanning_try_shared(struct partitions *ps)
 {
-    struct timespec until;
+    if (__atomic_load_n(&ps->spanning.word, __ATOMIC_SEQ_CST) != 0)
+        return false;
+    __atomic_fetch_add(&ps->spanning_shared, 1, __ATOMIC_SEQ_CST);
+    if (GM_LIKELY(__atomic_load_n(&ps->spanning.word, __ATOMIC_SEQ_CST) == 0))
+        return true;
+    spanning_unlock_shared(ps);
+    return false;
+}
+
+static bool spanning_share_until(struct partitions *ps, uint64_t until_ns) NO_THREAD_SAFETY_ANALYSIS
+{
+    if (!futex_lock_take_until(&ps->spanning, until_ns))
+        return false;
+    __atomic_fetch_add(&ps->spanning_shared, 1, __ATOMIC_SEQ_CST);
+    spanning_unlock_exclusive(ps);
+    return true;
+}
+
+int spanning_lock_shared(struct partitions *ps, struct partition_park *park)
+{
     uint64_t begun;
 
-    if (pthread_rwlock_tryrdlock(&ps->spanning) == 0)
+    if (spanning_try_shared(ps))
         return 0;
     begun = clock_mono_ns();
     do {
         for (int i = 0; i < 32; i++)
             relax();
-        if (pthread_rwlock_tryrdlock(&ps->spanning) == 0)
+        if (spanning_try_shared(ps))
             return 0;
     } while (clock_mono_ns() - begun < SPIN_NS);
-    until = deadline_in(WAIT_NS);
-    if (RWLOCK_WAIT(&ps->spanning, &until) == 0)
+    if (spanning_share_until(ps, clock_mono_ns() + WAIT_NS))
         return 0;
     if (park == NULL)
         return ERR_BUSY;
     park_add(&ps->spanning_parking, park);
-    if (pthread_rwlock_tryrdlock(&ps->spanning) != 0)
+    if (!spanning_try_shared(ps))
         return now_waits(park);
     park_undo(ps, park);
     return 0;
 }
 
-void spanning_unlock_shared(struct partitions *ps) NO_THREAD_SAFETY_ANALYSIS
+void spanning_wait_shared(struct partitions *ps)
 {
-    CHECK(pthread_rwlock_unlock(&ps->spanning) == 0);
+    if (!spanning_try_shared(ps))
+        (void)spanning_share_until(ps, 0);
+}
+
+void spanning_unlock_shared(struct partitions *ps)
+{
+    CHECK(__atomic_fetch_sub(&ps->spanning_shared, 1, __ATOMIC_SEQ_CST) != 0);
 }
 
 void spanning_lock_exclusive(struct partitions *ps) NO_THREAD_SAFETY_ANALYSIS
 {
-    CHECK(pthread_rwlock_wrlock(&ps->spanning) == 0);
+    futex_lock_take(&ps->spanning);
+    for (unsigned i = 0; __atomic_load_n(&ps->spanning_shared, __ATOMIC_SEQ_CST) != 0; i++) {
+        if (i < SPANNING_SPINS)
+            relax();
+        else
+            thread_sleep_us(20);
+    }
 }
 
 void spanning_unlock_exclusive(struct partitions *ps) NO_THREAD_SAFETY_ANALYSIS
 {
-    CHECK(pthread_rwlock_unlock(&ps->spanning) == 0);
-    while (GM_UNLIKELY(__atomic_load_n(&ps->spanning_parking.count, __ATOMIC_SEQ_CST) != 0))
+    futex_lock_release(&ps->spanning);
+    for (uint32_t n = __atomic_load_n(&ps->spanning_parking.count, __ATOMIC_SEQ_CST); n > 0; n--)
         wake_one(&ps->spanning_parking);
 }

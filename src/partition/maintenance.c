@@ -29,8 +29,9 @@ static bool expire_hold(struct partition *p)
     uint64_t begun;
     bool more;
 
-    partition_enter_background(p, 0, &g);
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
     if (!partition_writes(p) || partition_keys_rest(p)) {
+        p->expiry_behind |= g.keys_reserved; /* under a series of scripts, they remove the expired keys */
         partition_leave(&g); /* it stopped leading meanwhile, or keys are to stay */
         return false;
     }
@@ -86,7 +87,7 @@ static void serve_due(struct partition *p)
 {
     struct partition_guard g;
 
-    partition_enter_background(p, 0, &g);
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
     if (partition_writes(p) && !partition_keys_rest(p) && log_append_prepare(p->main, EFFECT_ROOM) == 0)
         kv_blocked_come_due(&g.kv);
     partition_leave(&g);

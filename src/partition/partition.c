@@ -107,7 +107,6 @@ static uint32_t store_level(void *store)
 int partitions_new(const struct partitions_options *options, struct partitions **ret)
 {
     struct partitions *ps;
-    pthread_rwlockattr_t attr;
 
     if (options->count < 1 || options->count > 16384)
         return ERR_INVALID;
@@ -135,10 +134,6 @@ int partitions_new(const struct partitions_options *options, struct partitions *
     ps->lease_until_us = UINT64_MAX;
     pthread_cond_init(&ps->idle, NULL);
     list_init(&ps->snapshot_requests);
-    CHECK(pthread_rwlockattr_init(&attr) == 0);
-    pthread_rwlockattr_setkind_np(&attr, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
-    CHECK(pthread_rwlock_init(&ps->spanning, &attr) == 0);
-    pthread_rwlockattr_destroy(&attr);
     parking_init(&ps->spanning_parking, ps, NULL);
     wakers_init(ps);
     partitions_limit_memory(ps, UINT64_MAX);
@@ -158,7 +153,8 @@ int partitions_new(const struct partitions_options *options, struct partitions *
         p->pinned = INT64_MAX;
         parking_init(&p->parking, ps, p);
         parking_init(&p->opening, ps, p);
-        p->opening.for_opening = true;
+        parking_init(&p->reserved_parking, ps, p);
+        p->opening.for_opening = p->reserved_parking.for_opening = true;
         p->kv = kv_new(&ps->o.kv);
         partition_queues_init(&p->queues, p, &ps->o);
     }
@@ -219,7 +215,6 @@ void partitions_free(struct partitions *ps)
     }
     free(ps->all);
     mem_free(ps->wakers);
-    pthread_rwlock_destroy(&ps->spanning);
     pthread_cond_destroy(&ps->idle);
     mutex_fini(&ps->mutex);
     mutex_fini(&ps->park_mutex);
@@ -380,15 +375,16 @@ void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, str
     g->end = 0;
     g->mark = log_commit_mark();
     g->wrote = g->background = g->in_set = g->stale = g->unknown = false;
-    g->followed = ALOAD(&p->ps->followers) != 0;
+    g->keys_reserved = p->reserved;
+    g->followed = ALOAD(&p->ps->followers) != 0 && !g->keys_reserved;
     g->retold = 0;
     g->retelling = NULL;
     g->set_at = 0;
     batch_begin(builder, now);
     g->fx = (struct effects){builder, now, false};
-    g->kv = (struct kv_ctx){.kv = p->kv, .fx = &g->fx, .db = db, .now_ms = keys_now, .rand = thread_rand()};
+    g->kv = (struct kv_ctx){.kv = p->kv, .fx = &g->fx, .db = db == PARTITION_NO_KEYS ? KV_DB_INTERNAL : db, .now_ms = keys_now, .rand = thread_rand()};
     g->fx.snapshot_running = kv_ctx_ready(&g->kv);
-    if (GM_UNLIKELY(ALOAD(&p->ps->tapper) != NULL))
+    if (GM_UNLIKELY(ALOAD(&p->ps->tapper) != NULL) && !g->keys_reserved)
         ALOADX(&p->ps->tapper)->visiting(ALOADX(&p->ps->tapper), g);
 }
 
@@ -418,7 +414,7 @@ int partition_enter(struct partition *p, uint32_t db, struct partition_park *par
 
     if (GM_UNLIKELY(err != 0))
         return err;
-    err = partition_lock_worker(p, park);
+    err = partition_lock_worker(p, db, park);
     if (GM_UNLIKELY(err != 0))
         return err;
     err = partition_admit(p, park);
@@ -431,26 +427,13 @@ int partition_enter(struct partition *p, uint32_t db, struct partition_park *par
     return 0;
 }
 
-/* The thread's batch is needed for those; the partition's own, which serves sets, is idle under its lock. */
-static void exchange_builders(struct partition_guard *g)
+void partition_note_held(bool is_held)
 {
-    struct batch_builder own = g->p->builder;
-
-    CHECK(!g->in_set);
-    g->p->builder = *g->fx.batch;
-    *g->fx.batch = own;
-}
-
-void partition_guard_rest(struct partition_guard *g)
-{
-    exchange_builders(g);
-    NOTE_LEFT();
-}
-
-void partition_guard_resume(struct partition_guard *g)
-{
-    NOTE_ENTERED();
-    exchange_builders(g);
+#ifdef GM_DEBUG
+    held = is_held;
+#else
+    (void)is_held;
+#endif
 }
 
 /* Why a partition that is not open cannot be entered, whatever its role. */
@@ -472,7 +455,7 @@ static int enter_reader(struct partition *p, uint32_t db, bool check, struct par
     int err = refusal(p);
 
     if (err == 0)
-        err = partition_lock_worker(p, park);
+        err = partition_lock_worker(p, db, park);
     if (err != 0)
         return err;
     err = refusal(p);
@@ -496,12 +479,20 @@ int partition_enter_stale(struct partition *p, uint32_t db, struct partition_par
 
 int partition_enter_upkeep(struct partition *p, struct partition_park *park, struct partition_guard *g)
 {
+    return enter_reader(p, PARTITION_NO_KEYS, false, park, g);
+}
+
+int partition_enter_key_upkeep(struct partition *p, struct partition_park *park, struct partition_guard *g)
+{
     return enter_reader(p, 0, false, park, g);
 }
 
 void partition_enter_background(struct partition *p, uint32_t db, struct partition_guard *g)
 {
-    partition_lock_background(p);
+    if (db == PARTITION_NO_KEYS)
+        partition_lock_no_keys(p);
+    else
+        partition_lock_background(p);
     NOTE_ENTERED();
     note_time(p);
     guard_fill(g, p, db, thread_builder());
@@ -527,7 +518,7 @@ static int leave_reader(struct partition_guard *g)
 {
     struct partition *p = g->p;
 
-    if (g->kv.met)
+    if (g->kv.met && !g->keys_reserved)
         partition_expire_met(g, false);
     partition_tell_left(g, 1, false);
     if (p->queues_stirred)
@@ -559,9 +550,11 @@ int partition_leave(struct partition_guard *g)
     /* Under the lock the role stands still: who entered as a leader's client leaves as one. */
     if (GM_UNLIKELY(g->stale || !partition_writes(p) || (g->background && ALOADX(&p->rebuilding))))
         return leave_reader(g);
-    if (GM_UNLIKELY(g->kv.met))
-        partition_expire_met(g, true);
-    kv_blocked_serve(&g->kv);
+    if (GM_LIKELY(!g->keys_reserved)) {
+        if (GM_UNLIKELY(g->kv.met))
+            partition_expire_met(g, true);
+        kv_blocked_serve(&g->kv);
+    }
     if (GM_UNLIKELY(p->queues_stirred))
         queue_table_flush(p->queues.table, NULL);
     if (!batch_is_empty(g->fx.batch)) {
@@ -571,7 +564,7 @@ int partition_leave(struct partition_guard *g)
             partition_expire_along(g);
         if (GM_UNLIKELY(ALOADX(&p->ps->evict_owed) > 0))
             partition_evict_along(g);
-        if (GM_UNLIKELY(ALOADX(&p->ps->tapper) != NULL))
+        if (GM_UNLIKELY(ALOADX(&p->ps->tapper) != NULL) && !g->keys_reserved)
             kv_tap_leave(p->kv);
         err = partition_batch_fits(g) ? log_append(p->main, g->fx.batch, &base) : ERR_TOO_LARGE;
         partition_tell_left(g, 1, err == 0);
@@ -622,12 +615,12 @@ static void run_rebuild(struct bg_job *job) NO_THREAD_SAFETY_ANALYSIS /* partiti
     struct partition *p = r->p;
     int err;
 
-    futex_lock_take(&p->lock);
+    partition_lock_background(p);
     p->recovered_end = -1; /* nothing in this log is incomplete any more */
     while ((err = rebuild(p)) == ERR_NOFILE && !ALOAD(&p->ps->stopping)) { /* there will be a file descriptor again */
         partition_unlock(p);
         usleep(REBUILD_AGAIN_US);
-        futex_lock_take(&p->lock);
+        partition_lock_background(p);
     }
     note_time(p);
     ASTOREX(&p->rebuilding, false);

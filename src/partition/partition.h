@@ -103,20 +103,22 @@ struct partition_guard {
     bool background;
     bool stale; /* only reads */
     bool in_set;
+    bool keys_reserved; /* by a suspended command (reserve.h): leaving does not touch Redis keys */
     bool followed; /* partitions_options.left will be told */
     size_t retold; /* for who follows: how much of the batch it has dealt with ... */
     struct retelling *retelling; /* ... and what it has made of the visit; its own, NULL at first */
     uint32_t set_at; /* its place among the guards of partition_enter_set */
 };
 
+/* Passed as `db` by a caller that neither changes nor reveals Redis keys or the outbox: it does not wait
+ * for a long script (reserve.h). Its kv context is for KV_DB_INTERNAL. */
+#define PARTITION_NO_KEYS UINT32_MAX
+
 /* 0: entered. ERR_PARKED: the park is registered (park == NULL: ERR_BUSY instead). ERR_READ_ONLY / ERR_CORRUPT / ERR_IO: the partition has failed. ERR_AGAIN: still recovering. `db` goes
  * into the kv context. Spins 5 us, waits at most 500 us. On a worker. */
 int partition_enter(struct partition *p, uint32_t db, struct partition_park *park, struct partition_guard *g);
 /* Serves blocked clients, appends the effects, unlocks, wakes one parked. An append that failed marks the partition failed and is returned: replies written since enter must be taken back. */
 int partition_leave(struct partition_guard *g);
-/* Between these two the thread keeps the partition but works for others, who enter other partitions. */
-void partition_guard_rest(struct partition_guard *g);
-void partition_guard_resume(struct partition_guard *g);
 /* A queue that is needed is being opened (queue_open: ERR_AGAIN): `park`, whose worker and retry are set, is retried when an opening of this partition has ended. Under the lock; then leave. */
 void partition_park_opening(struct partition_guard *g, struct partition_park *park);
 /* It waits no more, if it did: its session goes away, or has an answer without the partition. On its worker. */
@@ -149,6 +151,8 @@ int partition_leave_set(struct partitions *ps, struct partition_guard *guards, u
 int partition_enter_stale(struct partition *p, uint32_t db, struct partition_park *park, struct partition_guard *g);
 
 /* For housekeeping of who waits or watches there (taking blocked clients and watches out of their lists): whatever the role and without a lease, unless the partition has failed or is not recovered yet. Writes nothing. On a worker. */
+int partition_enter_key_upkeep(struct partition *p, struct partition_park *park, struct partition_guard *g);
+/* The same for queues, as PARTITION_NO_KEYS. */
 int partition_enter_upkeep(struct partition *p, struct partition_park *park, struct partition_guard *g);
 
 /* Background threads: waits as long as it takes, honours P1. */

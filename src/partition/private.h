@@ -20,7 +20,7 @@
 /* Who was parked here, in order of arrival. */
 struct parking {
     uint32_t count;      /* atomic; changed under park_mutex */
-    bool for_opening;    /* nobody is woken because the lock is free: only by partition_unpark_opened */
+    bool for_opening;    /* nobody is woken because the lock is free: only by parking_wake_all */
     struct list list;    /* under park_mutex */
     struct partitions *ps;
     struct partition *p; /* NULL: the spanning lock's */
@@ -37,7 +37,6 @@ struct partition {
     /* the fast path's: one cache line */
     _Alignas(64) struct futex_lock lock;
     uint32_t magic;
-    uint32_t index;
     uint32_t state;   /* atomic: enum partition_state */
     uint32_t waiters; /* atomic: workers that try to enter */
     uint32_t role;    /* atomic: enum partition_role */
@@ -46,14 +45,19 @@ struct partition {
     bool quorum_missing; /* atomic: fewer than min_insync replicas are in sync */
     bool queues_stirred; /* under the lock: leaving has queues to flush */
     bool expiry_behind;  /* under the lock: who writes removes expired keys, too (maintenance.c) */
+    bool reserved;       /* atomic, changed under the lock: the keys belong to a long command (reserve.h) */
     struct kv *kv;
     struct log *main;
     int64_t floor_ms; /* under the lock: while this node leads, no effect of the main log is younger (rule 10) */
     struct parking parking;
     struct partitions *ps;
+    uint32_t index;
     struct partition_queues queues;
     struct batch_builder builder; /* for commands over several partitions; others use their thread's */
     struct parking opening; /* who waits for a queue that is being opened */
+    struct futex_lock reservation;  /* held while `reserved`: background threads sleep on it */
+    uint32_t reservation_waiters;   /* atomic: those threads */
+    struct parking reserved_parking; /* commands that wait for the keys */
 
     int error;                  /* atomic */
     struct mutex replica_mutex; /* a follower's appends and what cuts its main log; behind `lock`, a leaf */
@@ -112,7 +116,8 @@ struct partitions {
     uint32_t magic;
     struct partitions_options o;
     struct partition *all; /* owned, aligned to cache lines */
-    pthread_rwlock_t spanning;
+    struct futex_lock spanning; /* held by the exclusive holder, and keeps new shared ones out */
+    uint32_t spanning_shared;   /* atomic: shared holders */
     struct parking spanning_parking;
     struct mutex park_mutex;
     struct waker *wakers;
@@ -163,11 +168,20 @@ void parking_init(struct parking *k, struct partitions *ps, struct partition *p)
 void wakers_init(struct partitions *ps);
 /* 0, or ERR_PARKED / ERR_BUSY after the wait of P2. */
 int partition_lock_slow(struct partition *p, struct partition_park *park);
-static inline int partition_lock_worker(struct partition *p, struct partition_park *park) NO_THREAD_SAFETY_ANALYSIS
+/* Under the lock, which it releases: ERR_PARKED until the keys are no longer reserved, or ERR_BUSY. */
+int partition_park_reserved(struct partition *p, struct partition_park *park);
+static inline int partition_lock_worker(struct partition *p, uint32_t db, struct partition_park *park) NO_THREAD_SAFETY_ANALYSIS
 {
-    return GM_LIKELY(futex_lock_try(&p->lock)) ? 0 : partition_lock_slow(p, park);
+    int err = GM_LIKELY(futex_lock_try(&p->lock)) ? 0 : partition_lock_slow(p, park);
+
+    if (err == 0 && GM_UNLIKELY(p->reserved) && db != PARTITION_NO_KEYS)
+        return partition_park_reserved(p, park);
+    return err;
 }
+/* Also waits until the keys are not reserved. */
 void partition_lock_background(struct partition *p);
+void partition_lock_no_keys(struct partition *p);
+void parking_wake_all(struct parking *k);
 void partition_wake_parked(struct partition *p);
 static inline void partition_unlock(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
 {
@@ -176,6 +190,7 @@ static inline void partition_unlock(struct partition *p) NO_THREAD_SAFETY_ANALYS
         partition_wake_parked(p);
 }
 int spanning_lock_shared(struct partitions *ps, struct partition_park *park);
+void spanning_wait_shared(struct partitions *ps); /* without a time limit */
 void spanning_unlock_shared(struct partitions *ps);
 void spanning_lock_exclusive(struct partitions *ps);
 void spanning_unlock_exclusive(struct partitions *ps);
@@ -187,6 +202,8 @@ void partition_unpark_opened(struct partition *p);
 bool parking_nudge(struct partitions *ps);
 
 /* partition.c */
+/* For the lock order check of debug builds: whether this thread holds a single partition. */
+void partition_note_held(bool is_held);
 void partition_fail(struct partition *p, int err, const char *why);
 void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, struct batch_builder *builder);
 /* This node begins to lead: its clock is taken to be right at this moment. Under the lock. */
@@ -235,7 +252,7 @@ static inline bool partition_writes(const struct partition *p)
 /* Upkeep changes no key. Looked at under the lock. */
 static inline bool partition_keys_rest(const struct partition *p)
 {
-    return __atomic_load_n(&p->ps->expiry_off, __ATOMIC_RELAXED) & (EXPIRY_SCRIPT | EXPIRY_EXEC);
+    return __atomic_load_n(&p->ps->expiry_off, __ATOMIC_RELAXED) & (EXPIRY_SCRIPT | EXPIRY_EXEC) || p->reserved;
 }
 int partition_stale_refusal(const struct partition *p);
 bool partitions_serve(const struct partitions *ps); /* the lease runs, and is still used */

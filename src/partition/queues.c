@@ -21,7 +21,7 @@ static void run(struct bg_job *bg)
     struct partition_guard g;
 
     b->job->run(b->job);
-    partition_enter_background(b->queues->partition, 0, &g);
+    partition_enter_background(b->queues->partition, PARTITION_NO_KEYS, &g);
     b->job->done(b->job);
     (void)partition_leave(&g); /* what it appends are settled offsets, which a full disk only delays; a failed
                                   log says so at its next use */
@@ -81,7 +81,7 @@ static int32_t epoch(void *arg)
 static void hw_enter(struct partition_queues *pq)
 {
     struct partition_guard g;
-    int err = partition_enter(pq->partition, 0, &pq->hw_park, &g);
+    int err = partition_enter(pq->partition, PARTITION_NO_KEYS, &pq->hw_park, &g);
 
     if (err == ERR_PARKED)
         return;
@@ -163,7 +163,7 @@ bool partition_queues_tick(struct partition_queues *pq, int64_t now_ms)
     if (pq->table == NULL ||
         (!missed && queue_table_next_tick(pq->table) > now_ms && queue_table_spared_until(pq->table) > steady_ms))
         return false;
-    partition_enter_background(pq->partition, 0, &g);
+    partition_enter_background(pq->partition, PARTITION_NO_KEYS, &g);
     if (missed)
         queue_table_hw_advanced(pq->table);
     queue_table_tick(pq->table, now_ms);

@@ -26,7 +26,7 @@ int partition_enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t
         CHECK(locked == 0 || indexes[locked - 1] < indexes[locked]);
         err = partition_admit(p, park);
         if (err == 0)
-            err = partition_lock_worker(p, park);
+            err = partition_lock_worker(p, db, park);
         if (err != 0)
             break;
         err = partition_admit(p, park);

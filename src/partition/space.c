@@ -67,7 +67,7 @@ partition_data_bytes(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partition
 {
     struct kv_stats s;
 
-    partition_lock_background(p);
+    partition_lock_no_keys(p);
     kv_stats(p->kv, &s);
     partition_unlock(p);
     return s.entry_bytes;

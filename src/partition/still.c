@@ -11,11 +11,22 @@ bool partitions_hold_still(struct partitions *ps, const uint32_t *indexes, uint3
 {
     uint64_t until_ns = clock_mono_ns() + (uint64_t)timeout_ms * 1000000;
 
-    for (uint32_t i = 0; i < n; i++) {
-        if (!futex_lock_take_until(&ps->all[indexes[i]].lock, until_ns)) {
-            partitions_let_go(ps, indexes, i);
+    for (uint32_t held = 0; held < n;) {
+        struct partition *p = &ps->all[indexes[held]];
+
+        if (!futex_lock_take_until(&p->lock, until_ns)) {
+            partitions_let_go(ps, indexes, held);
             return false;
         }
+        held++;
+        if (!p->reserved)
+            continue;
+        /* A script may have appended to topics already. No lock is held while it is waited for. */
+        partitions_let_go(ps, indexes, held);
+        held = 0;
+        if (clock_mono_ns() >= until_ns || !futex_lock_take_until(&p->reservation, until_ns))
+            return false;
+        futex_lock_release(&p->reservation);
     }
     return true;
 }

@@ -266,7 +266,7 @@ static int open_for_looking(struct server *s, struct partition_guard *g, uint64_
             return err;
         (void)partition_leave(g);
         usleep(2000);
-        partition_enter_background(p, 0, g);
+        partition_enter_background(p, PARTITION_NO_KEYS, g);
     }
 }
 
@@ -289,7 +289,7 @@ static json_t *queue_row(struct server *s, uint64_t id)
             snprintf(led, sizeof(led), "not all of it is led here");
         goto counted;
     }
-    partition_enter_background(partitions_get(s->partitions, q->partition), 0, &g);
+    partition_enter_background(partitions_get(s->partitions, q->partition), PARTITION_NO_KEYS, &g);
     engine = queue_find(partition_queues(g.p), id);
     if (engine == NULL && partition_role(g.p) == PARTITION_LEADER)
         err = open_for_looking(s, &g, id, &engine);

@@ -447,7 +447,7 @@ static bool ask_for_state(struct server *s, const struct entry *e)
         partitions_snapshot(s->partitions, e->is.partition, NULL, NULL);
         return true;
     }
-    partition_enter_background(p, 0, &g);
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
     if (partition_role(p) == PARTITION_LEADER && (q = queue_find(partition_queues(p), e->is.id)) != NULL)
         queue_checkpoint_renew(q);
     (void)partition_leave(&g);

@@ -32,7 +32,7 @@ static void let_letters_leave(struct partition_guard *g, uint64_t id, const stru
     while ((q = queue_find(partition_queues(p), id)) != NULL && queue_letters_move(q) && clock_mono_us() < until_us) {
         partition_leave(g);
         usleep(1000);
-        partition_enter_background(p, 0, g);
+        partition_enter_background(p, PARTITION_NO_KEYS, g);
     }
 }
 
@@ -46,7 +46,7 @@ void server_topology_changed(void *arg, const struct topology_change *c)
     case TOPO_QUEUE_DELETED:
         if (!partitions_ready(s->partitions)) /* its main log may not be open yet; the sweep after recovery takes the queue's */
             break;
-        partition_enter_background(partitions_get(s->partitions, c->partition), 0, &g);
+        partition_enter_background(partitions_get(s->partitions, c->partition), PARTITION_NO_KEYS, &g);
         let_letters_leave(&g, c->id, c->queue);
         queue_delete(partition_queues(g.p), c->id);
         if (monitor_is_serving(s) && monitor_leads(s, c->partition) && !topo_queue_is_hidden(c->queue))

@@ -46,7 +46,7 @@ static int apply(struct server *s, const struct topology *v, const struct topo_q
     int err = 0;
 
     amqp_queue_spec(&effective, &spec);
-    partition_enter_background(p, 0, &g);
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
     q = queue_find(partition_queues(p), declared->id);
     if (q != NULL)
         queue_respec(q, &spec, clock_wall_ms());

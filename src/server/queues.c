@@ -68,7 +68,7 @@ static void open_expiring(struct server *s, int64_t partition)
         if (partition_state(p) != PARTITION_OPEN)
             continue;
         (void)topology_pin(s->topology);
-        partition_enter_background(p, 0, &g);
+        partition_enter_background(p, PARTITION_NO_KEYS, &g);
         server_open_expiring(s, p, e.queues[i].id);
         q = queue_find(partition_queues(p), e.queues[i].id);
         if (q != NULL)

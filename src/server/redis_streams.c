@@ -3,6 +3,7 @@
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/redis_stream.h"
+#include "kv/tap.h"
 #include "protocols/kafka/session.h"
 #include "protocols/resp/topic_streams.h"
 #include "stream/entries.h"
@@ -37,13 +38,29 @@ void server_tell_new_stream(struct server *s, const struct topology_change *crea
         resp_front_stream_created(s->resp, created->name);
 }
 
+/* The deletion of an ordinary topic does not wait for a long script. */
+static bool has_stream_key(struct partition *p, struct slice name)
+{
+    struct partition_guard g;
+    bool found = false;
+
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
+    for (uint32_t db = 0; db < KV_DATABASES && !found; db++) {
+        struct kv_ctx c = kv_onlooker(g.kv.kv, db);
+
+        found = kv_key_type(&c, name) != KV_NONE;
+    }
+    (void)partition_leave(&g);
+    return found;
+}
+
 void server_forget_stream_groups(struct server *s, const struct topology_change *deleted)
 {
     struct partition *p = partitions_get(s->partitions, deleted->partition);
     struct partition_guard g;
 
     if (!topo_may_be_redis_stream(deleted->name) || !partitions_ready(s->partitions) ||
-        partition_state(p) != PARTITION_OPEN)
+        partition_state(p) != PARTITION_OPEN || !has_stream_key(p, deleted->name))
         return;
     partition_enter_background(p, 0, &g);
     for (uint32_t db = 0; db < KV_DATABASES && partition_role(p) == PARTITION_LEADER; db++) {

@@ -184,7 +184,7 @@ static bool count_partition(struct counting *c, uint32_t index)
         struct partition_guard g;
 
         (void)topology_pin(c->server->topology);
-        partition_enter_background(p, 0, &g);
+        partition_enter_background(p, PARTITION_NO_KEYS, &g);
         api_past_init(&c->past, api_notes_of(c->server));
         do {
             if (i % AHEAD == 0) /* with very many queues, most of the time goes into waiting for memory */

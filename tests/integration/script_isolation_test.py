@@ -1,0 +1,190 @@
+#!/usr/bin/env python3
+"""Kafka and AMQP clients are served during a Redis script, which stays atomic for everybody else."""
+
+import json
+import select
+import threading
+
+from amqp_cluster import amqp, formed, queue_led_by
+from node import Node, eventually, run_tests
+from txn_wire import Brokers, Producer
+from wire import Amqp, Kafka, Resp, batch
+
+NEVER_BUSY = ("--resp.busy_reply_threshold=1h", "--resp.script_max_time=0")
+CLIENTS = 20
+STARTED = "redis.log(redis.LOG_WARNING, 'script started') "
+# Runs until release() connects enough clients.
+WAIT = STARTED + (
+    f"while tonumber(string.match(redis.call('info', 'clients'), 'connected_clients:(%d+)')) < {CLIENTS} do end "
+)
+COUNT = "for i = 1, 20 do redis.call('incr', 'k' .. i) end "
+KEYS = [f"k{i}" for i in range(1, 21)]
+
+
+def client(node):
+    return Resp(node.ports["resp"], host=getattr(node, "host", "127.0.0.1"))
+
+
+def send(connection, *commands):
+    connection.send(b"".join(connection.encode(*command) for command in commands))
+    return connection
+
+
+def start_script(node, *commands):
+    before = node.log().count("script started")
+    runner = send(client(node), *commands)
+    eventually(lambda: node.log().count("script started") > before)
+    return runner
+
+
+def release(node, runner, replies=1):
+    others = [client(node) for _ in range(CLIENTS)]
+    reply = [runner.reply() for _ in range(replies)][-1]
+    for other in others:
+        other.close()
+    eventually(lambda: int(runner.call("INFO", "clients").split(b"connected_clients:")[1].split()[0]) < CLIENTS / 2)
+    return reply
+
+
+def is_waiting(connection):
+    return not select.select([connection.sock], [], [], 0)[0]
+
+
+def use_kafka(brokers, name):
+    """A transaction with a record of acks=all and a group's offset."""
+    producer = Producer(brokers, name)
+    assert producer.init() == 0
+    assert producer.send("t", 0, name) == 0
+    assert producer.send_offset(name, "t", 7) == 0
+    assert producer.end(True) == 0
+    eventually(lambda: brokers.offset(name, "t") == (0, 7))
+
+
+def use_amqp(connection, queue):
+    connection.declare(queue)
+    connection.confirm_select()
+    connection.publish(queue, b"message")
+    connection.confirmed()
+    connection.consume(queue)
+    connection.ack(connection.delivery()[0])
+    connection.sync()
+    connection.close()
+
+
+def use_both(node, name):
+    kafka = Kafka(node.ports["kafka"])
+    kafka.create_topic("t", 1)
+    assert kafka.produce("t", 0, batch([b"record"]))[0] == 0
+    use_kafka(Brokers([node.ports["kafka"]]), name)
+    use_amqp(Amqp(node.ports["amqp"]), name)
+
+
+def scripts_functions_and_transactions_that_have_written():
+    script = COUNT + WAIT + COUNT + "return 1"
+    forms = [[("EVAL", script, 0)], [("FCALL", "f", 0)], [("MULTI",), ("EVAL", script, 0), ("EXEC",)]]
+    for threads, partitions in ((1, 1), (2, 4)):
+        with Node(f"--node.threads={threads}", f"--cluster.total_partitions={partitions}", *NEVER_BUSY) as n:
+            library = f"#!lua name=l\nredis.register_function('f', function() {script} end)"
+            client(n.start()).call("FUNCTION", "LOAD", library)
+            for done, commands in enumerate(forms, 1):
+                runner = start_script(n, *commands)
+                readers = [send(client(n), ("MGET", *KEYS)) for _ in range(3)]
+                use_both(n, f"g{done}")
+                assert all(map(is_waiting, readers))
+                assert release(n, runner, len(commands)) in (1, [1])
+                for reader in readers:
+                    assert reader.reply() == [b"%d" % (2 * done)] * len(KEYS)
+                    reader.close()
+            n.kill()
+            assert client(n.start()).call("MGET", *KEYS) == [b"6"] * len(KEYS)
+
+
+def a_crash_keeps_the_offsets_and_nothing_of_the_script():
+    with Node("--node.threads=2", "--cluster.total_partitions=1", *NEVER_BUSY) as n:
+        c = client(n.start())
+        c.call("SET", "k1", 5)
+        runner = start_script(n, ("EVAL", COUNT + WAIT, 0))
+        savers = [send(client(n), ("BGSAVE",)) for _ in range(3)]
+        eventually(lambda: not all(map(is_waiting, savers)))
+        use_both(n, "g")
+        assert is_waiting(runner)
+        n.kill()
+        assert client(n.start()).call("MGET", "k1", "k2") == [b"5", None]
+        assert Brokers([n.ports["kafka"]]).offset("g", "t") == (0, 7)
+
+
+def blocked_clients_and_captures_see_only_the_result():
+    with Node("--node.threads=2", "--cluster.total_partitions=1", *NEVER_BUSY) as n:
+        c = Resp(n.start().control)
+        kafka = Kafka(n.ports["kafka"])
+        assert kafka.create_topic("changes", 1) == 0
+        c.call("GOMSG", *"cdc enable --match k* --topic changes".split())
+        blocked = send(client(n), ("BLPOP", "list", 0))
+        eventually(lambda: b"blocked_clients:1" in c.call("INFO", "clients"))
+        script = COUNT + "redis.call('rpush', 'list', 'early') " + WAIT + "redis.call('lset', 'list', 0, 'late')"
+        runner = start_script(n, ("EVAL", script, 0))
+        use_both(n, "g")
+        assert is_waiting(blocked) and not kafka.read_all("changes", 0)
+        release(n, runner)
+        assert blocked.reply() == [b"list", b"late"]
+        eventually(lambda: {json.loads(v)["source"]["key"] for _, v in kafka.read_all("changes", 0)} == set(KEYS))
+
+
+def one_endless_library_call():
+    pattern = "string.find(string.rep('a', 200), string.rep('a-', 20) .. 'b')"
+    with Node("--node.threads=1", "--cluster.total_partitions=4", "--resp.busy_reply_threshold=20ms") as n:
+        runner = start_script(n.start(), ("EVAL", COUNT + STARTED + pattern, 0))
+        use_both(n, "g")
+        assert str(client(n).pipeline([("PING",)])[0]).startswith("BUSY") and is_waiting(runner)
+        n.kill()
+
+
+def concurrent_medium_scripts_stay_atomic():
+    pauses = ("for i = 1, 200000 do end ", "string.find(string.rep('a', 120), 'a-a-b') ", "")
+    with Node("--node.threads=2", "--cluster.total_partitions=4", *NEVER_BUSY) as n:
+        n.start()
+        seen, rounds = [], 60
+
+        def run(pause):
+            c = client(n)
+            for _ in range(rounds):
+                c.call("EVAL", COUNT + pause + COUNT, 0)
+                seen.append({int(value) for value in c.call("MGET", *KEYS)})
+
+        threads = [threading.Thread(target=run, args=(pause,)) for pause in pauses]
+        for thread in threads:
+            thread.start()
+        for i in range(5):
+            use_both(n, f"g{i}")
+            assert client(n).call("SAVE") == b"OK"
+        for thread in threads:
+            thread.join()
+        assert len(seen) == rounds * len(pauses) and all(len(s) == 1 and min(s) % 2 == 0 for s in seen)
+        n.kill()
+        assert client(n.start()).call("MGET", *KEYS) == [b"%d" % (2 * len(seen))] * len(KEYS)
+
+
+def a_script_on_every_node_of_a_cluster():
+    with formed(resp_busy_reply_threshold="1h", resp_script_max_time="0") as cluster:
+        nodes = cluster.living()
+        assert nodes[0].kafka().create_topic("t", 1, 3) == 0
+        queues = [queue_led_by(cluster, node) for node in nodes]
+        runners = [start_script(node, ("EVAL", WAIT + "return 1", 0)) for node in nodes]
+        use_kafka(Brokers([(node.host, node.ports["kafka"]) for node in nodes]), "g")
+        for queue in queues:
+            use_amqp(amqp(nodes[0]), queue)
+        assert all(map(is_waiting, runners))
+        assert [release(node, runner) for node, runner in zip(nodes, runners, strict=True)] == [1, 1, 1]
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            scripts_functions_and_transactions_that_have_written,
+            a_crash_keeps_the_offsets_and_nothing_of_the_script,
+            blocked_clients_and_captures_see_only_the_result,
+            one_endless_library_call,
+            concurrent_medium_scripts_stay_atomic,
+            a_script_on_every_node_of_a_cluster,
+        ]
+    )
