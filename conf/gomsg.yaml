@@ -171,6 +171,8 @@ tls:
 kv:
   # When a write is answered: none, leader, quorum. Reloadable, the same on all nodes
   ack: leader
+  # log: keys are kept on disk; none: cache mode, in which they are only in the memory of their replicas. Reloadable, the same on all nodes
+  persistence: log
   # Memory that Redis data may use before keys are evicted or writes are refused; 0: no limit. Reloadable
   maxmemory: 0
   # What goes when there is no room for more, as Redis' maxmemory-policy; noeviction: writes are refused. Reloadable, the same on all nodes

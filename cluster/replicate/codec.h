@@ -42,7 +42,7 @@ struct log_key {
     uint64_t id;    /* of the topology; the partition for a main log */
 };
 
-enum fetch_flag { FETCH_SUBSCRIBE = 1, FETCH_MORE = 2, FETCH_PIECES = 4 };
+enum fetch_flag { FETCH_SUBSCRIBE = 1, FETCH_MORE = 2, FETCH_PIECES = 4, FETCH_NEEDS_RESYNC = 8 /* level 8 */ };
 enum fetch_verdict {
     FETCH_OK,
     FETCH_FENCED,  /* a newer epoch is known here, or this node does not lead */

@@ -14,6 +14,7 @@
 #include "log/senders.h"
 #include "log/sparse.h"
 #include "metrics/metrics.h"
+#include "partition/cache.h"
 #include "queue/queue.h"
 
 #define BACKOFF_US 20000
@@ -126,6 +127,10 @@ void fetcher_report(struct rlog *l, bool urgent)
 
     if (f == NULL || !part->subscribed || l->log == NULL || l->busy)
         return; /* a subscription tells all positions; a log at work tells its own when it is done */
+    if (l->key.kind == LOG_MAIN && part->told_resync != partition_needs_resync(part->p)) {
+        fetcher_resubscribe(part);
+        return;
+    }
     if (l->report.next == NULL)
         list_push_back(&f->report, &l->report);
     if (urgent) {
@@ -208,7 +213,8 @@ static void put_request(struct fetcher *f, struct buf *b, bool wait)
     while (count < POSITIONS_MAX && (n = list_pop_front(&f->subscribe)) != NULL) {
         struct rpart *part = LIST_ENTRY(n, struct rpart, fetch_node);
 
-        fetch_part_put(&parts, part->index, FETCH_SUBSCRIBE | FETCH_PIECES, part->epoch);
+        part->told_resync = partition_needs_resync(part->p);
+        fetch_part_put(&parts, part->index, FETCH_SUBSCRIBE | FETCH_PIECES | (part->told_resync ? FETCH_NEEDS_RESYNC : 0), part->epoch);
         q.parts++;
         count += put_subscription(&positions, part);
         part->subscribed = true;
@@ -494,9 +500,19 @@ static void append(struct rlog *l, struct slice data)
                       data.len);
 }
 
+/* Only once the leader has found this log to be a prefix of its own. */
+static void resync_if_needed(struct rlog *l)
+{
+    if (l->key.kind != LOG_MAIN || l->busy || l->part->following == NULL || !partition_needs_resync(l->part->p))
+        return;
+    list_remove(&l->report);
+    install_want_keys(l);
+}
+
 void follower_appended(struct rlog *l, int err, size_t bytes)
 {
     if (err == 0) {
+        resync_if_needed(l); /* before the position tells that the writes are here */
         metrics_add(METRIC_REPLICA_FETCHED_BYTES, bytes);
         fetcher_report(l, true);
         synced_appended(l);
@@ -573,6 +589,8 @@ void follower_work_done(struct rlog *l)
 
     if (part->role != PARTITION_FOLLOWER || l->log == NULL)
         return;
+    if (l->key.kind == LOG_MAIN && partition_needs_resync(part->p))
+        fetcher_resubscribe(part); /* which the leader always answers */
     fetcher_report(l, true);
     if (l->missed_hw >= 0 && MIN_OF(l->missed_hw, log_end(l->log)) > log_hw(l->log))
         log_set_hw(l->log, MIN_OF(l->missed_hw, log_end(l->log)));
@@ -660,6 +678,8 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
         take_watermark(l, a);
     else if (a->status == FETCH_DATA)
         l->missed_hw = a->hw; /* its batch is appended by work, and may be the last */
+    if (a->status == FETCH_POSITION)
+        resync_if_needed(l);
 }
 
 static void take_verdict(struct fetcher *f, uint32_t index, enum fetch_verdict verdict, int32_t epoch)
@@ -774,6 +794,8 @@ void fetchers_tick(struct replication *r, uint64_t now)
             part->followed_us = 0;
             queue_unfollow(partition_queues(part->p), 0);
         }
+        if (part->following != NULL && part->main != NULL && part->told_resync != partition_needs_resync(part->p))
+            fetcher_report(part->main, true); /* applying has lost the keys, or met a reset */
         if (part->following == NULL || !part->retry_appends)
             continue;
         part->retry_appends = false;

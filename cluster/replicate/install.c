@@ -8,6 +8,8 @@
  * The log is busy meanwhile: what the leader sends for it is dropped, and its position is told when it is done. A broken transfer goes on where it was if the leader still has the same snapshot, and begins anew otherwise. At most
  * two at a time. Whoever follows another leader meanwhile gives up.
  *
+ * In cache mode a follower gets the leader's keys in the same way, from memory to memory; its log stays as it is (partition/cache.h).
+ *
  * An elected replica gets checkpoints from the others in the same way (pull.c). Its partition is
  * closed meanwhile, so it waits for no other transfer, and the pull decides about another try. */
 #include <errno.h>
@@ -22,6 +24,7 @@
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
 #include "metrics/metrics.h"
+#include "partition/cache.h"
 #include "queue/queue.h"
 
 #define CHUNK (256u << 10)
@@ -41,6 +44,8 @@ struct install {
     bool seeds;   /* this node was being added when it began: the leader may throttle it, so it takes no place of the others */
     bool restart; /* the log begins anew at S; else a queue's checkpoint only explains what its leader has dropped */
     bool pulled;  /* for pull.c */
+    bool keys;    /* a resynchronisation in cache mode */
+    int64_t keys_end;
     struct bus_call call;
     struct bg_job job;
     uint64_t handle, size, pos;
@@ -163,6 +168,8 @@ static int create(struct install *i, bool keep)
     if (i->fd >= 0)
         close(i->fd);
     i->fd = -1;
+    if (i->keys)
+        return resync_image_create(&i->fd);
     if (i->key.kind == LOG_MAIN)
         return partition_snapshot_create(i->l->part->p, i->start, keep, &i->fd);
     dir = mem_printf("%s/%s", i->r->o.data_dir, log_dir(i->l->log));
@@ -183,13 +190,15 @@ static void got_open(struct bus_call *c, int err, struct slice payload)
     uint64_t handle = reader_be64(&rd), start = reader_uvarint(&rd), size = reader_uvarint(&rd);
     bool same;
 
+    if (i->keys)
+        i->keys_end = (int64_t)reader_uvarint(&rd);
     i->under_way = false;
     if (err == 0 && (rd.bad || start > INT64_MAX / 2 || (i->key.kind != LOG_MAIN && size > CHECKPOINT_MAX)))
         err = ERR_MALFORMED;
-    if (err == 0 && !log_store_may_install(i->r->o.logs, size - MIN_OF(size, i->pos)))
+    if (err == 0 && !i->keys && !log_store_may_install(i->r->o.logs, size - MIN_OF(size, i->pos)))
         err = ERR_NOSPACE;
     if (err == 0 && i->l != NULL) {
-        same = i->key.kind == LOG_MAIN && i->fd >= 0 && i->start == (int64_t)start && i->size == size;
+        same = !i->keys && i->key.kind == LOG_MAIN && i->fd >= 0 && i->start == (int64_t)start && i->size == size;
         i->handle = handle;
         i->start = (int64_t)start;
         i->size = size;
@@ -208,6 +217,8 @@ static void ask_open(struct install *i)
     struct buf b = {0};
 
     log_key_put(&b, &i->key);
+    if (i->keys)
+        buf_put_uvarint(&b, (uint64_t)i->l->part->epoch);
     i->call = (struct bus_call){.worker = i->r->w, .done = got_open};
     i->under_way = true;
     bus_call(i->r->o.bus, i->from, BUS_SNAPSHOT_OPEN, buf_slice(&b), i->pulled ? CALL_TIMEOUT_MS : OPEN_TIMEOUT_MS, &i->call);
@@ -257,6 +268,8 @@ int install_run(struct rlog *l)
 {
     struct install *i = l->install;
 
+    if (i->keys)
+        return partition_import_keys(l->part->p, &(struct resync_image){i->fd, i->start, i->keys_end, i->size});
     return i->key.kind == LOG_MAIN ? install_snapshot(i) : install_checkpoint(i);
 }
 
@@ -287,6 +300,7 @@ void install_done(struct rlog *l, int err)
     else
         metrics_add(METRIC_REPLICA_SNAPSHOTS, 1);
     finish(i, err);
+    installs_tick(l->part->r); /* the next one need not wait for the timer */
 }
 
 /* ---- steps ------------------------------------------------------------------------------------------------------------------------------ */
@@ -342,6 +356,12 @@ void install_want(struct rlog *l, bool restart)
         return;
     }
     add(l, l->part->leader, restart);
+    installs_tick(l->part->r);
+}
+
+void install_want_keys(struct rlog *l)
+{
+    add(l, l->part->leader, false)->keys = true;
     installs_tick(l->part->r);
 }
 

@@ -210,6 +210,8 @@ void insync_joined(struct rpart *part, struct follower *f)
 
     if (((part->rec.insync | part->pending) >> f->member & 1) || !f->subscribed || !may_propose(part) || !synced_may_look(f, now))
         return;
+    if (f->needs_resync)
+        return;
     /* Who has not been heard of for a while only seems to have everything. */
     if (lag_us(part, f, now) > lag_max_us(part->r) || f->peer->session == NULL || now - f->peer->session->heard_us > HEARD_US)
         return;

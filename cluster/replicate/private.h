@@ -51,6 +51,7 @@ int record_member(const struct part_record *rec, uint32_t node);
 struct follower {
     uint32_t node_id;
     bool pieces;     /* it said that it takes long batches in pieces */
+    bool needs_resync; /* it lacks the keys of cache mode, and does not join the in-sync set */
     unsigned member; /* its place in the record */
     struct rpeer *peer;
     bool subscribed; /* its session told of all its logs in this epoch */
@@ -121,6 +122,7 @@ struct rpart {
     bool retry_appends;     /* a log of it waits after a failed append */
     bool subscribed;
     uint64_t subscribed_in; /* the fetcher's request that told of all logs */
+    bool told_resync; /* its subscription had FETCH_NEEDS_RESYNC */
     uint64_t subscribe_not_before_us;
     struct repair *repair;  /* owned; NULL: this copy is whole */
     uint64_t suspect_not_before_us; /* a suspect log's leader tries again to hand over */
@@ -457,6 +459,7 @@ void pieces_free(struct replication *r);
 
 /* install.c */
 void install_want(struct rlog *l, bool restart); /* it needs the leader's snapshot or checkpoint (rule 3); not `restart`: beside its log */
+void install_want_keys(struct rlog *l); /* of a main log that is not busy: a resynchronisation in cache mode */
 void install_pull(struct rlog *l, uint32_t from, bool restart); /* one try, then pull_installed */
 void install_cancel(struct rlog *l); /* its leader is another now */
 void install_drop(struct rlog *l);

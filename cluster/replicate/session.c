@@ -15,6 +15,7 @@
 #include "log/clean.h"
 #include "log/senders.h"
 #include "metrics/metrics.h"
+#include "partition/cache.h"
 
 #define PIECE_PACE_US 250000 /* 4 MiB a second: a follower that is slower is late */
 #define EMPTY_HAS_NO_EPOCH_LEVEL 7 /* an older follower may name one, and has nothing to cut then */
@@ -143,9 +144,13 @@ static bool may_differ_below_start(const struct rlog *l, const struct follower *
 static void note_main(struct rlog *l, struct follower *f)
 {
     struct rpos *pos = &l->pos[f - l->part->followers];
+    int64_t fetched = INT64_MAX;
 
     __atomic_store_n(&f->main_end, pos->known ? pos->end : -1, __ATOMIC_RELEASE);
     __atomic_store_n(&f->main_durable, pos->known ? pos->durable : -1, __ATOMIC_RELEASE);
+    for (unsigned i = 0; i < l->part->follower_count; i++)
+        fetched = MIN_OF(fetched, l->part->followers[i].main_end);
+    partition_release_payloads(l->part->p, fetched);
 }
 
 /* The follower did not take what it was sent, and asks for it again. Perhaps it has no room; perhaps what lies here is damaged, which nobody saw yet: a log that was closed cleanly is not scanned, and what is shipped is
@@ -281,6 +286,7 @@ static void take_subscription(struct session *s, uint32_t index, unsigned flags,
         return;
     }
     f->subscribed = false;
+    f->needs_resync = (flags & FETCH_NEEDS_RESYNC) != 0;
     f->pieces = (flags & FETCH_PIECES) != 0;
     reset_positions(part, f, slot);
     f->fresh = true;
@@ -551,6 +557,8 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
         return true;
     }
     batches_begin_at(bytes.data, bytes.len, from);
+    if (l->key.kind == LOG_MAIN)
+        partition_insert_payloads(l->part->p, &bytes, max);
     fetch_log_put(out, a);
     buf_put_lslice(out, buf_slice(&bytes));
     if (read.paid)

@@ -1,6 +1,7 @@
 /* Giving files to followers: snapshots and checkpoints to those too far behind (rule 3), and batches too long for an answer to a fetch.
  *
  *     open    a main log: its newest snapshot that the log continues, made when there is none; the log stays from its S on. A queue's log: its durable checkpoint, with where the log starts now; it may have none
+ *             with an epoch behind the key (level 8): a new snapshot of the keys in memory, for cache mode; the answer ends with its E
  *     read    chunks by position, so that a broken transfer goes on where it was
  *     close   or forgotten after a minute without a read
  *
@@ -18,6 +19,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
+#include "partition/cache.h"
 
 #define SHIPS_MAX 16
 #define IDLE_US 60000000
@@ -63,6 +65,9 @@ struct open_job {
     struct log *log;  /* a queue's; borrowed: its partition keeps it while we are counted */
     char *path;       /* a queue's checkpoint */
     bool made;        /* a snapshot was made for it */
+    bool keys;        /* a resynchronisation in cache mode */
+    int32_t epoch;    /* of the follower that asks for one */
+    int64_t keys_end;
     int err, fd;
     int64_t start;
     uint64_t size;
@@ -73,6 +78,8 @@ static void run_open(struct bg_job *job)
     struct open_job *o = CONTAINER_OF(job, struct open_job, job);
     struct stat st;
 
+    if (o->keys)
+        return; /* export_keys has done it */
     o->fd = -1;
     if (o->key.kind == LOG_MAIN) {
         o->err = partition_snapshot_open(partitions_get(o->r->o.partitions, o->key.partition), &o->fd, &o->start, &o->size);
@@ -87,10 +94,26 @@ static void run_open(struct bg_job *job)
         o->size = (uint64_t)st.st_size;
 }
 
+static void export_keys(void *arg, int err)
+{
+    struct open_job *o = arg;
+    struct resync_image image = {.fd = -1};
+
+    o->err = err != 0 ? err : partition_export_keys(partitions_get(o->r->o.partitions, o->key.partition), o->epoch, &image);
+    o->fd = image.fd;
+    o->start = image.start;
+    o->keys_end = image.end;
+    o->size = image.bytes;
+    bg_submit(o->r->o.workers, BG_FREE, &o->job);
+}
+
 static void submit_open(struct open_job *o)
 {
     __atomic_add_fetch(&o->r->jobs, 1, __ATOMIC_ACQ_REL);
-    bg_submit(o->r->o.workers, BG_FREE, &o->job);
+    if (o->keys)
+        partitions_between_snapshots(o->r->o.partitions, export_keys, o);
+    else
+        bg_submit(o->r->o.workers, BG_FREE, &o->job);
 }
 
 static void end_open(struct open_job *o)
@@ -161,6 +184,10 @@ static void opened(struct bg_job *job)
     s->fd = o->fd;
     s->paid = true;
     s->start = o->start;
+    if (o->keys) { /* the follower goes on from the end of its own log */
+        s->start = log_start(partition_main_log(r->parts[o->key.partition].p));
+        partition_pin(r->parts[o->key.partition].p, s->start);
+    }
     s->size = o->size;
     s->used_us = replication_now_us();
     list_push_back(&r->ships->all, &s->node);
@@ -170,6 +197,8 @@ static void opened(struct bg_job *job)
     buf_put_be64(&b, s->handle);
     buf_put_uvarint(&b, (uint64_t)o->start);
     buf_put_uvarint(&b, o->size);
+    if (o->keys)
+        buf_put_uvarint(&b, (uint64_t)o->keys_end);
     bus_reply(r->o.bus, o->req, 0, buf_slice(&b));
     buf_fini(&b);
     end_open(o);
@@ -206,6 +235,9 @@ static void handle_open(void *arg, const struct bus_peer *from, struct bus_reque
     o->req = req;
     o->node_id = from->node_id;
     o->key = key;
+    o->keys = key.kind == LOG_MAIN && reader_left(&rd) > 0;
+    if (o->keys)
+        o->epoch = (int32_t)reader_uvarint(&rd);
     if (key.kind == LOG_QUEUE) {
         o->path = mem_printf("%s/%s/checkpoint", r->o.data_dir, log_dir(l->log));
         o->start = log_start(l->log); /* before the checkpoint is opened: it may only cover more */

@@ -93,7 +93,8 @@ static void tell_queues(struct bg_job *job)
     struct census *c = CONTAINER_OF(job, struct census, job);
     struct partition_guard g;
 
-    partition_enter_background(partitions_get(c->claims->front->o.partitions, c->partition), PARTITION_NO_KEYS, &g);
+    partition_enter_background(partitions_get(c->claims->front->o.partitions, c->partition),
+                               PARTITION_NO_KEYS, &g);
     for (size_t i = 0; i < c->queue_count; i++) {
         if (c->lacks)
             queue_spare(queue_find(partition_queues(g.p), c->queues[i].id),

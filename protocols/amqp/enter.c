@@ -163,7 +163,8 @@ static inline int enter(struct amqp_session *s, uint32_t partition, bool upkeep,
 
     if (partition_is_parked(&s->park))
         return ERR_PARKED;
-    err = GM_UNLIKELY(upkeep) ? partition_enter_upkeep(p, &s->park, g) : partition_enter(p, PARTITION_NO_KEYS, &s->park, g);
+    err = GM_UNLIKELY(upkeep) ? partition_enter_upkeep(p, &s->park, g)
+                              : partition_enter(p, PARTITION_NO_KEYS, &s->park, g);
     if (err == ERR_PARKED)
         amqp_session_park(s);
     return err;
@@ -294,7 +295,8 @@ int amqp_parks_enter(struct amqp_parks *k, uint32_t partition, bool upkeep, stru
     if (*ret != NULL)
         return ERR_PARKED;
     *ret = amqp_parks_add(k, partition, 0);
-    err = upkeep ? partition_enter_upkeep(p, &(*ret)->park, g) : partition_enter(p, PARTITION_NO_KEYS, &(*ret)->park, g);
+    err = upkeep ? partition_enter_upkeep(p, &(*ret)->park, g)
+                 : partition_enter(p, PARTITION_NO_KEYS, &(*ret)->park, g);
     if (err != ERR_PARKED)
         amqp_parked_free(*ret);
     return err;

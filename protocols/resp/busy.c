@@ -16,7 +16,7 @@
 #include "protocols/resp/pause.h"
 
 #define ALONE_NS 250000ull /* so long a script has its worker to itself */
-#define SHORT_NS 50000ull /* or only so long, once a pipeline has kept the worker for PIPELINE_NS */
+#define SHORT_NS 50000ull  /* or only so long, once a pipeline has kept the worker for PIPELINE_NS */
 #define PIPELINE_NS 500000ull
 #define TURN_NS 50000ull
 #define TURN_PARTITION_NS 250ull /* more for each partition, whose lock a turn releases */

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/saves.h"
 
 struct admin_wait {
     struct resp_admin_call call;
@@ -86,7 +87,7 @@ void cmd_gomsg(struct exec *x)
 void cmd_shutdown(struct exec *x)
 {
     static const char *const words[] = {"nosave", "save", "now", "force", "abort"};
-    enum { NOSAVE = 1, SAVE = 2, ABORT = 16 };
+    enum { NOSAVE = 1, SAVE = 2, FORCE = 8, ABORT = 16 };
     const struct slice argv[2] = {SLICE_LIT("shutdown"), SLICE_LIT("--snapshot")};
     unsigned said = 0;
 
@@ -105,6 +106,6 @@ void cmd_shutdown(struct exec *x)
         exec_syntax_error(x);
     else if (said & ABORT)
         reply_error(&x->r, "ERR No shutdown in progress.");
-    else
+    else if ((said & (SAVE | FORCE)) != SAVE || !save_refused_in_cache_mode(x))
         ask(x, argv, said & SAVE ? 2 : 1, true);
 }

@@ -249,6 +249,8 @@ static void debug_reload(struct exec *x, bool save)
         reply_error(&x->r, "ERR this subcommand of DEBUG is not done inside a transaction");
         return;
     }
+    if (save_refused_in_cache_mode(x))
+        return;
     r = mem_zalloc(sizeof(*r));
     r->ps = x->w->front->o.partitions;
     r->wait = save_wait_begin(x);

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "config/config.h"
 #include "kv/snapshot.h"
+#include "partition/cache.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/databases.h"
@@ -438,7 +439,8 @@ static void section_persistence(struct exec *x, const struct keyspace *ks, struc
     field_signed(b, "rdb_current_bgsave_time_sec", save.running_s);
     field(b, "rdb_saves", save.done);
     field(b, "rdb_last_cow_size", 0); /* no snapshot forks */
-    field(b, "aof_enabled", 1);
+    field(b, "aof_enabled", !partitions_in_cache_mode(f->o.partitions));
+    field(b, "cache_backlog_bytes", partitions_backlog_bytes(f->o.partitions));
     field(b, "aof_rewrite_in_progress", rewrite.running);
     field(b, "aof_rewrite_scheduled", rewrite.scheduled);
     field_signed(b, "aof_last_rewrite_time_sec", rewrite.last_took_s);

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "cluster/topology/topology.h"
 #include "config/config.h"
+#include "partition/cache.h"
 #include "protocols/resp/acl.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/notify.h"
@@ -570,7 +571,8 @@ static const char *set_appendfsync(struct exec *x, struct slice value, bool appl
     if (word == NULL)
         return "argument(s) must be one of the following: everysec, always, no";
     if (acl_restrictions(x->s) != 0 && !acl_may_set_option(x->s, SLICE_LIT("log.fsync")))
-        return "it applies to topics and queues too: it needs the tag administrator, or a rule for verb:config.set";
+        return "it applies to topics and queues too: it needs the tag administrator, or a rule for "
+               "verb:config.set";
     return apply ? set_option(x, "log.fsync", word) : NULL;
 }
 
@@ -654,7 +656,7 @@ const struct parameter *parameter_find(struct slice name)
     return NULL;
 }
 
-void parameter_text(struct exec *x, const struct parameter *p, char *text, size_t size)
+static void stored_text(struct exec *x, const struct parameter *p, char *text, size_t size)
 {
     struct parameters *all = x->w->front->parameters;
     const char *taken;
@@ -667,6 +669,14 @@ void parameter_text(struct exec *x, const struct parameter *p, char *text, size_
     taken = all->taken[p - parameters];
     snprintf(text, size, "%s", taken != NULL ? taken : p->value);
     mutex_unlock(&all->mutex);
+}
+
+void parameter_text(struct exec *x, const struct parameter *p, char *text, size_t size)
+{
+    if (strcmp(p->name, "appendonly") == 0 && partitions_in_cache_mode(x->w->front->o.partitions))
+        snprintf(text, size, "no");
+    else
+        stored_text(x, p, text, size);
 }
 
 /* `words` stand apart by blanks. */
@@ -761,7 +771,7 @@ int resp_front_configure(struct resp_front *f)
     for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
         if (!is_in_option(&parameters[i]))
             continue;
-        parameter_text(&x, &parameters[i], text, sizeof(text));
+        stored_text(&x, &parameters[i], text, sizeof(text));
         f->parameters->first[i] = mem_strdup(text);
     }
     for (size_t len; *(at += strspn(at, "; ")) != '\0'; at += len) {
@@ -784,7 +794,7 @@ bool parameters_put_changed(struct exec *x, struct buf *out)
 
         if (first == NULL)
             continue;
-        parameter_text(x, &parameters[i], text, sizeof(text));
+        stored_text(x, &parameters[i], text, sizeof(text));
         if (strcmp(text, first) == 0)
             continue;
         if (strpbrk(text, ";\r\n") != NULL) {

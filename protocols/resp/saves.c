@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/mutex.h"
+#include "partition/cache.h"
 #include "partition/partition.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
@@ -215,8 +216,18 @@ static void save_done(void *arg, int err)
     save_wait_over(arg, err);
 }
 
+bool save_refused_in_cache_mode(struct exec *x)
+{
+    if (!partitions_in_cache_mode(x->w->front->o.partitions))
+        return false;
+    reply_error(&x->r, "ERR keys are not written to disk while kv.persistence is none");
+    return true;
+}
+
 void cmd_save(struct exec *x)
 {
+    if (save_refused_in_cache_mode(x))
+        return;
     if (is_running(x, SAVE_SNAPSHOT))
         reply_error(&x->r, "ERR Background save already in progress");
     else
@@ -233,6 +244,8 @@ void cmd_bgsave(struct exec *x)
         exec_syntax_error(x);
         return;
     }
+    if (save_refused_in_cache_mode(x))
+        return;
     if (is_running(x, SAVE_SNAPSHOT)) {
         reply_error(&x->r, "ERR Background save already in progress");
         return;
@@ -251,6 +264,8 @@ void cmd_bgsave(struct exec *x)
 
 void cmd_bgrewriteaof(struct exec *x)
 {
+    if (save_refused_in_cache_mode(x))
+        return;
     if (is_running(x, SAVE_REWRITE)) {
         reply_error(&x->r, "ERR Background append only file rewriting already in progress");
         return;

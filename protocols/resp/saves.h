@@ -37,4 +37,7 @@ struct save_wait;
 struct save_wait *save_wait_begin(struct exec *x);
 void save_wait_over(struct save_wait *w, int err);
 
+/* True: an error was written. */
+bool save_refused_in_cache_mode(struct exec *x);
+
 #endif

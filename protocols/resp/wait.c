@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/replicate.h"
+#include "partition/cache.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
@@ -225,6 +226,8 @@ static struct replication_copies count_acked(const struct replica_wait *w)
 {
     struct replication_copies all = w->count > 0 ? everybody : (struct replication_copies){.local = w->committed};
 
+    if (w->aof && partitions_in_cache_mode(w->partitions))
+        return (struct replication_copies){0};
     for (const struct watched_partition *wp = w->watched; wp < w->watched + w->count; wp++)
         all = least(all, least(copies_of_keys(w, wp), copies_of_entries(w, wp)));
     return all;
@@ -483,6 +486,10 @@ void cmd_waitaof(struct exec *x)
     }
     if (!slice_to_i64(x->argv[2], &replicas) || replicas < 0) {
         reply_error(&x->r, "ERR value is out of range, must be positive");
+        return;
+    }
+    if (local == 1 && partitions_in_cache_mode(x->w->front->o.partitions)) {
+        reply_error(&x->r, "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
         return;
     }
     if (blocked_parse_timeout_ms(x, 3, &timeout_ms))

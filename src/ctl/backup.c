@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/mem.h"
 #include "base/thread.h"
 #include "cluster/backup/restore.h"
 #include "cluster/backup/steps.h"
@@ -336,6 +337,19 @@ static bool read_arguments(struct backup *b, int argc, char *const *argv)
     return b->dir != NULL;
 }
 
+static void warn_of_cache_mode(const struct ctl_options *o)
+{
+    int code;
+    char *text = client_ask(o, 3, (char *[]){"config", "get", "kv.persistence"}, true, &code);
+    json_t *rows = text != NULL ? json_loads(text, 0, NULL) : NULL;
+    const char *value = json_string_value(json_object_get(json_array_get(rows, 0), "value"));
+
+    if (value != NULL && strcmp(value, "none") == 0)
+        fprintf(stderr, "gomsgctl: kv.persistence is none, so the backup holds no Redis keys\n");
+    json_decref(rows);
+    mem_free(text);
+}
+
 int backup_main(const struct ctl_options *o, int argc, char *const *argv)
 {
     struct backup b = {.options = o};
@@ -360,6 +374,7 @@ int backup_main(const struct ctl_options *o, int argc, char *const *argv)
         json_t *facts = facts_of(&b.cut, NULL);
 
         put_number(facts, "fetched_bytes", b.fetched);
+        warn_of_cache_mode(o);
         code = show(o, facts);
     } else {
         code = refuse(&b.why);

@@ -106,14 +106,14 @@ static void begin_database(struct origins *o, uint32_t db)
     o->family = 0;
 }
 
-void origins_init(struct origins *o, struct kv *kv, bool may_restart)
+void origins_init(struct origins *o, struct kv *kv, uint32_t first_db, bool may_restart)
 {
     o->kv = kv;
     o->runs_left = may_restart ? RUNS_MAX : SIZE_MAX;
     table_init(&o->names, kv_name_hash_of);
     list_init(&o->scanned);
     list_init(&o->moved);
-    begin_database(o, 0);
+    begin_database(o, first_db);
     kv->origins = o;
 }
 

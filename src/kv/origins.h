@@ -45,7 +45,7 @@ struct origins {
 
 /* ---- for the snapshot writer ---- */
 /* At S. With `may_restart`, removals that would need too many ranges restart the snapshot instead. */
-void origins_init(struct origins *o, struct kv *kv, bool may_restart);
+void origins_init(struct origins *o, struct kv *kv, uint32_t first_db, bool may_restart);
 void origins_fini(struct origins *o);
 /* Visits the entries of the next bucket family, all in database o->db. False: the scan is complete. */
 bool origins_scan(struct origins *o, table_visit_fn *visit, void *arg);

@@ -34,6 +34,7 @@ struct walk {
     struct kv *kv;
     const struct kv_snapshot_lock *lock;
     int fd;
+    bool to_disk;
     int err;                /* of the first write that failed */
     uint64_t pos, written_back;
     struct buf out;         /* blocks, each behind room for its head; the last is being filled */
@@ -568,7 +569,8 @@ static int walk_once(struct walk *w, const uint8_t cluster_id[16], uint32_t part
     take(w);
     w->kv->walking = true;
     w->kv->walk_restart = false;
-    origins_init(&w->origins, w->kv, w->result->restarts + 1 < RESTARTS_MAX);
+    origins_init(&w->origins, w->kv, w->to_disk && kv_in_cache_mode(w->kv) ? KV_DB_INTERNAL : 0,
+                 w->result->restarts + 1 < RESTARTS_MAX);
     w->result->start = w->lock->log_end(w->lock->arg);
     give(w);
     write_bytes(w, header, sizeof(header));
@@ -592,30 +594,44 @@ static int walk_once(struct walk *w, const uint8_t cluster_id[16], uint32_t part
     return w->err;
 }
 
+static int write_file(struct walk *w, const uint8_t cluster_id[16], uint32_t partition)
+{
+    int err;
+
+    buf_reserve(&w->out, 2 * SNAPSHOT_BLOCK); /* growing it under the lock is rare then */
+    do {
+        err = walk_once(w, cluster_id, partition);
+    } while (err == ERR_AGAIN && ++w->result->restarts < RESTARTS_MAX);
+    buf_fini(&w->out);
+    buf_fini(&w->value);
+    buf_fini(&w->times);
+    return err;
+}
+
+int kv_snapshot_write_fd(struct kv *kv, const struct kv_snapshot_lock *lock, int fd, const uint8_t cluster_id[16],
+                         uint32_t partition, struct kv_snapshot_result *ret)
+{
+    *ret = (struct kv_snapshot_result){0};
+    return write_file(&(struct walk){.kv = kv, .lock = lock, .fd = fd, .result = ret}, cluster_id, partition);
+}
+
 int kv_snapshot_write(struct kv *kv, const struct kv_snapshot_lock *lock, const char *dir, const uint8_t cluster_id[16],
                       uint32_t partition, struct kv_snapshot_result *ret)
 {
-    struct walk w = {.kv = kv, .lock = lock, .result = ret};
     char *working = mem_printf("%s/snapshot.tmp", dir), *final = NULL;
-    int err;
+    int fd, err;
 
     *ret = (struct kv_snapshot_result){0};
     err = file_make_dirs(dir);
     if (err != 0)
         goto done;
-    w.fd = open(working, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
-    if (w.fd < 0) {
+    fd = open(working, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
+    if (fd < 0) {
         err = err_from_errno(errno);
         goto done;
     }
-    buf_reserve(&w.out, 2 * SNAPSHOT_BLOCK); /* growing it under the lock is rare then */
-    do {
-        err = walk_once(&w, cluster_id, partition);
-    } while (err == ERR_AGAIN && ++ret->restarts < RESTARTS_MAX);
-    close(w.fd);
-    buf_fini(&w.out);
-    buf_fini(&w.value);
-    buf_fini(&w.times);
+    err = write_file(&(struct walk){.kv = kv, .lock = lock, .fd = fd, .to_disk = true, .result = ret}, cluster_id, partition);
+    close(fd);
     if (err == 0) {
         final = mem_printf("%s/snapshot-%020lld.tmp", dir, (long long)ret->start);
         if (rename(working, final) != 0)
@@ -627,6 +643,14 @@ done:
     mem_free(final);
     mem_free(working);
     return err;
+}
+
+bool kv_in_cache_mode(struct kv *kv)
+{
+    struct kv_ref r;
+
+    kv_ref_find(kv, KV_DB_INTERNAL, KV_CACHE_MODE_KEY, &r);
+    return r.e != NULL;
 }
 
 void kv_snapshot_restart(struct kv *kv)

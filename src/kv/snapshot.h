@@ -32,6 +32,14 @@ int kv_snapshot_write(struct kv *kv, const struct kv_snapshot_lock *lock, const 
 /* Under the lock: a change that is not in the log (memory is rebuilt) sends the walk back to its beginning. */
 void kv_snapshot_restart(struct kv *kv);
 bool kv_snapshot_running(const struct kv *kv); /* under the lock */
+/* While this key exists in KV_DB_INTERNAL at S, kv_snapshot_write leaves out all other databases. */
+#define KV_CACHE_MODE_KEY SLICE_LIT("cache-mode")
+bool kv_in_cache_mode(struct kv *kv); /* under the lock */
+/* As kv_snapshot_write, into a file of the caller's and always with all databases. */
+int kv_snapshot_write_fd(struct kv *kv, const struct kv_snapshot_lock *lock, int fd, const uint8_t cluster_id[16], uint32_t partition,
+                         struct kv_snapshot_result *ret);
+/* The next effect of a block that kv_snapshot_scan has found. ERR_CORRUPT, ERR_LEVEL. */
+int kv_snapshot_read_effect(struct reader *block, struct effect *ret);
 /* Renames it to snapshot-<S> and removes older ones. */
 int kv_snapshot_publish(const char *dir, int64_t start);
 /* The same in two steps: the first is a rename alone, the second syncs the directory before it removes older ones, and what

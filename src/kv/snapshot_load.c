@@ -14,6 +14,22 @@
 #include "kv/snapshot.h"
 #include "kv/state.h"
 
+int kv_snapshot_read_effect(struct reader *block, struct effect *ret)
+{
+    unsigned kind = reader_u8(block);
+    uint64_t db = reader_uvarint(block);
+
+    ret->name = reader_lslice(block);
+    ret->value = reader_lslice(block);
+    if (block->bad || db > UINT32_MAX)
+        return ERR_CORRUPT;
+    if (effect_kind_since(kind) == 0 || effect_kind_since(kind) > EFFECT_LEVEL_MAX)
+        return ERR_LEVEL;
+    ret->kind = (enum effect_kind)kind;
+    ret->db = (uint32_t)db;
+    return 0;
+}
+
 static int apply_block(void *kv, struct slice payload)
 {
     struct kv_replay replay = {.kv = kv};
@@ -21,19 +37,10 @@ static int apply_block(void *kv, struct slice payload)
 
     while (reader_left(&rd) > 0) {
         struct effect e;
-        unsigned kind = reader_u8(&rd);
-        uint64_t db = reader_uvarint(&rd);
-        int err;
+        int err = kv_snapshot_read_effect(&rd, &e);
 
-        e.name = reader_lslice(&rd);
-        e.value = reader_lslice(&rd);
-        if (rd.bad || db > UINT32_MAX)
-            return ERR_CORRUPT;
-        if (effect_kind_since(kind) == 0 || effect_kind_since(kind) > EFFECT_LEVEL_MAX)
-            return ERR_LEVEL;
-        e.kind = (enum effect_kind)kind;
-        e.db = (uint32_t)db;
-        err = kv_replay_add(&replay, &e);
+        if (err == 0)
+            err = kv_replay_add(&replay, &e);
         if (err != 0)
             return err;
     }

@@ -40,6 +40,7 @@ int partition_reload(struct partition *p)
         return err;
     if (log_start(p->main) > from)
         return ERR_CORRUPT;
+    cache_note_loaded(p, from);
     ASTORE(&p->stale_from, whole);
     ASTORE(&p->applied, from);
     partition_note_cut(p);
@@ -118,7 +119,7 @@ int partition_apply_cut(struct partition *p, int64_t end) NO_THREAD_SAFETY_ANALY
     int err = 0;
 
     partition_note_cut(p);
-    if (ALOAD(&p->applied) <= end)
+    if (ALOAD(&p->applied) <= end && ALOADX(&p->cache.resync_end) <= end)
         return 0;
     diag_info("the log was cut below what memory held; memory is rebuilt", "partition=%u applied=%lld end=%lld", p->index,
               (long long)ALOAD(&p->applied), (long long)end);
@@ -149,7 +150,7 @@ int partition_append_replica(struct partition *p, const uint8_t *data, size_t le
     int err;
 
     mutex_lock(&p->replica_mutex);
-    err = log_append_replica(p->main, data, len, ret_end);
+    err = cache_append_replica(p, slice_of(data, len), ret_end);
     mutex_unlock(&p->replica_mutex);
     return err;
 }
@@ -191,6 +192,7 @@ static int begin_anew(struct partition *p, bool damaged) NO_THREAD_SAFETY_ANALYS
         ASTOREX(&p->snapshot_data, 0);
         ASTOREX(&p->snapshot_bytes, 0);
         ASTORE(&p->stale_from, shown); /* nobody reads less than was shown before */
+        cache_note_loaded(p, 0);
         ASTORE(&p->applied, 0);
         partition_note_cut(p);
         ASTORE(&p->error, 0);

@@ -133,6 +133,7 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
 
         if (partition_state(p) != PARTITION_OPEN)
             continue;
+        cache_maintain(p);
         if (expiry && (ALOADX(&p->expires) | ALOADX(&p->timed)) != 0 && ALOADX(&ps->expiry_off) == 0) {
             uint64_t begun = clock_mono_us();
 

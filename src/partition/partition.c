@@ -155,6 +155,7 @@ int partitions_new(const struct partitions_options *options, struct partitions *
         parking_init(&p->opening, ps, p);
         parking_init(&p->reserved_parking, ps, p);
         p->opening.for_opening = p->reserved_parking.for_opening = true;
+        backlog_init(&p->cache.backlog, &ps->backlog_bytes);
         p->kv = kv_new(&ps->o.kv);
         partition_queues_init(&p->queues, p, &ps->o);
     }
@@ -203,6 +204,8 @@ void partitions_free(struct partitions *ps)
         struct partition *p = &ps->all[i];
 
         partition_queues_fini(&p->queues);
+        backlog_fini(&p->cache.backlog);
+        batch_builder_fini(&p->cache.stub);
         replay_fini(&p->apply);
         if (p->main != NULL)
             log_close(p->main);
@@ -558,15 +561,13 @@ int partition_leave(struct partition_guard *g)
     if (GM_UNLIKELY(p->queues_stirred))
         queue_table_flush(p->queues.table, NULL);
     if (!batch_is_empty(g->fx.batch)) {
-        int64_t base;
-
         if (GM_UNLIKELY(p->expiry_behind))
             partition_expire_along(g);
         if (GM_UNLIKELY(ALOADX(&p->ps->evict_owed) > 0))
             partition_evict_along(g);
         if (GM_UNLIKELY(ALOADX(&p->ps->tapper) != NULL) && !g->keys_reserved)
             kv_tap_leave(p->kv);
-        err = partition_batch_fits(g) ? log_append(p->main, g->fx.batch, &base) : ERR_TOO_LARGE;
+        err = partition_batch_fits(g) ? partition_append(p, g->fx.batch, false) : ERR_TOO_LARGE;
         partition_tell_left(g, 1, err == 0);
         if (GM_LIKELY(err == 0)) {
             g->wrote = true;

@@ -9,6 +9,7 @@
 
 #include "base/err.h"
 #include "base/futex_lock.h"
+#include "partition/cache_private.h"
 #include "partition/partition.h"
 #include "partition/queues.h"
 #include "partition/replay.h"
@@ -52,6 +53,7 @@ struct partition {
     struct parking parking;
     struct partitions *ps;
     uint32_t index;
+    struct partition_cache cache;
     struct partition_queues queues;
     struct batch_builder builder; /* for commands over several partitions; others use their thread's */
     struct parking opening; /* who waits for a queue that is being opened */
@@ -146,6 +148,10 @@ struct partitions {
     bool disk_short; /* atomic: no log is kept for who lags */
     uint32_t jobs; /* background jobs under way */
     struct freeing *freeing; /* counted: what is freed in the background may outlive this */
+
+    /* cache.c; both atomic */
+    bool cache_wanted;
+    uint64_t backlog_bytes;
 
     /* outbox.c; both atomic */
     const struct outbox_host *outbox_host; /* borrowed; NULL: none */
@@ -317,10 +323,22 @@ void snapshots_stop(struct partitions *ps);
 #define ASTORE(p, v) __atomic_store_n(p, v, __ATOMIC_RELEASE)
 #define ASTOREX(p, v) __atomic_store_n(p, v, __ATOMIC_RELAXED)
 
-/* The log gets short behind each snapshot: there is little room, here or where it has to be copied to. */
+/* The log gets short behind each snapshot: there is little room, here or where it has to be copied to, or it is to hold no keys. */
 static inline bool partition_is_short(const struct partition *p)
 {
+    if (ALOADX(&p->cache.on) && (!ALOADX(&p->replica_lagging) || log_start(p->main) < ALOADX(&p->cache.purge_end)))
+        return true;
     return ALOADX(&p->ps->disk_short) || ALOADX(&p->replica_full);
+}
+
+/* A leader's append to its main log; see cache_append. */
+static inline int partition_append(struct partition *p, struct batch_builder *b, bool keep_offset)
+{
+    int64_t base;
+
+    if (GM_UNLIKELY(ALOADX(&p->cache.on) || ALOADX(&p->cache.lost)))
+        return cache_append(p, b, keep_offset);
+    return log_append(p->main, b, &base);
 }
 
 #endif

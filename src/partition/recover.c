@@ -222,6 +222,7 @@ int partition_replay(struct partition *p, void (*progress)(void *arg, uint64_t b
     /* The log must begin where the snapshot can be continued. */
     if (log_start(p->main) > from || log_end(p->main) < from)
         return ERR_CORRUPT;
+    cache_note_loaded(p, from);
     ASTORE(&p->stale_from, whole);
     return replay_log(p, from, progress, arg);
 }
@@ -253,6 +254,8 @@ static void recover_state(struct recovery *r, struct partition *p)
     } else {
         partition_note_counts(p);
         partition_begin_time(p);
+        if (partition_writes(p))
+            cache_reconcile(p);
         ASTORE(&p->state, (uint32_t)PARTITION_OPEN);
     }
     __atomic_fetch_add(&r->done, 1, __ATOMIC_RELAXED);

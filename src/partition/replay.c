@@ -47,7 +47,8 @@ int replay_gather(struct replay *r, int64_t to)
         }
         if (!batch_crc_ok(batch.data, &h) || (h.attributes & BATCH_ATTR_CODEC) != 0)
             return ERR_CORRUPT;
-        buf_put_slice(&r->bytes, batch);
+        if (h.base_sequence != CACHE_STUB || !backlog_read(&r->p->cache.backlog, &h, &r->bytes))
+            buf_put_slice(&r->bytes, batch);
         r->next = next;
     }
     if (more < 0)
@@ -55,7 +56,7 @@ int replay_gather(struct replay *r, int64_t to)
     return r->bytes.len != 0;
 }
 
-static int add_records(struct kv_replay *replay, const struct batch_header *h, const uint8_t *batch)
+static int add_records(struct kv_replay *replay, const struct batch_header *h, const uint8_t *batch, bool keys)
 {
     struct record_iter it;
     struct record rec;
@@ -66,7 +67,7 @@ static int add_records(struct kv_replay *replay, const struct batch_header *h, c
     while ((more = record_iter_next(&it, &rec)) == 1) {
         int err = effect_read(&rec, &e);
 
-        if (err == 0)
+        if (err == 0 && (keys || !cache_is_key_effect(&e)))
             err = kv_replay_add(replay, &e);
         if (err != 0)
             return err;
@@ -83,12 +84,15 @@ int replay_apply(struct replay *r)
         struct batch_header h;
 
         err = batch_header_read(r->bytes.data + at, r->bytes.len - at, &h);
+        if (err == 0 && h.base_sequence == CACHE_STUB)
+            err = kv_replay_flush(r->kv); /* before the keys are dropped */
         if (err == 0)
-            err = add_records(r->kv, &h, r->bytes.data + at);
+            err = add_records(r->kv, &h, r->bytes.data + at, cache_replays_keys(r->p, &h));
         at += h.length;
     }
     if (err == 0)
         err = kv_replay_flush(r->kv);
+    cache_note_applied(r->p, r->next);
     if (r->bytes.cap > 4 * GATHER_BYTES)
         buf_fini(&r->bytes);
     return err;

@@ -73,6 +73,7 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
     from = (enum partition_role)ALOADX(&p->role);
     CHECK(allowed[from][role]);
     CHECK(epoch >= ALOADX(&p->epoch));
+    cache_check_resync(p);
     ASTORE(&p->epoch, epoch);
     if (from < PARTITION_LEADER && role >= PARTITION_OPENING)
         partition_begin_time(p); /* others wrote the log so far */
@@ -85,6 +86,8 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
         stop_leading(p);
     else if (role == PARTITION_OPENING)
         partition_queues_close(&p->queues); /* whatever was opened to be looked at: it knows nothing of what was appended since */
+    if (role == PARTITION_LEADER && partition_state(p) == PARTITION_OPEN)
+        cache_reconcile(p);
     partition_unlock(p);
     if (from == PARTITION_PARKED || role != PARTITION_PARKED)
         partition_unpark_all(p);
@@ -126,6 +129,8 @@ int partition_stale_refusal(const struct partition *p)
     case PARTITION_LEADER:
         return 0; /* without a lease too: stale reads were asked for */
     case PARTITION_FOLLOWER:
+        if (!partition_keys_are_current(p))
+            return ERR_NOT_LEADER;
         return applied >= ALOADX(&p->stale_from) && applied <= log_hw(p->main) ? 0 : ERR_AGAIN;
     case PARTITION_NONE:
         return ERR_NOT_LEADER;

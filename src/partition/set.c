@@ -70,22 +70,31 @@ static void name_participants(struct partition_guard *guards, uint32_t n, uint32
     buf_fini(&b);
 }
 
+/* In cache mode a standalone node logs a batch for every participant, or for none. */
+static bool is_logged(const struct partition_guard *guards, uint32_t n)
+{
+    for (uint32_t i = 0; i < n; i++)
+        if (!ALOADX(&guards[i].p->cache.on) || cache_has_durable_records(guards[i].fx.batch))
+            return true;
+    return guards[0].p->ps->o.clustered;
+}
+
 /* Appends to all or to none. */
 static int append_all(struct partition_guard *guards, uint32_t n)
 {
-    int64_t base;
+    bool logged = is_logged(guards, n);
     int err = 0;
 
     for (uint32_t i = 0; i < n && err == 0; i++)
         if (!partition_batch_fits(&guards[i]))
             err = ERR_TOO_LARGE;
-        else if (!batch_is_empty(guards[i].fx.batch))
+        else if (logged && !batch_is_empty(guards[i].fx.batch))
             err = log_append_prepare(guards[i].main, guards[i].fx.batch->bytes.len);
     for (uint32_t i = 0; i < n && err == 0; i++) {
         if (batch_is_empty(guards[i].fx.batch))
             continue;
         guards[i].end = log_end(guards[i].main);
-        err = log_append(guards[i].main, guards[i].fx.batch, &base);
+        err = partition_append(guards[i].p, guards[i].fx.batch, logged);
         guards[i].wrote = err == 0;
     }
     if (err == 0)

@@ -34,10 +34,20 @@ static bool walk_wanted(void *arg)
     return partition_is_wanted(arg);
 }
 
+/* A snapshot would hold keys, but those in memory are not the log's (cache.h). */
+static bool keys_are_unfit(const struct partition *p)
+{
+    return !ALOADX(&p->cache.on) && !partition_keys_are_current(p);
+}
+
 static int64_t walk_end(void *arg)
 {
+    if (keys_are_unfit(arg))
+        partition_note_cut(arg); /* since note_ground: this walk must not count */
     return partition_applied(arg); /* what memory holds; of a leader the log's end */
 }
+
+#define NO_PARTITION (UINT32_MAX - 1) /* as the index of a request: only its callback runs */
 
 enum { AGAIN_MS = 5 };
 
@@ -57,6 +67,8 @@ static int note_ground(struct partition *p, struct ground *ret) NO_THREAD_SAFETY
     state = partition_state(p);
     *ret = (struct ground){ALOAD(&p->cuts), partition_epoch(p)};
     partition_unlock(p);
+    if (state == PARTITION_OPEN && keys_are_unfit(p))
+        return ERR_BUSY;
     return state == PARTITION_OPEN ? 0 : state == PARTITION_FAILED ? partition_error(p) : ERR_AGAIN;
 }
 
@@ -169,7 +181,7 @@ static void end_segment(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partit
     n = log_segments(p->main, NULL, 0);
     segs = mem_calloc(n + 1, sizeof(segs[0]));
     n = MIN_OF(n, log_segments(p->main, segs, n));
-    if (n > 0 && segs[n - 1].bytes >= (partition_is_short(p) ? SEAL_SHORT : SEAL_LEAST) && log_seal(p->main) != 0)
+    if (n > 0 && segs[n - 1].bytes >= (ALOADX(&p->cache.on) ? 1 : partition_is_short(p) ? SEAL_SHORT : SEAL_LEAST) && log_seal(p->main) != 0)
         diag_warn("a segment cannot be ended before a snapshot", "partition=%u", p->index);
     mutex_unlock(&p->replica_mutex);
     partition_unlock(p);
@@ -270,6 +282,7 @@ static int publish_draft(struct partition *p, const struct snapshot_draft *d)
         ASTOREX(&p->snapshot_data, d->data_bytes);
         err = cut_log(p, result.start);
         ASTOREX(&p->snapshot_retry_us, 0);
+        ASTOREX(&p->cache.snapshot_bytes, result.bytes);
         diag_info("snapshot", "partition=%u start=%lld end=%lld keys=%llu bytes=%llu ms=%llu hold_max_us=%llu", p->index,
                   (long long)result.start, (long long)result.end, (unsigned long long)result.keys,
                   (unsigned long long)result.bytes, (unsigned long long)((clock_mono_us() - d->begun_us) / 1000),
@@ -335,6 +348,8 @@ static int serve(struct partitions *ps, const struct snapshot_request *r)
 {
     int err = 0;
 
+    if (r->index == NO_PARTITION)
+        return 0;
     if (r->index != UINT32_MAX)
         return take(&ps->all[r->index], r->written);
     for (uint32_t i = 0; i < ps->o.count && !ALOAD(&ps->stopping); i++) {
@@ -411,6 +426,11 @@ void partition_snapshot_due(struct partition *p)
 {
     ASTOREX(&p->snapshot_asked, true);
     submit(p->ps, (struct snapshot_request){.index = p->index, .automatic = true});
+}
+
+void partitions_between_snapshots(struct partitions *ps, void (*fn)(void *arg, int err), void *arg)
+{
+    submit(ps, (struct snapshot_request){.index = NO_PARTITION, .done = fn, .arg = arg});
 }
 
 /* No job runs any more: who still waits is told. */

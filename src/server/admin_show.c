@@ -9,6 +9,7 @@
 #include "base/mutex.h"
 #include "cluster/topology/identity.h"
 #include "cluster/topology/redis_stream.h"
+#include "partition/cache.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
 #include "server/internal.h"
@@ -172,6 +173,10 @@ json_t *admin_partitions_hash(struct server *s, unsigned argc, const struct slic
         if (partition_state(p) != PARTITION_OPEN || partition_role(p) == PARTITION_NONE)
             continue;
         partition_enter_background(p, 0, &g);
+        if (!partition_keys_are_current(p)) {
+            (void)partition_leave(&g);
+            continue;
+        }
         at = partition_applied(p);
         snprintf(hash, sizeof(hash), "%016llx", (unsigned long long)kv_state_hash(partition_kv(p)));
         (void)partition_leave(&g); /* nothing was written */

@@ -29,6 +29,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/identity.h"
 #include "metrics/metrics.h"
+#include "partition/cache.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/census.h"
 #include "protocols/amqp/outbox.h"
@@ -606,6 +607,7 @@ static int open_engines(struct server *s)
         return err;
     }
     server_set_snapshot_sizes(s);
+    partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
     s->streams = stream_table_new(&(struct stream_table_options){s->logs, s->workers, s->config->node_data_dir});
     server_judge_streams(s);
     return 0;
@@ -720,6 +722,8 @@ static void apply_config(void *arg)
     amqp_front_set_limits(s->amqp, &amqp);
     if (s->amqp != NULL)
         set_outbox_limits(s);
+    if (s->partitions != NULL)
+        partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
     server_set_logins(s);
     server_set_timing(s);
 }

@@ -58,7 +58,7 @@ integration_tests = \
 	%D%/access_scope_test.py \
 	%D%/access_transport_test.py \
 	%D%/stream_queue_test.py \
-	%D%/script_isolation_test.py %D%/sink_test.py %D%/write_cost_test.py %D%/together_test.py \
+	%D%/cache_mode_test.py %D%/script_isolation_test.py %D%/sink_test.py %D%/write_cost_test.py %D%/together_test.py \
 	%D%/audit_test.py \
 	%D%/events_test.py \
 	%D%/management_test.py \

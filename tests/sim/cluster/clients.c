@@ -13,6 +13,7 @@ static const struct kind {
     {"queues", queues_make, queues_start, queues_join, queues_judge},
     {"shuffles", NULL, shuffles_start, shuffles_join, shuffles_judge},
     {"backlogs", backlogs_make, backlogs_start, backlogs_join, backlogs_judge}, /* costly: only by name */
+    {"cache", NULL, cache_start, cache_join, cache_judge}, /* keys may be lost: only by name */
 };
 
 static unsigned wanted; /* bit i: kinds[i] */
@@ -36,7 +37,7 @@ uint64_t clients_done(void)
 
 void clients_start(void)
 {
-    wanted = 1 + (unsigned)sched_below((1u << (ARRAY_LEN(kinds) - 1)) - 1);
+    wanted = 1 + (unsigned)sched_below((1u << (ARRAY_LEN(kinds) - 2)) - 1);
     for (unsigned i = 0; i < ARRAY_LEN(kinds); i++) {
         if (world.clients != NULL)
             wanted = (wanted & ~(1u << i)) | (unsigned)world_listed(world.clients, kinds[i].name) << i;

@@ -41,6 +41,8 @@ void machine_start(struct machine *m)
     argv[n++] = mem_printf("--amqp.listen=10.0.0.%u:5672", m->host);
     argv[n++] = mem_printf("--cluster.total_partitions=%u", world.partitions);
     argv[n++] = mem_printf("--log.fsync=%s", world.fsync_always ? "always" : "interval");
+    if (world.clients != NULL && world_listed(world.clients, "cache"))
+        argv[n++] = mem_strdup("--kv.persistence=none");
     for (const char *const *fixed =
              (const char *const[]){"--http.listen=", "--cluster.secret=sim",
                                    "--security.allow_unauthenticated=true", "--kv.ack=quorum",
