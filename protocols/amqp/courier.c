@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
 #include "metrics/metrics.h"
+#include "partition/reserve.h"
 #include "protocols/amqp/letters.h"
 #include "protocols/amqp/outbox.h"
 #include "protocols/amqp/stream_private.h"
@@ -72,6 +73,7 @@ struct errand {
     struct outbox_lane lane;
     size_t parcel_max;
     uint64_t cursor; /* of the search for lanes */
+    struct partition_park park;
 };
 
 /* ---- turns ---- */
@@ -482,14 +484,34 @@ static void step_outbox_lane(struct errand *e, struct partition_guard *g)
     }
 }
 
+static void step_of_outbox(struct errand *e);
+
+static void unparked(struct worker *w, struct partition_park *park)
+{
+    (void)w;
+    step_of_outbox(CONTAINER_OF(park, struct errand, park));
+}
+
+/* Retrying by a timer would rarely hit the gap between two long scripts. */
+static int enter_outbox(struct errand *e, struct partition_guard *g)
+{
+    struct partition *p = partitions_get(e->courier->front->o.partitions, e->partition);
+
+    e->park.worker = e->courier->worker;
+    e->park.retry = unparked;
+    return partition_enter(p, 0, partition_is_reserved(p) ? &e->park : NULL, g);
+}
+
 static void step_of_outbox(struct errand *e)
 {
     const struct amqp_front *f = e->courier->front;
     struct partition_guard g;
     int err = e->opened != __atomic_load_n(&f->couriers->terms[e->partition], __ATOMIC_ACQUIRE)
                   ? ERR_NOT_LEADER
-                  : partition_enter(partitions_get(f->o.partitions, e->partition), 0, NULL, &g);
+                  : enter_outbox(e, &g);
 
+    if (err == ERR_PARKED)
+        return;
     if (err == 0)
         (e->target == 0 ? step_outbox : step_outbox_lane)(e, &g);
     else if (err == ERR_NOT_LEADER) /* the next term has errands of its own */
@@ -601,6 +623,7 @@ static void stop(struct worker *w, void *arg)
 
         io_timer_stop(w, &e->timer);
         log_commit_cancel(&e->commit);
+        partition_park_cancel(&e->park);
         bus_call_cancel(&e->call);
         stream_call_fini(&e->stream);
     }

@@ -50,7 +50,7 @@ static struct survey survey(struct server *server, struct buf *lanes)
 
         while (more) {
             struct partition_guard g;
-            int err = partition_enter(p, 0, NULL, &g);
+            int err = partition_enter(p, PARTITION_NO_KEYS, NULL, &g);
 
             if (err == 0) {
                 cursor = outbox_scan(&g, cursor, count_lane, &s);

@@ -110,7 +110,7 @@ static void free_when_unused(struct pump *p)
 static int store_progress(struct pump *p)
 {
     struct partition_guard g;
-    int err = partition_enter(own_partition(p), KV_DB_INTERNAL, NULL, &g);
+    int err = partition_enter(own_partition(p), PARTITION_NO_KEYS, NULL, &g);
 
     if (err != 0)
         return err;
@@ -312,7 +312,7 @@ static int take_over(struct pump *p)
     struct server *s = p->all->server;
     const struct topo_topic *t = sink_topic(topology_view(s->topology), p->place.topic_id, p->place.topic);
     struct partition_guard g;
-    int err = t == NULL ? ERR_NOT_FOUND : partition_enter(own_partition(p), KV_DB_INTERNAL, NULL, &g);
+    int err = t == NULL ? ERR_NOT_FOUND : partition_enter(own_partition(p), PARTITION_NO_KEYS, NULL, &g);
 
     stream_unref(p->stream);
     p->stream = NULL;
