@@ -694,7 +694,7 @@ void lua_home_tidy(struct lua_home *h)
         lua_pushnil(h->L);
         lua_rawset(h->L, LUA_AT_GLOBALS);
     }
-    lua_gc(h->L, LUA_GCCOLLECT, 0);
+    lua_home_collect(h);
     h->kept = h->memory;
     tell_memory(h);
 }

@@ -117,7 +117,7 @@ def blocked_clients_and_captures_see_only_the_result():
         c = Resp(n.start().control)
         kafka = Kafka(n.ports["kafka"])
         assert kafka.create_topic("changes", 1) == 0
-        c.call("GOMSG", *"cdc enable --match k* --topic changes".split())
+        c.call("GOMSG", "cdc", "enable", "--match", "k*", "--topic", "changes")
         blocked = send(client(n), ("BLPOP", "list", 0))
         eventually(lambda: b"blocked_clients:1" in c.call("INFO", "clients"))
         script = COUNT + "redis.call('rpush', 'list', 'early') " + WAIT + "redis.call('lset', 'list', 0, 'late')"
