@@ -104,6 +104,7 @@ uint64_t partitions_snapshot_workspace(const struct partitions *ps, uint64_t *re
 
     *ret_written = largest;
     for (uint32_t i = 0; i < ps->o.count; i++)
-        largest = MAX_OF(largest, ALOADX(&ps->all[i].memory.now.keys));
+        if (!ALOADX(&ps->all[i].cache.on))
+            largest = MAX_OF(largest, ALOADX(&ps->all[i].memory.now.keys));
     return largest;
 }
