@@ -14,13 +14,7 @@ noinst_LIBRARIES =
 noinst_PROGRAMS =
 check_PROGRAMS =
 TESTS =
-EXTRA_DIST = bootstrap CONTRIBUTING.md ARCHITECTURE.md README.md LICENSE \
-	docs/access.md docs/backup.md docs/changes.md docs/cluster.md docs/compatibility.md docs/console.md \
-	docs/dead-letters.md docs/decisions.md docs/durability.md docs/examples docs/examples.md \
-	docs/exchanges.md docs/gomsgctl.md docs/install.md docs/kafka.md docs/keys-from-streams.md \
-	docs/limits.md docs/management.md docs/monitoring.md docs/moving-kafka.md docs/moving-rabbitmq.md \
-	docs/moving.md docs/on-disk.md docs/outbox.md docs/performance.md docs/policies.md docs/recipes.md \
-	docs/replication.md docs/rules.md docs/security.md docs/streams.md docs/tls.md docs/transactions.md
+EXTRA_DIST = bootstrap CONTRIBUTING.md ARCHITECTURE.md README.md LICENSE docs
 dist_man_MANS =
 CLEANFILES =
 PHONY_EXTRA =

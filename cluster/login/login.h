@@ -1,4 +1,4 @@
-/* Logging in, for all protocols: who has to, the attempts, and what ends a login (docs/security.md).
+/* Logging in, for all protocols: who has to, the attempts, and what ends a login (docs/security/authentication.md).
  *
  * A node has one `struct logins`; each connection of a client embeds a `struct login`:
  *

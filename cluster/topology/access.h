@@ -2,7 +2,7 @@
  *
  * 1. A rule that denies it: no. Administrators are denied nothing by the table.
  * 2. A rule that allows it: yes.
- * 3. Else what holds for the kind of resource without a rule (docs/access.md), within the user's
+ * 3. Else what holds for the kind of resource without a rule (docs/security/authorization.md), within the user's
  *    scope (user_scope.h).
  *
  * The rules of one user are gathered from a view into `rights`, which need that view no more and

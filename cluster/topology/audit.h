@@ -1,5 +1,5 @@
 /* The audit stream: logins, refusals, changes of metadata and admin verbs, one line of JSON each
- * (docs/access.md).
+ * (docs/security/authorization.md).
  *
  * Whoever has something to tell adds a line to one queue of the process, under a lock that is held
  * for a copy only. The server's audit thread takes them away. The queue is bounded: what does not

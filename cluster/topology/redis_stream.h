@@ -1,4 +1,4 @@
-/* Topics that are Redis streams too: those created with redis.stream=true (docs/streams.md).
+/* Topics that are Redis streams too: those created with redis.stream=true (docs/bridges/streams.md).
  *
  * Such a topic has one partition, which lies with the key of its name, so that the node to which Redis'
  * clients send that key has the log. The setting therefore never changes. Any thread. */

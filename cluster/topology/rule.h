@@ -1,4 +1,4 @@
-/* A rule: a user is allowed or denied operations on resources, from some hosts (docs/access.md).
+/* A rule: a user is allowed or denied operations on resources, from some hosts (docs/security/authorization.md).
  *
  * The topology has a table of them. Redis' line of a user and RabbitMQ's permissions keep their own
  * forms and are read as rules, too; access.h decides by all of them. Pure; any thread. */

@@ -1,4 +1,4 @@
-/* What a user was created for, and in which protocols it is restricted (docs/access.md).
+/* What a user was created for, and in which protocols it is restricted (docs/security/authorization.md).
  *
  * access.c gives rights that no rule names only within this scope. The scope is derived from the
  * user's record, permissions and rules, so it also covers users of earlier releases.

@@ -1,4 +1,4 @@
-"""One stream under pika and kcat: the example and the tables of docs/streams.md."""
+"""One stream under pika and kcat: the example and the tables of docs/bridges/streams.md."""
 
 import json
 import os
@@ -11,7 +11,7 @@ from compat import command, contains, main, raises, same, test, until
 from one_node import Node
 from pika import exceptions
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "streams.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "bridges" / "streams.md"
 STREAM = {"x-queue-type": "stream"}
 
 

@@ -1,4 +1,4 @@
-# Prometheus for one cluster of GoMsg (docs/monitoring.md). The rules expect the job's name.
+# Prometheus for one cluster of GoMsg (docs/operate/monitoring.md). The rules expect the job's name.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,4 +1,4 @@
-/* A message as a record of a topic, and a record as a message (docs/streams.md has the table).
+/* A message as a record of a topic, and a record as a message (docs/bridges/streams.md has the table).
  *
  * The body is the value. Headers and some properties are repeated as plain headers of the record, for
  * Kafka's consumers. The last header, x-amqp, has what gives the message back as it was; in base64, since many

@@ -1,4 +1,4 @@
-/* The console's files (docs/console.md), which are part of the program. Any thread. */
+/* The console's files (docs/operate/console.md), which are part of the program. Any thread. */
 #ifndef GM_HTTP_CONSOLE_H
 #define GM_HTTP_CONSOLE_H
 

@@ -685,7 +685,7 @@ static void put_left(struct kafka_session *s, const struct kafka_request *rq, in
     kafka_reply_end(s, &r);
 }
 
-/* librdkafka may hang in close() after an answer that comes at once (docs/decisions.md). */
+/* librdkafka may hang in close() after an answer that comes at once (docs/internals/decisions.md). */
 enum { LIBRDKAFKA_LEAVE_VERSION = 1, LEAVE_DELAY_MS = 20 };
 
 int kafka_handle_leave_group(struct kafka_session *s, struct kafka_request *rq)

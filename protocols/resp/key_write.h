@@ -1,4 +1,4 @@
-/* A write of a key that no client's command makes: a record of a topic does (docs/keys-from-streams.md).
+/* A write of a key that no client's command makes: a record of a topic does (docs/bridges/sinks.md).
  * Watchers, trackers, followers and subscribers of keyspace events see it as they see the command that it
  * stands for. On a worker, under the lock of the key's partition. */
 #ifndef GM_RESP_KEY_WRITE_H

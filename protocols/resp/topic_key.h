@@ -1,4 +1,4 @@
-/* Keys that are topics (docs/streams.md). The handlers of stream commands serve them as they serve others:
+/* Keys that are topics (docs/bridges/streams.md). The handlers of stream commands serve them as they serve others:
  * for one command the topic's entries are lent to the keyspace (kv/stream_lent.h). So a handler says which
  * entries it will need, behind its parsing and before it changes anything. When they are cold or compressed
  * the command is parked, and runs again once a background thread has read them.

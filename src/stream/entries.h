@@ -1,4 +1,4 @@
-/* A topic partition as the entries of a Redis stream (docs/streams.md has the mapping).
+/* A topic partition as the entries of a Redis stream (docs/bridges/streams.md has the mapping).
  *
  * An entry's id is the maximum timestamp in its batch's header, and its offset. Producers set times freely,
  * so an append to such a topic raises that field to the greatest one in the log. The records' own

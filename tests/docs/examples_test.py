@@ -103,7 +103,7 @@ def work(language):
 
 
 def the_page_has_the_commands_that_are_run():
-    page = (TOP / "docs" / "examples.md").read_text()
+    page = (TOP / "docs/start/examples.md").read_text()
     for language, (_, install, file, command) in LANGUAGES.items():
         assert install in page and named(command, "keys") in page, (install, command)
         for kind in KINDS | BETWEEN | MOVING:
@@ -111,7 +111,7 @@ def the_page_has_the_commands_that_are_run():
 
 
 def the_script_of_the_page_sets_and_publishes():
-    command = re.search(r"^    (EVAL .*\n.*)", (TOP / "docs" / "outbox.md").read_text(), re.MULTILINE)[1]
+    command = re.search(r"^    (EVAL .*\n.*)", (TOP / "docs/bridges/outbox.md").read_text(), re.MULTILINE)[1]
     with Node() as node:
         node.start()
         amqp, resp = Amqp(node.ports["amqp"]), Resp(node.ports["resp"])

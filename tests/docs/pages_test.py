@@ -10,7 +10,7 @@ TOP = Path(__file__).resolve().parents[2]
 sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
 from node import run_tests  # noqa: E402
 
-PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/*.md"), TOP / "compat-tests" / "README.md"])
+PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/**/*.md"), TOP / "compat-tests" / "README.md"])
 COMPATIBILITY = (TOP / "docs" / "compatibility.md").read_text()
 FILES = r"`((?:src|protocols|cluster|tests|compat-tests|conf|man)/[\w./-]+)`"
 TESTS = r"`(\w+_test\.py|unit-\w+): (\w+)(?:…)?`"  # "crash_test.py: a_name…", "unit-kv: a_name"

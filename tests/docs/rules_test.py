@@ -1,4 +1,4 @@
-"""Every rule that code and pages cite ("rule 17", "P21", "R1 to R5") has its row in docs/rules.md."""
+"""Every rule that code and pages cite ("rule 17", "P21", "R1 to R5") has its row in docs/internals/rules.md."""
 
 import os
 import re
@@ -12,7 +12,7 @@ TOP = Path(__file__).resolve().parents[2]
 sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
 from node import run_tests  # noqa: E402
 
-PAGE = TOP / "docs" / "rules.md"
+PAGE = TOP / "docs/internals/rules.md"
 FOLDERS = ("src", "protocols", "cluster", "tests")
 SOURCES = {".c", ".h", ".def", ".mk", ".py", ".plants", ""}  # "": scripts
 NOT_READ = {"corpus", "regressions", "docs"}  # bytes, seeds, and the examples in this file
@@ -42,7 +42,7 @@ def sources(top):
             inside = path.relative_to(top).parts
             if path.suffix in SOURCES and path.is_file() and NOT_READ.isdisjoint(inside):
                 yield path
-    for path in [*top.glob("*.md"), *top.glob("docs/*.md")]:
+    for path in [*top.glob("*.md"), *top.glob("docs/**/*.md")]:
         if path != PAGE:
             yield path
 
@@ -62,7 +62,7 @@ def every_citation_has_a_row():
     found = citations(TOP)
     assert len(found) > 50, found
     missing = {number: paths[:3] for number, paths in found.items() if number not in rows}
-    assert not missing, "docs/rules.md has no row for %s" % missing
+    assert not missing, "docs/internals/rules.md has no row for %s" % missing
 
 
 def every_file_and_test_that_the_page_names_is_there():
@@ -70,12 +70,12 @@ def every_file_and_test_that_the_page_names_is_there():
     files = set(re.findall(r"`((?:src|protocols|cluster|tests)/[\w./-]+)`", text))
     assert len(files) > 50, files
     gone = [name for name in sorted(files) if not (TOP / name).exists()]
-    assert not gone, "docs/rules.md names %s" % gone
+    assert not gone, "docs/internals/rules.md names %s" % gone
     unit = "".join(path.read_text() for path in (TOP / "tests" / "unit").rglob("*_test.c"))
     tests = set(re.findall(r"\(`([a-z0-9_]+)`\)", text))
     assert len(tests) > 20, tests
     gone = [name for name in sorted(tests) if ", %s" % name not in unit]
-    assert not gone, "docs/rules.md names the tests %s" % gone
+    assert not gone, "docs/internals/rules.md names the tests %s" % gone
 
 
 def a_citation_without_a_row_is_found():

@@ -180,7 +180,7 @@ def disk_full(r) -> None:
 
 
 def refuses_growth(r) -> None:
-    """With the answers of docs/limits.md."""
+    """With the answers of docs/reference/limits.md."""
     with amqp(r.cluster.nodes[1]) as a:
         a.confirm_select()
         a.publish("full", b"refused")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A credential opens only what it was created for (docs/access.md).
+"""A credential opens only what it was created for (docs/security/authorization.md).
 
 The matrix tries every operation on every port for every way to create a user, without and with requirepass.
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""One set of rules for all protocols (docs/access.md).
+"""One set of rules for all protocols (docs/security/authorization.md).
 
 The matrix is made from cluster/topology/resources.def: for each operation of each kind of resource a user who is
 allowed only that and one who is denied only that, each held against every request that asks for an operation.

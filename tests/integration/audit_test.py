@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The audit stream (docs/access.md): what it tells, where it goes, and what happens when it cannot."""
+"""The audit stream (docs/security/authorization.md): what it tells, where it goes, and what happens when it cannot."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""A reader of captured changes as docs/changes.md describes them: it rebuilds the keys, and holds
+"""A reader of captured changes as docs/bridges/cdc.md describes them: it rebuilds the keys, and holds
 each record against what came before it."""
 
 import base64

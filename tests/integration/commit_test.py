@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""No write is answered before its commit (docs/durability.md).
+"""No write is answered before its commit (docs/operate/durability.md).
 
 The node syncs before every answer, and its sync thread stands still. Each request has a connection of its own,
 since one answer that waits holds back those behind it. Nothing has to be answered meanwhile, so a slow machine

@@ -1,4 +1,4 @@
-"""/metrics under the names of other systems' exporters, held against known traffic (docs/monitoring.md)."""
+"""/metrics under the names of other systems' exporters, held against known traffic (docs/operate/monitoring.md)."""
 
 import contextlib
 import re

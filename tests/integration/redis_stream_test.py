@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Topics that are Redis streams (docs/streams.md): three clients on one log, and a cluster with kills."""
+"""Topics that are Redis streams (docs/bridges/streams.md): three clients on one log, and a cluster with kills."""
 
 import binascii
 import contextlib

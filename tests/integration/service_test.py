@@ -88,7 +88,7 @@ def the_installed_unit_names_what_is_there():
 
 
 def the_unit_lets_the_audit_file_be_where_the_docs_put_it():
-    page = pathlib.Path(__file__).parents[2].joinpath("docs", "access.md").read_text()
+    page = pathlib.Path(__file__).parents[2].joinpath("docs", "security", "authorization.md").read_text()
     (folder,) = re.findall(r"file: /var/log/(\w+)/", page)
     assert dict(settings(os.path.join(BUILD, UNIT))).get("LogsDirectory") == folder
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Topics that set keys (docs/keys-from-streams.md); --long for more faults."""
+"""Topics that set keys (docs/bridges/sinks.md); --long for more faults."""
 
 import collections
 import concurrent.futures

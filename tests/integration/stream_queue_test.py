@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Stream queues (docs/streams.md): rules of access on both sides, restarts, and a cluster with kills."""
+"""Stream queues (docs/bridges/streams.md): rules of access on both sides, restarts, and a cluster with kills."""
 
 import os
 import struct

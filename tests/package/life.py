@@ -1,4 +1,4 @@
-"""What docs/install.md promises of the packages, step by step on one machine."""
+"""What docs/start/install.md promises of the packages, step by step on one machine."""
 
 import re
 import shutil

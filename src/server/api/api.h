@@ -1,4 +1,4 @@
-/* RabbitMQ's management HTTP API (docs/management.md): what the rest of src/server wires. */
+/* RabbitMQ's management HTTP API (docs/rabbitmq/management.md): what the rest of src/server wires. */
 #ifndef GM_SERVER_API_API_H
 #define GM_SERVER_API_API_H
 

@@ -1,4 +1,4 @@
-/* What the console's routes share (docs/console.md). Private to src/server/api.
+/* What the console's routes share (docs/operate/console.md). Private to src/server/api.
  *
  *   origin          which page and which name a browser's request comes from
  *   console         who asks and what it may, verbs, questions to one node

@@ -1,4 +1,4 @@
-/* /api/permissions and /api/topic-permissions. The latter are rules of the table (docs/access.md),
+/* /api/permissions and /api/topic-permissions. The latter are rules of the table (docs/security/authorization.md),
  * which the verbs of gomsgctl read and write. */
 #include "cluster/topology/commands.h"
 #include "server/api/listing.h"

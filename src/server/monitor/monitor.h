@@ -1,4 +1,4 @@
-/* The page /metrics (docs/monitoring.md): the registry's gomsg_*, and the names of other systems' exporters.
+/* The page /metrics (docs/operate/monitoring.md): the registry's gomsg_*, and the names of other systems' exporters.
  *
  * The page's thread (protocols/http/scrapes.h) writes what can be read without waiting. A node in trouble
  * must have a page, too, so it takes no partition's lock, reads no disk and asks no node: that is the work

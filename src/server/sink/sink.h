@@ -1,4 +1,4 @@
-/* Sinks: topics whose committed records set keys (docs/keys-from-streams.md). Private to src/server.
+/* Sinks: topics whose committed records set keys (docs/bridges/sinks.md). Private to src/server.
  *
  * The leader of a topic partition runs a *pump*. It reads a *window* of records as read_committed does, cuts
  * it into one *share* for each partition of keys, and hands those to their leaders. A leader applies what
