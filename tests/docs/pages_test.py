@@ -11,7 +11,8 @@ sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
 from node import run_tests  # noqa: E402
 
 PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/**/*.md"), TOP / "compat-tests" / "README.md"])
-COMPATIBILITY = (TOP / "docs" / "compatibility.md").read_text()
+REDIS = (TOP / "docs" / "redis" / "compatibility.md").read_text()
+KAFKA = (TOP / "docs" / "kafka" / "compatibility.md").read_text()
 FILES = r"`((?:src|protocols|cluster|tests|compat-tests|conf|man)/[\w./-]+)`"
 TESTS = r"`(\w+_test\.py|unit-\w+): (\w+)(?:…)?`"  # "crash_test.py: a_name…", "unit-kv: a_name"
 VERSIONS = r"\| ([A-Z]\w+) \| (\d+(?: to \d+)?) (?=\|)"  # a cell of the table of Kafka's APIs
@@ -57,10 +58,10 @@ def commands_that_are_served_are_not_called_missing():
     served = {name.upper() for name in names}
     assert len(served) > 50, served
     missing = set()
-    for part in re.findall(r"Not yet: ([^.]+)\.", COMPATIBILITY.split("## Kafka")[0]):
-        missing.update(part.split())
+    for part in re.findall(r"Not supported: ([^.]+)\.", REDIS):
+        missing.update(re.findall(r"\w+", part))
     assert missing, "the page has no list of what is missing"
-    assert not served & missing, "docs/compatibility.md misses %s" % sorted(served & missing)
+    assert not served & missing, "listed as not supported: %s" % sorted(served & missing)
 
 
 def versions_of_kafkas_apis_are_those_served():
@@ -71,7 +72,7 @@ def versions_of_kafkas_apis_are_those_served():
     }
     told = {
         name.lower(): versions
-        for name, versions in re.findall(VERSIONS, COMPATIBILITY)
+        for name, versions in re.findall(VERSIONS, KAFKA)
     }
     assert len(served) > 20 and served == told, set(served.items()) ^ set(told.items())
 
