@@ -107,7 +107,7 @@ def the_page_has_the_commands_that_are_run():
     for language, (_, install, file, command) in LANGUAGES.items():
         assert install in page and named(command, "keys") in page, (install, command)
         for kind in KINDS | BETWEEN | MOVING:
-            assert "(examples/%s/%s)" % (language.lower(), named(file, kind)) in page, (language, kind)
+            assert "(../examples/%s/%s)" % (language.lower(), named(file, kind)) in page, (language, kind)
 
 
 def the_script_of_the_page_sets_and_publishes():
