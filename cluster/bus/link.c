@@ -184,7 +184,7 @@ static void say_refused(const struct link *l, const char *who, const char *reaso
     if (l->dialled)
         return; /* the peer's own record tells once, peer.c */
     if (by_peer)
-        DIAG_EVERY(DIAG_WARN, "a node refused us", "peer=%s reason=\"%s\"", who, reason);
+        DIAG_EVERY(DIAG_WARN, "a peer refused this node's connection", "peer=%s reason=\"%s\"", who, reason);
     else
         DIAG_EVERY(DIAG_WARN, "refused a node", "peer=%s reason=\"%s\"", who, reason);
 }
@@ -537,7 +537,7 @@ static void bad_input(struct link *l, int err)
 
     conn_peer_text(l->conn, who, sizeof(who));
     if (l->state == LINK_UP) {
-        DIAG_EVERY(DIAG_ERROR, "a connection between nodes carried what is no frame and was closed", "peer=%s node=%u error=%s", who, l->who.node_id, err_name(err));
+        DIAG_EVERY(DIAG_ERROR, "cluster connection closed: invalid frame", "peer=%s node=%u error=%s", who, l->who.node_id, err_name(err));
         link_end(l, BUS_DOWN_CLOSED, "");
     } else {
         refuse(l, REFUSAL_MALFORMED);
@@ -600,7 +600,7 @@ static void tls_came_to_nothing(struct link *l, const char *failure, int reason)
     snprintf(text, sizeof(text), "TLS: %s", failure != NULL ? failure : "it hangs up in the handshake; is cluster.tls off there?");
     if (l->bus->options.plain_too) {
         if (failure != NULL)
-            DIAG_EVERY(DIAG_WARN, "a node is dialled without TLS", "address=%s reason=\"%s\"", l->dialled_to, text);
+            DIAG_EVERY(DIAG_WARN, "connecting to a node without TLS", "address=%s reason=\"%s\"", l->dialled_to, text);
         l->plain_next = true;
     } else if (failure != NULL || l->hangups == HANGUPS_MAX) {
         link_end(l, BUS_DOWN_REJECTED, text);
@@ -865,7 +865,7 @@ static bool take_message(struct link *l, const struct frame *f)
     if (b->handlers[f->type].fn != NULL) {
         b->handlers[f->type].fn(b->handlers[f->type].arg, &l->who, r, f->payload);
     } else {
-        DIAG_EVERY(DIAG_WARN, "a node sent what nobody here handles", "node=%u type=%s", l->who.node_id, bus_type_name(f->type));
+        DIAG_EVERY(DIAG_WARN, "no handler for a message from another node", "node=%u type=%s", l->who.node_id, bus_type_name(f->type));
         if (r != NULL)
             bus_reply(b, r, ERR_UNSUPPORTED, SLICE_LIT("this node does not handle it"));
     }

@@ -453,7 +453,7 @@ static void peer_called(struct bus *b, const struct news *v)
             join_address(v->address, p->target, address, sizeof(address));
         if (strcmp(address, p->address) == 0 || strcmp(address, p->called) == 0)
             return;
-        diag_info("a node calls from another address than it is known by", "node=%u address=%s known=%s", p->node_id, address, p->target);
+        diag_info("a node connects from an address other than its registered one", "node=%u address=%s known=%s", p->node_id, address, p->target);
         mutex_lock(&b->lock);
         snprintf(p->called, sizeof(p->called), "%s", address);
         set_address(p, address);

@@ -241,7 +241,7 @@ static void order_done(struct topology_proposal *p)
                 peer->proposed_us = 0;
         }
         if (p->err < 0 && p->err != ERR_MISMATCH && p->err != ERR_FENCED)
-            diag_warn("a decision of the controller was not taken", "node=%u err=\"%s\"", o->node_id, err_text(p->err));
+            diag_warn("a controller proposal failed", "node=%u err=\"%s\"", o->node_id, err_text(p->err));
         m->dirty = true;
     }
     list_remove(&o->node);

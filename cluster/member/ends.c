@@ -82,7 +82,7 @@ static void told(struct bus_call *call, int err, struct slice payload)
     if (err == 0)
         learn(c->m, c->partition, c->node_id, c->node_epoch, epoch, end);
     else
-        DIAG_EVERY(DIAG_WARN, "a replica did not tell where its log ends", "partition=%u node=%u err=\"%s\"", c->partition, c->node_id, err_text(err));
+        DIAG_EVERY(DIAG_WARN, "a replica did not report its log end offset", "partition=%u node=%u err=\"%s\"", c->partition, c->node_id, err_text(err));
     mem_free(c);
 }
 

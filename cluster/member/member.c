@@ -26,7 +26,7 @@ static void set_lease(struct member *m, uint64_t until_us)
     if (until_us <= m->lease_until_us)
         return;
     if (m->lease_ended)
-        diag_info("this node hears a majority of the cluster again", "controller=%u", topology_controller(m->o.topology));
+        diag_info("this node reaches a majority of the cluster again", "controller=%u", topology_controller(m->o.topology));
     m->lease_until_us = until_us;
     m->lease_ended = false;
     partitions_set_lease(m->o.partitions, until_us);
@@ -57,7 +57,7 @@ static bool is_healthy(struct member *m)
     if (m->o.healthy == NULL || m->o.healthy(m->o.arg))
         return true;
     if (m->lease_until_us != 0)
-        diag_error("this node's logs take nothing any more: it stops leading", "hint=\"replace the disk and start with an empty data directory; the other nodes go on\"");
+        diag_error("this node's logs no longer accept writes: it stops leading", "hint=\"replace the disk and start with an empty data directory; the other nodes keep serving\"");
     drop_lease(m);
     return false;
 }
@@ -99,7 +99,7 @@ static void answered(struct bus_call *c, int err, struct slice payload)
     if (b->m->stopping)
         return;
     if (err == ERR_FENCED) {
-        DIAG_EVERY(DIAG_WARN, "the controller knows a newer start of this node", "controller=%u", topology_controller(b->m->o.topology));
+        DIAG_EVERY(DIAG_WARN, "the controller has registered a newer incarnation of this node", "controller=%u", topology_controller(b->m->o.topology));
         drop_lease(b->m);
     }
     if (err < 0 || heartbeat_answer_get(payload, &a) < 0 || !a.granted)

@@ -176,7 +176,7 @@ static bool awaits_replica(struct member *m, const struct topology *v, const str
 
         if (topo_node_alive(topo_node_find(v, node)) || !runs(m, node))
             continue;
-        DIAG_EVERY(DIAG_WARN, "a partition is not recovered: a replica runs and is not active yet; wait for it, or stop it",
+        DIAG_EVERY(DIAG_WARN, "partition not recovered: a replica is running but not active yet; wait for it, or stop it",
                    "partition=%u node=%u", c->index, node);
         return true;
     }

@@ -108,7 +108,7 @@ int raft_log_flush(struct raft_log *l)
         err = err_from_errno(errno);
     /* Pages that could not be written pass for clean: the next start would find them, and its sync would not write them. */
     if (err < 0 && ftruncate(l->fd, (off_t)l->file_end) < 0)
-        diag_warn("the Raft log keeps entries that are not on the disk", "dir=%s", l->dir);
+        diag_warn("cannot truncate unsynced entries from the Raft log", "dir=%s", l->dir);
     if (err < 0)
         return raft_log_fail(l, err == ERR_NOSPACE ? ERR_IO : err, "write");
     l->file_end += l->pending.len;

@@ -267,7 +267,7 @@ static int upgrade(struct raft_log_loaded *out, const char *path)
     if (err == 0) {
         buf_fini(&out->log_file);
         out->log_file = new;
-        diag_info("the Raft log was rewritten in the present format", "file=%s entries=%llu", path,
+        diag_info("the Raft log was rewritten in the current format", "file=%s entries=%llu", path,
                   (unsigned long long)(index - be64_get(new.data + 8)));
     } else {
         buf_fini(&new);
@@ -362,13 +362,13 @@ static int load_files(struct raft_log *l, struct raft_log_loaded *out)
     }
     err = raft_repair_load(l->dir, &out->rec.repair_term);
     if (err < 0) {
-        diag_error("the mark of the Raft log's repair cannot be read", "dir=%s err=\"%s\"", l->dir, err_text(err));
+        diag_error("the Raft log's repair marker cannot be read", "dir=%s err=\"%s\"", l->dir, err_text(err));
         return err;
     }
     if (!exists) {
         /* A term is written only beside a log; one that was given up leaves a term below repair_term. */
         if (s->index != 0 || (out->rec.term != 0 && out->rec.term >= out->rec.repair_term)) {
-            diag_error("the Raft log is missing beside its snapshot or vote", "dir=%s", l->dir);
+            diag_error("the Raft log is missing although its snapshot or vote exists", "dir=%s", l->dir);
             return ERR_CORRUPT;
         }
         return raft_log_create(l, 0, 0);

@@ -31,7 +31,7 @@ static int copy_back(struct raft_log *l, int *fd, char *path)
         close(*fd);
         *fd = copy;
         mutex_unlock(&l->lock);
-        diag_warn("a file of the Raft log was deleted, and is written again", "path=\"%s\"", path);
+        diag_warn("a Raft log file was deleted; rewriting it", "path=\"%s\"", path);
     }
     buf_fini(&b);
     mem_free(path);

@@ -181,7 +181,7 @@ static int run_snapshot(struct group *g, struct op *op)
     else
         err = raft_log_install(s->log, &op->snapshot, buf_slice(&op->payload));
     if (err == ERR_NOSPACE)
-        diag_warn("no room for a Raft snapshot", "dir=%s index=%llu", raft_log_dir(s->log), (unsigned long long)op->snapshot.index);
+        diag_warn("no disk space for a Raft snapshot", "dir=%s index=%llu", raft_log_dir(s->log), (unsigned long long)op->snapshot.index);
     if (err < 0 && err != ERR_NOSPACE && err != ERR_MISMATCH && err != ERR_EXISTS) {
         op_free(op);
         return err;
@@ -238,13 +238,13 @@ static int flush_at_last(struct group *g)
 
     while (err == ERR_NOSPACE) {
         if (__atomic_exchange_n(&s->full, 1, __ATOMIC_RELAXED) == 0)
-            diag_error("the disk is full: the topology cannot change until there is room", "dir=%s", raft_log_dir(s->log));
+            diag_error("the disk is full: the topology cannot change until space is freed", "dir=%s", raft_log_dir(s->log));
         if (!votes_go_ahead(g) && !wait_for_room(s))
             return err;
         err = flush(g);
     }
     if (err == 0 && __atomic_exchange_n(&s->full, 0, __ATOMIC_RELAXED) != 0)
-        diag_info("the disk has room again", "dir=%s", raft_log_dir(s->log));
+        diag_info("disk space is available again for the Raft log", "dir=%s", raft_log_dir(s->log));
     return err;
 }
 

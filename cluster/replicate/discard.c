@@ -94,10 +94,10 @@ void discard_done(struct rpart *part)
         l->covers_read = false;
     }
     if (part->discard_err == 0) {
-        diag_info("a copy that was moved away is deleted", "partition=%u", part->index);
+        diag_info("deleted the local copy of a reassigned replica", "partition=%u", part->index);
         return;
     }
     part->discarded = false;
-    diag_warn("a copy that was moved away cannot be deleted; it is tried again", "partition=%u error=%s",
+    diag_warn("cannot delete the local copy of a reassigned replica; retrying", "partition=%u error=%s",
               part->index, err_name(part->discard_err));
 }

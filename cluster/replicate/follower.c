@@ -302,7 +302,7 @@ static void cut(struct rlog *l, int64_t to)
         return;
     }
     to = MAX_OF(to, log_start(l->log));
-    diag_info("a follower's log parts from its leader's and is cut", "log=\"%s\" end=%lld to=%lld hw=%lld", log_dir(l->log), (long long)end,
+    diag_info("follower log diverges from the leader's; truncating it", "log=\"%s\" end=%lld to=%lld hw=%lld", log_dir(l->log), (long long)end,
               (long long)to, (long long)log_hw(l->log));
     metrics_add(METRIC_REPLICA_CUTS, 1);
     work_cut(l, to);
@@ -330,7 +330,7 @@ static bool parts_below_start(const struct rlog *l, const struct fetch_log *a)
 
 static void copy_again(struct rlog *l)
 {
-    diag_info("a follower's log may part from its leader's below its start; it is copied again",
+    diag_info("follower log may diverge from the leader's before its start offset; copying it again",
               "log=\"%s\" start=%lld", log_dir(l->log), (long long)log_start(l->log));
     metrics_add(METRIC_REPLICA_CUTS, 1);
     pieces_cancel(l);

@@ -151,7 +151,7 @@ static void resume(struct rpart *part, const char *why)
     struct handover *h = part->handover;
 
     take_back(part);
-    diag_warn("a handover is given up", "partition=%u to=%u reason=\"%s\" ms=%llu", part->index, h->to, why,
+    diag_warn("leadership handover aborted", "partition=%u to=%u reason=\"%s\" ms=%llu", part->index, h->to, why,
               (unsigned long long)((replication_now_us() - h->begun_us) / 1000));
     if (h->state == COPYING) { /* nobody was parked */
         end_given_up(part);
@@ -351,7 +351,7 @@ static void park(struct rpart *part)
 {
     struct handover *h = part->handover;
 
-    diag_info("parks for a handover", "partition=%u copied=%llu left=%llu ms=%llu", part->index, (unsigned long long)h->copied_total, (unsigned long long)h->left,
+    diag_info("pausing the partition for a leadership handover", "partition=%u copied=%llu left=%llu ms=%llu", part->index, (unsigned long long)h->copied_total, (unsigned long long)h->left,
               (unsigned long long)((replication_now_us() - h->begun_us) / 1000));
     enter(h, PARKING);
     part->park_wanted = true;
@@ -499,7 +499,7 @@ static void begin(struct replication *r, uint32_t partition, uint32_t to)
 
     if (part->role != PARTITION_LEADER || part->handover != NULL || part->step_wanted || part->working == WORK_STEP || to == r->node_id || member < 0 ||
         !(rpart_in_sync(part, to) || leave_is_under_way(r)) || !record_node_active(r, to, &epoch)) {
-        diag_info("a handover is refused", "partition=%u to=%u role=%s", partition, to, partition_role_name((enum partition_role)part->role));
+        diag_info("leadership handover refused", "partition=%u to=%u role=%s", partition, to, partition_role_name((enum partition_role)part->role));
         return;
     }
     __atomic_add_fetch(&r->handing_over, 1, __ATOMIC_ACQ_REL);
@@ -509,7 +509,7 @@ static void begin(struct replication *r, uint32_t partition, uint32_t to)
     part->handover->begun_us = part->handover->since_us = replication_now_us();
     part->handover->carries = topology_view(r->o.topology)->level >= CARRY_LEVEL;
     put_record(part, &part->handover->record, to);
-    diag_info("hands over", "partition=%u to=%u", partition, to);
+    diag_info("handing over leadership", "partition=%u to=%u", partition, to);
     if (part->handover->carries) {
         copy(part, COPYING);
         return;

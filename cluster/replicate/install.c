@@ -94,7 +94,7 @@ static void fail(struct install *i, int err)
     i->err = err;
     if (i->pulled)
         return;
-    DIAG_EVERY(DIAG_WARN, "a snapshot of the leader could not be fetched; it is tried again", "partition=%u kind=%u bytes=%llu of=%llu error=%s",
+    DIAG_EVERY(DIAG_WARN, "cannot fetch the leader's snapshot; retrying", "partition=%u kind=%u bytes=%llu of=%llu error=%s",
                i->key.partition, i->key.kind, (unsigned long long)i->pos, (unsigned long long)i->size, err_name(err));
     i->handle = 0;
     i->not_before_us = replication_now_us() + AGAIN_US;

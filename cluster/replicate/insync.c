@@ -42,7 +42,7 @@ static void proposed(struct topology_proposal *p)
                 part->pending = 0;
             part->proposal_not_before_us = replication_now_us() + AGAIN_US;
             if (p->err != ERR_MISMATCH && p->err != ERR_AGAIN)
-                diag_warn("a change of the in-sync set was refused", "partition=%u version=%u error=%s", part->index, i->version,
+                diag_warn("an ISR change was refused", "partition=%u version=%u error=%s", part->index, i->version,
                           err_name(p->err));
             watermark_update_all(part);
         }
@@ -255,7 +255,7 @@ void insync_scan(struct rpart *part, uint64_t now)
         if ((part->rec.insync >> f->member & 1) && lag > lag_max_us(part->r)) {
             leaving |= 1u << f->member;
             if (may_propose(part) && may_forget_for(part, part->rec.insync & ~leaving))
-                diag_warn("a follower lags and leaves the in-sync set", "partition=%u node=%u lag_ms=%llu logs=%u", part->index, f->node_id,
+                diag_warn("a follower lags and leaves the ISR", "partition=%u node=%u lag_ms=%llu logs=%u", part->index, f->node_id,
                           (unsigned long long)(lag / 1000), f->behind);
         }
     }

@@ -455,7 +455,7 @@ static void find_young(struct found *f, uint32_t partition, const char *kind)
     snprintf(parent, sizeof(parent), "p-%04u/%s", partition, kind);
     err = log_store_each_unlisted(f->r->o.logs, parent, note_young, f);
     if (err != 0)
-        diag_error("a folder of logs cannot be read; its newest logs may be missed", "dir=\"%s/%s\" error=%s", f->r->o.data_dir, parent, err_name(err));
+        diag_error("a log directory cannot be read; its newest logs may be missed", "dir=\"%s/%s\" error=%s", f->r->o.data_dir, parent, err_name(err));
 }
 
 void rlogs_start(struct replication *r)

@@ -93,7 +93,7 @@ static void written(struct bg_job *job)
         end(p); /* others need what it took */
         follower_appended(l, ERR_NOSPACE, 0);
     } else if (p->err != 0) {
-        DIAG_EVERY(DIAG_WARN, "a long batch cannot be taken; it is tried again",
+        DIAG_EVERY(DIAG_WARN, "cannot append a large batch; retrying",
                    "log=\"%s\" node=%u bytes=%llu error=%s", log_dir(p->l->log), p->from,
                    (unsigned long long)log_arrival_size(p->in), err_name(p->err));
         ask_anew(p);

@@ -90,7 +90,7 @@ void pull_begin(struct rpart *part)
     part->pull = p;
     list_push_back(&r->pulls, &p->node);
     if (!p->gleans)
-        diag_info("asks the other replicas for what they have more of", "partition=%u epoch=%d replicas=%u", part->index, part->rec.epoch, p->count);
+        diag_info("fetching missing records from the other replicas", "partition=%u epoch=%d replicas=%u", part->index, part->rec.epoch, p->count);
     go_on(p);
 }
 
@@ -142,13 +142,13 @@ static bool try_later(struct pull *p, uint32_t node, int err)
     }
     p->not_before_us = now + (p->gleans ? GLEAN_AGAIN_US : AGAIN_US);
     if (p->gleans && err != ERR_AGAIN && err != ERR_TIMEOUT && now - p->begun_us >= ABSENT_US) {
-        DIAG_EVERY(DIAG_INFO, "a partition opens without hearing from a replica", "partition=%u node=%u error=%s", p->part->index, node, err_name(err));
+        DIAG_EVERY(DIAG_INFO, "opening a partition without a response from a replica", "partition=%u node=%u error=%s", p->part->index, node, err_name(err));
         p->not_before_us = 0;
         return true;
     }
     if (now - p->since_us < PATIENCE_US)
         return false;
-    diag_warn("a replica cannot be asked for its logs; what only it has is lost", "partition=%u node=%u error=%s", p->part->index, node,
+    diag_warn("cannot query a replica's logs; records that exist only there are lost", "partition=%u node=%u error=%s", p->part->index, node,
               err_name(err));
     p->since_us = now;
     p->silent = node;
@@ -242,7 +242,7 @@ bool pull_waits_for_room(struct rlog *l)
 
     if (p == NULL || p->gleans || !synced_is_promised(l))
         return false;
-    DIAG_EVERY(DIAG_WARN, "no room for what another replica has; the partition waits", "log=\"%s\"", log_dir(l->log));
+    DIAG_EVERY(DIAG_WARN, "no space for another replica's records; the partition waits", "log=\"%s\"", log_dir(l->log));
     p->long_told = 0;
     p->not_before_us = replication_now_us() + AGAIN_US;
     return true;
@@ -271,7 +271,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
         return;
     follower_take_senders(l, a);
     if ((a->status == FETCH_DATA || a->status == FETCH_LONG) && missed_purge(p, it, l, a->data, purges)) {
-        diag_info("missed tombstones that are gone by now; it copies the log again", "log=\"%s\" node=%u end=%lld", log_dir(l->log), it->node,
+        diag_info("this replica missed tombstones that have been purged; it copies the log again", "log=\"%s\" node=%u end=%lld", log_dir(l->log), it->node,
                   (long long)log_end(l->log));
         it->gave_up = MAX_OF(it->gave_up, log_end(l->log));
         pieces_cancel(l);
@@ -294,7 +294,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
         if (err == ERR_NOSPACE && pull_waits_for_room(l))
             return;
         if (err != 0) {
-            diag_error("a log cannot be pulled", "log=\"%s\" node=%u error=%s", log_dir(l->log), it->node, err_name(err));
+            diag_error("cannot fetch a log from a replica", "log=\"%s\" node=%u error=%s", log_dir(l->log), it->node, err_name(err));
             p->at++;
         }
         return;
@@ -302,7 +302,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
         p->long_told = p->long_at == log_end(l->log) ? p->long_told + 1 : 1;
         p->long_at = log_end(l->log);
         if (p->long_told > LONG_TRIES) {
-            diag_error("a long batch cannot be pulled", "log=\"%s\" node=%u offset=%lld", log_dir(l->log), it->node, (long long)p->long_at);
+            diag_error("cannot fetch a large batch from a replica", "log=\"%s\" node=%u offset=%lld", log_dir(l->log), it->node, (long long)p->long_at);
             p->long_told = 0;
             p->at++;
             return;
@@ -323,7 +323,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
             work_restart(l, a->start);
             return;
         }
-        diag_warn("a replica's log cannot be continued here", "log=\"%s\" node=%u end=%lld start_there=%lld end_there=%lld", log_dir(l->log), it->node,
+        diag_warn("cannot fetch from a replica's log: offset out of range", "log=\"%s\" node=%u end=%lld start_there=%lld end_there=%lld", log_dir(l->log), it->node,
                   (long long)log_end(l->log), (long long)a->start, (long long)a->end);
         p->at++;
         return;
@@ -402,7 +402,7 @@ static bool must_go_round_again(struct pull *p)
 
         if (l == NULL || l->log == NULL || log_failed(l->log) != 0 || log_end(l->log) >= it->gave_up || !is_ahead(l->log, it->epoch, it->end))
             continue;
-        DIAG_EVERY(DIAG_WARN, "a log that is copied again is not whole yet; the partition waits for it", "log=\"%s\" node=%u", log_dir(l->log), it->node);
+        DIAG_EVERY(DIAG_WARN, "a log is still being copied again; the partition waits for it", "log=\"%s\" node=%u", log_dir(l->log), it->node);
         p->at = 0;
         p->fresh = NULL;
         p->since_us = replication_now_us();
@@ -472,7 +472,7 @@ static void go_on(struct pull *p)
     if (!p->gleans && ask_start(p))
         return;
     if (!p->gleans || p->took)
-        diag_info("has what the other replicas had", "partition=%u epoch=%d logs=%zu", part->index, part->rec.epoch, p->n);
+        diag_info("finished fetching missing records from the other replicas", "partition=%u epoch=%d logs=%zu", part->index, part->rec.epoch, p->n);
     part->pulled_epoch = part->rec.epoch;
     part->pull = NULL;
     end(p);

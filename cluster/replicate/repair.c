@@ -83,7 +83,7 @@ void repair_look(struct rpart *part)
     part->repair = p;
     ASTORE(&part->damaged, true);
     metrics_add(METRIC_REPLICA_DAMAGED, 1);
-    diag_error("this node's copy of a partition is damaged; it serves no more and will be fetched again", "partition=%u role=%s memory=%d", part->index,
+    diag_error("this node's replica of a partition is corrupt; it is offline and will be fetched again", "partition=%u role=%s memory=%d", part->index,
                partition_role_name((enum partition_role)part->role), memory_is_damaged(part));
     part->retry_step_us = 0;
     if (part->rec.leader == r->node_id || part->role >= PARTITION_OPENING) {
@@ -125,7 +125,7 @@ static void proposed(struct topology_proposal *proposal)
     /* Once more from the beginning: whoever leads by then must know first. */
     p->stage = FOUND;
     p->not_before_us = replication_now_us() + (err == ERR_UNSUPPORTED || err == ERR_IN_USE ? REFUSED_AGAIN_US : AGAIN_US);
-    diag_warn("the cluster does not know yet that a copy is damaged", "partition=%u error=%s", p->part->index, err_name(err));
+    diag_warn("a corrupt replica has not been reported to the cluster yet", "partition=%u error=%s", p->part->index, err_name(err));
 }
 
 static void propose(struct repair *p)
@@ -203,7 +203,7 @@ void repair_done(struct rpart *part, int err)
 
     set_busy(p, false);
     if (err != 0) {
-        diag_error("a damaged copy cannot be put aside; it is tried again", "partition=%u error=%s", part->index, err_name(err));
+        diag_error("cannot quarantine a corrupt replica; retrying", "partition=%u error=%s", part->index, err_name(err));
         p->stage = WAITING;
         p->not_before_us = replication_now_us() + AGAIN_US;
         return;
@@ -213,7 +213,7 @@ void repair_done(struct rpart *part, int err)
         p->logs[i]->covers_read = false;
         p->logs[i]->missed_hw = -1;
     }
-    diag_info("a damaged copy is put aside and fetched again", "partition=%u leader=%u memory=%d logs=%u", part->index, part->leader, p->memory, p->count);
+    diag_info("corrupt replica quarantined; fetching it again", "partition=%u leader=%u memory=%d logs=%u", part->index, part->leader, p->memory, p->count);
     metrics_add(METRIC_REPLICA_REPAIRED, 1);
     part->repair = NULL;
     ASTORE(&part->damaged, false);
@@ -297,7 +297,7 @@ static void look_at_record(struct repair *p)
             p->word_epoch = rec.epoch + 1;
         if (!p->said && (rec.insync | rec.eligible | rec.last_known) == 0) {
             p->said = true;
-            diag_error("the last copy of a partition that may lead is damaged; nothing of it is deleted. With its files brought back and this node restarted first, the command loses nothing; otherwise what only this copy had is given up", "partition=%u dir=\"%s/p-%04u\" command=\"gomsgctl partitions recover %u --accept-loss\"",
+            diag_error("the last replica eligible to lead a partition is corrupt; none of its files are deleted. If you first restore its files and restart this node, the command loses nothing; otherwise data that only this replica had is lost", "partition=%u dir=\"%s/p-%04u\" command=\"gomsgctl partitions recover %u --accept-loss\"",
                        part->index, r->o.data_dir, part->index, part->index);
         }
         return;

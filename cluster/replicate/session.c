@@ -451,7 +451,7 @@ static bool too_long(struct rpos *pos, const struct log_span *span)
 {
     if (span->len <= BUS_MESSAGE_MAX - (8u << 20))
         return false;
-    DIAG_EVERY(DIAG_ERROR, "a batch is too long for a follower of an earlier version: upgrade that node", "log=\"%s\" offset=%lld bytes=%zu node=%u",
+    DIAG_EVERY(DIAG_ERROR, "a batch is too large for a follower that runs an earlier version: upgrade that node", "log=\"%s\" offset=%lld bytes=%zu node=%u",
                log_dir(pos->log->log), (long long)span->base, span->len, pos->log->part->followers[pos->slot].node_id);
     return true;
 }
@@ -487,7 +487,7 @@ static bool put_begin_again(const struct session *s, struct rpos *pos, struct fe
     if (!catches_up(pos) || (fresh->is && fresh->epoch == l->part->epoch && fresh->node_epoch == s->node_epoch && fresh->purges == log_purges(l->log)) || !batches_were_purged(batches))
         return false;
     if (pos->known)
-        diag_info("a follower missed tombstones that are gone by now; it copies the log again", "log=\"%s\" node=%u end=%lld", log_dir(l->log), s->peer->node_id, (long long)pos->end);
+        diag_info("a follower missed tombstones that have been purged; it copies the log again", "log=\"%s\" node=%u end=%lld", log_dir(l->log), s->peer->node_id, (long long)pos->end);
     pos->read_cold = false;
     a->status = FETCH_RANGE;
     a->end = pos->known ? 0 : log_end(l->log); /* or only asked for its position */

@@ -127,7 +127,7 @@ static void made_snapshot(void *arg, int err)
     struct open_job *o = arg;
 
     if (err != 0 && err != ERR_AGAIN)
-        diag_warn("no snapshot could be made for a follower", "partition=%u error=%s", o->key.partition, err_name(err));
+        diag_warn("cannot create a snapshot for a follower", "partition=%u error=%s", o->key.partition, err_name(err));
     /* Whatever came of it, there is one now or there is not. */
     bg_submit(o->r->o.workers, BG_FREE, &o->job);
 }
@@ -192,7 +192,7 @@ static void opened(struct bg_job *job)
     s->used_us = replication_now_us();
     list_push_back(&r->ships->all, &s->node);
     r->ships->count += s->fd >= 0;
-    diag_info("a follower gets a snapshot", "partition=%u kind=%u id=%llu node=%u start=%lld bytes=%llu", o->key.partition, o->key.kind,
+    diag_info("sending a snapshot to a follower", "partition=%u kind=%u id=%llu node=%u start=%lld bytes=%llu", o->key.partition, o->key.kind,
               (unsigned long long)o->key.id, o->node_id, (long long)o->start, (unsigned long long)o->size);
     buf_put_be64(&b, s->handle);
     buf_put_uvarint(&b, (uint64_t)o->start);

@@ -20,7 +20,7 @@ static int prepare_cut(struct rlog *l, bool *ret_gone)
         return 0;
     err = queue_checkpoint_cut(r->o.data_dir, l->key.partition, l->key.id, l->cut_to, ret_gone);
     if (*ret_gone)
-        diag_warn("a queue's log is cut below its checkpoint, which goes with it", "log=\"%s\" to=%lld", log_dir(l->log), (long long)l->cut_to);
+        diag_warn("queue log truncated below its checkpoint; deleting the checkpoint", "log=\"%s\" to=%lld", log_dir(l->log), (long long)l->cut_to);
     return err;
 }
 
@@ -124,7 +124,7 @@ static void run(struct bg_job *job)
 static void cut_done(struct rlog *l, int err)
 {
     if (err != 0)
-        diag_error("a log of a follower cannot be cut", "log=\"%s\" end=%lld error=%s", log_dir(l->log), (long long)l->cut_to,
+        diag_error("cannot truncate a follower log", "log=\"%s\" end=%lld error=%s", log_dir(l->log), (long long)l->cut_to,
                    err_name(err));
     l->busy = false;
     l->restart = false;
@@ -149,7 +149,7 @@ static void follow_done(struct rlog *l, int err)
         if (err == ERR_CORRUPT && log_failed(l->log) == 0 && part->role == PARTITION_FOLLOWER && part->following != NULL && !l->busy)
             install_want(l, false);
         else if (err != ERR_NOT_FOUND)
-            DIAG_EVERY(DIAG_WARN, "a queue cannot be followed", "log=\"%s\" error=%s", log_dir(l->log), err_name(err));
+            DIAG_EVERY(DIAG_WARN, "cannot apply a queue's log on a follower", "log=\"%s\" error=%s", log_dir(l->log), err_name(err));
         return;
     }
     if (part->followed.covers >= 0) {
@@ -294,7 +294,7 @@ void work_cut(struct rlog *l, int64_t to)
 
 void work_restart(struct rlog *l, int64_t start)
 {
-    diag_info("a follower's log begins again at its leader's start", "log=\"%s\" end=%lld start=%lld", log_dir(l->log), (long long)log_end(l->log),
+    diag_info("follower log reset to the leader's start offset", "log=\"%s\" end=%lld start=%lld", log_dir(l->log), (long long)log_end(l->log),
               (long long)start);
     l->restart = true;
     work_cut(l, start);

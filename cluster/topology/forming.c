@@ -281,7 +281,7 @@ static int forming_adopt(struct topology_store *t, const uint8_t cluster_id[16],
         host_fail(t, err, "the founding of the cluster cannot be written to the data directory");
         return err;
     }
-    diag_info("a cluster is founded", "node=%u of=%zu%s", id, n, n == 2 ? " hint=\"two nodes survive the loss of neither; three survive the loss of one\"" : "");
+    diag_info("cluster bootstrapped", "node=%u of=%zu%s", id, n, n == 2 ? " hint=\"a two-node cluster tolerates no node failure; three nodes tolerate one\"" : "");
     end_forming(t);
     return 0;
 }
@@ -296,7 +296,7 @@ static void commit_done(struct bus_call *call, int err, struct slice payload)
     struct commit_call *c = CONTAINER_OF(call, struct commit_call, call);
 
     if (err < 0) /* it learns of it when it asks */
-        diag_warn("a founder has not confirmed the founding yet", "address=%s err=\"%s\" text=\"%.*s\"", c->address, err_text(err), (int)payload.len, (const char *)payload.data);
+        diag_warn("an initial member has not confirmed the cluster bootstrap yet", "address=%s err=\"%s\" text=\"%.*s\"", c->address, err_text(err), (int)payload.len, (const char *)payload.data);
     mem_free(c->address);
     mem_free(c);
 }
@@ -371,7 +371,7 @@ void forming_handle_commit(void *arg, const struct bus_peer *from, struct bus_re
     else if (t->raft == NULL)
         err = forming_adopt(t, cluster, members, n);
     if (err == ERR_FOREIGN)
-        diag_warn("a founding of another cluster was refused", "from=%s", from->address);
+        diag_warn("refused a bootstrap request from another cluster", "from=%s", from->address);
     bus_reply(t->o.bus, r, err, err == 0 ? SLICE_NONE : slice_str(err_text(err)));
     mem_free(members);
 }
@@ -388,7 +388,7 @@ static void say(struct topology_store *t, const char *text)
         return;
     t->form_said_us = now;
     snprintf(t->form_said, sizeof(t->form_said), "%s", text);
-    diag_info("this node is in no cluster yet", "state=\"%s\"", text);
+    diag_info("this node has not joined a cluster yet", "state=\"%s\"", text);
 }
 
 /* The address by which this machine reaches a seed, which is the one it is reached by where nobody translates addresses: of a connected datagram socket, over which nothing is sent. Only of seeds written as numbers, since
@@ -451,7 +451,7 @@ static void joined(struct bus_call *call, int err, struct slice payload)
         host_fail(t, err, "the cluster's identity cannot be written to the data directory");
         return;
     }
-    diag_info("taken into a cluster", "node=%u", id);
+    diag_info("admitted to a cluster", "node=%u", id);
     end_forming(t);
 }
 

@@ -24,7 +24,7 @@ void host_fail(struct topology_store *t, int err, const char *what)
     if (t->failed < 0)
         return;
     t->failed = err;
-    diag_error("this node leaves the group until it is restarted", "reason=\"%s\" err=\"%s\"", what, err_text(err));
+    diag_error("this node leaves the Raft group until it is restarted", "reason=\"%s\" err=\"%s\"", what, err_text(err));
     store_set_phase(t, TOPOLOGY_FAILED, "%s: %s", what, err_text(err));
     __atomic_store_n(&t->leader, 0, __ATOMIC_RELEASE);
     if (t->leading) {
@@ -211,7 +211,7 @@ static void note_level(struct topology_store *t)
     if (err < 0)
         host_fail(t, err, "the feature level cannot be written to node.id");
     else
-        diag_info("the cluster's feature level has risen", "level=%u", t->identity.level);
+        diag_info("the cluster's feature level was raised", "level=%u", t->identity.level);
 }
 
 static bool same_configuration(struct topology_store *t)

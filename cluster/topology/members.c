@@ -252,7 +252,7 @@ static void say_whom_we_miss(struct topology_store *t, uint64_t now_us)
     if (now_us - t->loading_said_us < SAY_US)
         return;
     t->loading_said_us = now_us;
-    diag_warn("the cluster cannot be reached yet", "state=\"%s\" hint=\"a majority of the voters must run%s and reach each other\"", text, repairing ? " with whole Raft logs" : "");
+    diag_warn("the cluster cannot be reached yet", "state=\"%s\" hint=\"a majority of the voters must run%s and reach each other\"", text, repairing ? " with intact Raft logs" : "");
 }
 
 static void register_self(struct topology_store *t, uint64_t now_us)
@@ -422,7 +422,7 @@ static void plan_voters(struct topology_store *t, const struct raft_member *memb
     ev.change = changes[change];
     ev.member.node.id = id;
     if (host_step(t, &ev, NULL) == 0)
-        diag_info("the controller changes who votes", "node=%u now=\"%s\"", id, words[change]);
+        diag_info("the controller is changing the Raft voters", "node=%u now=\"%s\"", id, words[change]);
     store_soon(t);
 }
 
@@ -466,7 +466,7 @@ static bool fence_who_forgot(struct topology_store *t, uint64_t now_us)
             continue;
         t->shut_out = node->id;
         t->shut_out_us = now_us;
-        diag_error("a node forgot what it had written: is its disk an old copy? It is shut out", "node=%u had=%llu hint=\"gomsgctl cluster remove %u, then start it with an empty data directory\"", node->id,
+        diag_error("a node lost entries that it had written and is excluded: is its disk an old copy?", "node=%u had=%llu hint=\"gomsgctl cluster remove %u, then start it with an empty data directory\"", node->id,
                    (unsigned long long)peers[i].match, node->id);
         again = *node;
         again.unclean = true;

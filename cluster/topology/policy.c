@@ -216,7 +216,7 @@ static bool consider(const struct topo_parameter *candidate, void *arg)
         s->best = candidate;
     if (s->steps <= STEPS_OF_ALL_MAX)
         return true;
-    DIAG_EVERY(DIAG_WARN, "policies are passed over: their patterns take too long", "vhost=\"%.*s\"",
+    DIAG_EVERY(DIAG_WARN, "policies skipped: their patterns take too long to match", "vhost=\"%.*s\"",
                (int)candidate->scope.len, (const char *)candidate->scope.data);
     return false;
 }

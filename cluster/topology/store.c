@@ -356,7 +356,7 @@ static int remake_vote(struct topology_store *t, char *why, size_t why_size)
     memcpy(self.uuid, t->identity.node_uuid, 16);
     err = raft_log_remake_vote(t->raft_dir, &self);
     if (err == 0)
-        diag_warn("the Raft vote is made again: this node is its group's only member", "dir=%s", t->raft_dir);
+        diag_warn("Raft vote recreated: this node is its group's only member", "dir=%s", t->raft_dir);
     if (err == ERR_MISMATCH)
         return refuse_without_vote(t, why, why_size);
     return err == ERR_EXISTS ? ERR_CORRUPT : err;
@@ -378,7 +378,7 @@ static int give_up_log(struct topology_store *t, char *why, size_t why_size)
     if (err == ERR_CORRUPT)
         return refuse_without_vote(t, why, why_size);
     if (err == 0)
-        diag_warn("the damaged Raft log is put aside and fetched again", "dir=%s", t->raft_dir);
+        diag_warn("corrupt Raft log quarantined; fetching it again", "dir=%s", t->raft_dir);
     return err;
 }
 
@@ -439,7 +439,7 @@ static int open_without_identity(struct topology_store *t, char *why, size_t why
     topo_defaults_set_self(&t->state, sole.id); /* the snapshot was read without it */
     t->identity.level = 1;
     t->identity.formed = true;
-    diag_warn("node.id is missing, and is made again from raft/", "dir=%s", t->o.data_dir);
+    diag_warn("node.id is missing; recreating it from raft/", "dir=%s", t->o.data_dir);
     return 0;
 }
 

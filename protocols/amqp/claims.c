@@ -275,7 +275,8 @@ static void look(struct worker *w, struct io_timer *t)
                 continue;
             if (now >= c->until_us || node_ended(v, n)) {
                 if (now >= c->until_us)
-                    DIAG_EVERY(DIAG_WARN, "amqp: a node does not tell what its clients hold",
+                    DIAG_EVERY(DIAG_WARN,
+                               "amqp: a node did not report its clients' unacknowledged deliveries",
                                "node=%u partition=%u epoch=%d queues=%zu", n->node_id, c->partition, c->epoch,
                                c->queue_count);
                 bus_call_cancel(&n->call);

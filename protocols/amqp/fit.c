@@ -102,7 +102,7 @@ struct slice amqp_fit(struct slice properties, uint32_t frame_max, struct buf *s
         p.headers = buf_slice(&steps[1]);
     }
     if (p.headers.len > room) {
-        DIAG_EVERY(DIAG_WARN, "amqp: a message's headers are longer than its consumer's frames",
+        DIAG_EVERY(DIAG_WARN, "amqp: a message's headers exceed its consumer's maximum frame size",
                    "bytes=%zu frame_max=%u", properties.len + AMQP_HEADER_OVERHEAD, frame_max);
     } else {
         buf_clear(space);

@@ -36,7 +36,7 @@ static bool is_cycle(const struct sorting *s, struct slice headers, const struct
 
     if (q == NULL || topo_queue_is_hidden(q) || !amqp_death_is_cycle(headers, q->name))
         return false;
-    DIAG_EVERY(DIAG_WARN, "amqp: a dead letter is dropped: it goes round, and nobody rejects it",
+    DIAG_EVERY(DIAG_WARN, "amqp: message dropped: dead-letter cycle without a rejection",
                "vhost=\"%.*s\" from=\"%.*s\" to=\"%.*s\"", SLICE_FMT(s->vhost), SLICE_FMT(s->queue),
                SLICE_FMT(q->name));
     return true;

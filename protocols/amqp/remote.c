@@ -310,7 +310,7 @@ static void take_answer(struct amqp_remote *q, struct reader *r)
         r->bad = 1;
     }
     if (r->bad) {
-        DIAG_EVERY(DIAG_ERROR, "amqp: an answer of a queue's leader makes no sense", "queue=%llu", (unsigned long long)q->queue_id);
+        DIAG_EVERY(DIAG_ERROR, "amqp: invalid response from a queue's leader", "queue=%llu", (unsigned long long)q->queue_id);
         remote_retry_later(q, ERR_MALFORMED);
     }
 }

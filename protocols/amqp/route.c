@@ -358,7 +358,7 @@ static struct slice copies_in(struct routing *r, const char *name)
 /* The queues that were found so far would be an arbitrary part of the route. */
 static void give_up(struct routing *r)
 {
-    DIAG_EVERY(DIAG_WARN, "amqp: a message has no route: it takes too many steps", "vhost=\"%.*s\" exchange=\"%.*s\"",
+    DIAG_EVERY(DIAG_WARN, "amqp: a message is unroutable: routing takes too many steps", "vhost=\"%.*s\" exchange=\"%.*s\"",
                (int)r->vhost.len, (const char *)r->vhost.data, (int)r->message->exchange.len,
                (const char *)r->message->exchange.data);
     r->count = 0;

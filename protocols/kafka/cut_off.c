@@ -43,7 +43,7 @@ static void send_away(struct worker *w, struct mail *m)
         conn_abort(s->conn, ERR_NO_LEASE);
     }
     if (count != 0)
-        DIAG_EVERY(DIAG_WARN, "the lease has ended: Kafka clients that wait for replicas are disconnected", "count=%u", count);
+        DIAG_EVERY(DIAG_WARN, "the lease has expired: Kafka clients that wait for replicas are disconnected", "count=%u", count);
 }
 
 void kafka_front_lease_ended(struct kafka_front *f)

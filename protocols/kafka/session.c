@@ -291,7 +291,7 @@ static ssize_t refuse_size(struct kafka_session *s, uint32_t size)
 
     conn_peer_text(s->conn, peer, sizeof(peer));
     if (size < 8 || size > INT32_MAX)
-        DIAG_EVERY(DIAG_WARN, "a request of an impossible size", "size=%d peer=%s", (int)size, peer);
+        DIAG_EVERY(DIAG_WARN, "invalid request size", "size=%d peer=%s", (int)size, peer);
     else
         DIAG_EVERY(DIAG_WARN, "client closed: its request is too long",
                    "protocol=kafka size=%u limit=%" PRIi64 " option=kafka.max_request_bytes client=%s", size,
@@ -304,7 +304,7 @@ int kafka_refuse_answer(struct kafka_session *s)
     char peer[96];
 
     conn_peer_text(s->conn, peer, sizeof(peer));
-    DIAG_EVERY(DIAG_WARN, "client closed: the answer to its request is too long", "protocol=kafka limit=%u client=%s",
+    DIAG_EVERY(DIAG_WARN, "client closed: the response to its request is too long", "protocol=kafka limit=%u client=%s",
                KAFKA_ANSWER_MAX, peer);
     return ERR_TOO_LARGE;
 }

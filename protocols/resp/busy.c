@@ -196,7 +196,7 @@ static void end_with_node(struct lua_home *h)
 {
     if (kill_script(h->w))
         return;
-    diag_warn("stopped within a script, whose changes are dropped", "name=%s", h->name);
+    diag_warn("stopped during a script; its changes are discarded", "name=%s", h->name);
     _exit(EXIT_SUCCESS); /* as if killed now, which costs nothing that was acknowledged */
 }
 

@@ -113,9 +113,8 @@ static bool load(struct slice name, struct slice value, void *arg)
 
     /* It was tried when it came, on some node. */
     if (library_load(arg, value, true, &why) == NULL)
-        DIAG_EVERY(DIAG_ERROR, "a library of functions cannot be used", "name=%.*s error=\"%.*s\"",
-                   (int)name.len, (const char *)name.data, (int)MIN_OF(why.len, (size_t)400),
-                   (const char *)why.data);
+        DIAG_EVERY(DIAG_ERROR, "a function library cannot be used", "name=%.*s error=\"%.*s\"", (int)name.len,
+                   (const char *)name.data, (int)MIN_OF(why.len, (size_t)400), (const char *)why.data);
     buf_fini(&why);
     return true;
 }

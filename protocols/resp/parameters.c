@@ -778,7 +778,7 @@ int resp_front_configure(struct resp_front *f)
         const char *wrong = take_pair(&x, at, len = strcspn(at, ";"));
 
         if (wrong != NULL) {
-            diag_error("resp.parameters is wrong", "parameter=\"%.*s\" why=\"%s\"", (int)len, at, wrong);
+            diag_error("resp.parameters is invalid", "parameter=\"%.*s\" why=\"%s\"", (int)len, at, wrong);
             return ERR_INVALID;
         }
     }

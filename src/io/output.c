@@ -164,7 +164,7 @@ static void close_unread(struct conn_impl *c)
     char peer[128];
 
     conn_peer_text(&c->pub, peer, sizeof(peer));
-    DIAG_EVERY(DIAG_WARN, "client closed: it does not read", "protocol=%s client=%s waiting=%llu", c->pub.ops->name, peer,
+    DIAG_EVERY(DIAG_WARN, "client closed: it does not read its responses", "protocol=%s client=%s waiting=%llu", c->pub.ops->name, peer,
                (unsigned long long)(output_end(c) - c->sent));
     conn_abort(&c->pub, ERR_LIMIT);
 }

@@ -110,9 +110,9 @@ static void answer_and_close(struct conn *c, enum speech theirs, const char *tex
 /* To the diagnostics, and in `text` for the client. */
 static void explain(enum speech ours, enum speech theirs, const char *peer, char text[TEXT_MAX])
 {
-    DIAG_EVERY(DIAG_WARN, "a client of another protocol", "port=\"%s\" speaks=\"%s\" client=%s%s",
-               speeches[ours].name, speeches[theirs].name, peer,
-               theirs == SPEECH_TLS ? " advice=\"this port has no TLS; those of tls_listen have\"" : "");
+    DIAG_EVERY(DIAG_WARN, "protocol mismatch: client connected to the wrong port",
+               "port=\"%s\" speaks=\"%s\" client=%s%s", speeches[ours].name, speeches[theirs].name, peer,
+               theirs == SPEECH_TLS ? " advice=\"this port has no TLS; use a tls_listen port\"" : "");
     if (theirs == SPEECH_TLS)
         snprintf(text, TEXT_MAX, "this port speaks %s without TLS", speeches[ours].name);
     else

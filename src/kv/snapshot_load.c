@@ -150,7 +150,7 @@ int kv_snapshot_load(struct kv *kv, const char *dir, const uint8_t cluster_id[16
 
         err = fd < 0 ? err_from_errno(errno) : kv_snapshot_read(kv, fd, cluster_id, partition, starts[i]);
         if (err == ERR_CORRUPT) /* which file it is only this loop knows; the one before it may do */
-            diag_error("a snapshot of keys is damaged", "path=\"%s\"", path);
+            diag_error("a key snapshot is corrupt", "path=\"%s\"", path);
         mem_free(path);
         if (fd >= 0)
             close(fd);

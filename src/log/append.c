@@ -190,7 +190,7 @@ int log_roll(struct log *l)
         hot_demote(l, false);
     /* Zeros written ahead and blocks reserved ahead go. */
     if (ftruncate(old->fd, (off_t)l->pos) < 0)
-        diag_warn("a sealed segment cannot be cut to its size", "log=\"%s\"", l->dir);
+        diag_warn("cannot truncate a sealed segment to its size", "log=\"%s\"", l->dir);
     sealed = mem_zalloc(sizeof(*sealed));
     sealed->file = old;
     job = mem_zalloc(sizeof(*job));

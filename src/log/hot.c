@@ -74,7 +74,7 @@ void hot_promote(struct log *l)
     }
     map = mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_SHARED, f->fd, 0);
     if (map == MAP_FAILED) {
-        DIAG_EVERY(DIAG_WARN, "a log cannot be mapped; it stays cold", "log=\"%s\" error=\"%s\"", l->dir, strerror(errno));
+        DIAG_EVERY(DIAG_WARN, "cannot memory-map a log; using ordinary writes", "log=\"%s\" error=\"%s\"", l->dir, strerror(errno));
         segfile_unref(f);
         __atomic_sub_fetch(&s->hot_count, 1, __ATOMIC_RELAXED);
         return;
@@ -124,7 +124,7 @@ void hot_demote(struct log *l, bool truncate)
     mutex_lock(&h->mutex);
     h->log = NULL; /* from here on nobody writes zeros */
     if (truncate && ftruncate(h->file->fd, (off_t)l->pos) < 0)
-        diag_warn("a cooled log cannot be cut to its size", "log=\"%s\" error=\"%s\"", l->dir, strerror(errno));
+        diag_warn("cannot truncate a log to its size when unmapping it", "log=\"%s\" error=\"%s\"", l->dir, strerror(errno));
     l->written_back = l->pos;
     l->reserved = 0;
     mutex_unlock(&h->mutex);

@@ -162,7 +162,7 @@ static void write_index(const struct log *l, int64_t base, uint64_t bytes, struc
     buf_put_be32(&b, index_file_sum(b.data, b.len));
     snprintf(path, sizeof(path), "%s/%s/%020lld.index", l->store->data_dir, l->dir, (long long)base);
     if (file_replace_unsynced(path, b.data, b.len) != 0) /* a reader walks the segment if its sum is wrong */
-        diag_warn("an index file could not be written; lookups will walk the segment", "path=\"%s\"", path);
+        diag_warn("an index file could not be written; lookups will scan the segment", "path=\"%s\"", path);
     buf_fini(&b);
 }
 

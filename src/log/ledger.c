@@ -344,7 +344,7 @@ int ledger_tidy(struct log_store *s)
         err = write_snapshot(s, false);
     mutex_unlock(&s->ledger_mutex);
     if (err != 0 && err != ERR_IO) { /* it is there as it was, and goes on growing */
-        DIAG_EVERY(DIAG_WARN, "the ledger cannot be written again; it grows", "path=\"%s/ledger\" error=%s", s->data_dir, err_name(err));
+        DIAG_EVERY(DIAG_WARN, "cannot rewrite the ledger file; it keeps growing", "path=\"%s/ledger\" error=%s", s->data_dir, err_name(err));
         err = 0;
     }
     return err;
@@ -764,7 +764,7 @@ static int read_frames(struct loading *ld, const struct buf *file)
         return ERR_CORRUPT;
     if (!is_zeros(file->data + at, file->len - at)) {
         ld->clean = false;
-        diag_warn("the ledger ends in a write that a crash tore; it was never acknowledged", "position=%zu", at);
+        diag_warn("the ledger file ends in a torn write from a crash; the write was never acknowledged", "position=%zu", at);
     }
     return 0;
 }
@@ -808,10 +808,10 @@ static int give_up(struct loading *ld, const char *path)
     struct log_store *s = ld->s;
     char *kept = mem_printf("%s.damaged", path);
 
-    diag_error("the ledger of the logs is damaged; all logs are scanned without it", "path=\"%s\" position=%zu kept=\"%s\"", path, ld->read, kept);
+    diag_error("the ledger file is corrupt; all logs are scanned without it", "path=\"%s\" position=%zu kept=\"%s\"", path, ld->read, kept);
     unlink(kept);
     if (link(path, kept) < 0)
-        diag_warn("the damaged ledger cannot be kept", "path=\"%s\" error=\"%s\"", path, strerror(errno));
+        diag_warn("cannot keep a copy of the corrupt ledger file", "path=\"%s\" error=\"%s\"", path, strerror(errno));
     mem_free(kept);
     for (uint32_t i = 0; i < s->table_size; i++)
         while (s->table[i] != NULL)
@@ -869,7 +869,7 @@ void log_store_set_level(struct log_store *s, uint32_t level)
     mutex_lock(&s->ledger_mutex);
     __atomic_store_n(&s->level, level, __ATOMIC_RELAXED);
     if (s->ledger_fd >= 0 && s->ledger_written_as < ledger_version(s) && write_snapshot(s, false) != 0)
-        diag_warn("the ledger could not be written again for the new feature level; it will be when it has grown", "path=\"%s/ledger\"", s->data_dir);
+        diag_warn("cannot rewrite the ledger file for the new feature level; it will be rewritten when it has grown", "path=\"%s/ledger\"", s->data_dir);
     mutex_unlock(&s->ledger_mutex);
     mutex_unlock(&s->round_mutex);
 }

@@ -33,7 +33,7 @@ static void look_at_ledger(struct log_store *s)
     err = log_store_health(s) != 0 ? ERR_IO : ledger_snapshot(s, false);
     mutex_unlock(&s->round_mutex);
     if (err == 0)
-        diag_warn("the ledger was deleted, and is written again", "path=\"%s/ledger\"", s->data_dir);
+        diag_warn("the ledger file was deleted; rewriting it", "path=\"%s/ledger\"", s->data_dir);
     else if (err != ERR_NOSPACE && err != ERR_NOFILE)
         store_fail(s, ERR_IO, "the ledger was deleted, and cannot be written again");
 }

@@ -203,7 +203,7 @@ static int remove_file(struct log *l, int64_t base)
     segment_path(l, base, path, sizeof(path));
     if (unlinkat(l->store->dirfd, path, 0) == 0 || errno == ENOENT)
         return 0;
-    diag_warn("a segment that is none any more cannot be removed", "path=\"%s\" error=\"%s\"", path, strerror(errno));
+    diag_warn("cannot remove an obsolete segment", "path=\"%s\" error=\"%s\"", path, strerror(errno));
     fd = openat(l->store->dirfd, path, O_WRONLY | O_TRUNC | O_CLOEXEC);
     if (fd < 0)
         return ERR_IO;
@@ -327,7 +327,7 @@ static int take_file(struct log *l, struct scan *sc, int64_t base, bool last, bo
     if (err == 0 && *ret_done) {
         if (sc->pos < (uint64_t)st.st_size) {
             if (strcmp(sc->why, "end of file") != 0)
-                diag_info("a log was cut behind its last sound batch", "log=\"%s\" offset=%lld file=%lld position=%llu cut_bytes=%llu why=\"%s\"", l->dir,
+                diag_info("log truncated after its last valid batch", "log=\"%s\" offset=%lld file=%lld position=%llu cut_bytes=%llu why=\"%s\"", l->dir,
                           (long long)sc->expected, (long long)base, (unsigned long long)sc->pos,
                           (unsigned long long)((uint64_t)st.st_size - sc->pos), sc->cut && sc->expected >= l->mark_off ? "not synced before the machine went down" : sc->why);
             if (ftruncate(fd, (off_t)sc->pos) < 0)

@@ -54,11 +54,11 @@ static int add(struct log_store *s, const char *dir)
     int err = identity_read(s, dir, &id);
 
     if (err == ERR_CORRUPT && id_of_name(dir, &id)) {
-        diag_warn("the identity file of a log is damaged; its directory tells whose it is", "log=\"%s\"",
+        diag_warn("a log's identity file is corrupt; identifying the log by its directory", "log=\"%s\"",
                   dir);
         err = 0;
     } else if (err == ERR_CORRUPT) {
-        diag_error("nobody knows whose log this is, since its identity file is damaged", "log=\"%s\"", dir);
+        diag_error("cannot identify log: identity file is corrupt", "log=\"%s\"", dir);
         store_put_aside(s, dir);
     }
     if (err != 0)
@@ -122,7 +122,8 @@ int salvage_logs(struct log_store *s)
     if (err != 0 || s->table_count == 0)
         return err;
     s->salvaged = true;
-    diag_warn("there is no ledger; all logs are read", "path=\"%s\" logs=%u", s->data_dir, s->table_count);
+    diag_warn("there is no ledger file; scanning all logs", "path=\"%s\" logs=%u", s->data_dir,
+              s->table_count);
     for (uint32_t i = 0; i < s->table_size; i++) {
         for (struct log *l = s->table[i]; l != NULL; l = l->table_next) {
             err = log_scan_unlisted(l);

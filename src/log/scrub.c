@@ -188,7 +188,7 @@ static bool become_suspect(struct log *l)
 void log_doubt(struct log *l, int64_t offset)
 {
     if (become_suspect(l))
-        diag_error("a segment is missing, or a reader met a damaged batch. A copy elsewhere replaces the log where there is one; it goes on serving till then", "log=\"%s\" from_offset=%lld", l->dir, (long long)offset);
+        diag_error("a segment is missing or a batch is corrupt. The log is restored from another replica if there is one, and stays in service until then", "log=\"%s\" from_offset=%lld", l->dir, (long long)offset);
 }
 
 static int scrub_segment(struct scrub *c, struct log *l, const struct segment *seg)
@@ -200,7 +200,7 @@ static int scrub_segment(struct scrub *c, struct log *l, const struct segment *s
     c->segments++;
     if (!is_bad(c, path, seg, &err)) {
         if (err != 0 && err != ERR_CANCELLED && is_still(c, l, seg)) /* no descriptors, say */
-            diag_warn("a segment cannot be read and compared", "path=\"%s\" error=%s", path, err_name(err));
+            diag_warn("cannot read a segment to verify its checksum", "path=\"%s\" error=%s", path, err_name(err));
         return err == ERR_CANCELLED ? err : 0;
     }
     /* Once more: a cut under way has settled by then, and what was wrong on its way from the disk is right. */
@@ -210,7 +210,7 @@ static int scrub_segment(struct scrub *c, struct log *l, const struct segment *s
         return err == ERR_CANCELLED ? err : 0;
     c->bad++;
     become_suspect(l);
-    diag_error("a segment differs from its checksum: its disk lost or changed it. A copy elsewhere replaces it where there is one; the log goes on serving till then", "path=\"%s\" first_offset=%lld next_offset=%lld bytes=%llu",
+    diag_error("segment checksum mismatch: data on disk was lost or changed. It is restored from another replica if there is one; the log stays in service until then", "path=\"%s\" first_offset=%lld next_offset=%lld bytes=%llu",
                path, (long long)seg->base, (long long)seg->next, (unsigned long long)seg->bytes);
     return 0;
 }
@@ -300,7 +300,7 @@ static int run_pass(struct scrub *c)
         }
     }
     if (err == 0)
-        diag_info("all segments were read and compared with their checksums", "segments=%llu bytes=%llu bad=%llu s=%llu",
+        diag_info("scrub finished: all segments were compared with their checksums", "segments=%llu bytes=%llu bad=%llu s=%llu",
                   (unsigned long long)c->segments, (unsigned long long)c->bytes, (unsigned long long)c->bad,
                   (unsigned long long)((clock_mono_us() - c->began_us) / 1000000));
     return err;
@@ -332,7 +332,7 @@ static void write_last(struct log_store *s, int64_t now_s)
     snprintf(path, sizeof(path), "%s/scrub", s->data_dir);
     snprintf(text, sizeof(text), "%lld\n", (long long)now_s);
     if (file_replace(path, text, strlen(text)) != 0)
-        diag_warn("the time of the last scrub cannot be noted; it begins again behind the next start", "path=\"%s\"", path);
+        diag_warn("cannot record the time of the last scrub; it runs again after the next start", "path=\"%s\"", path);
 }
 
 /* Microseconds from now to the next pass, given when the last one ended. A clock that went back does not put it off by more than the interval. */

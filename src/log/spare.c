@@ -25,7 +25,7 @@ void log_spare_give(const char *data_dir)
     struct statvfs st;
 
     if (statvfs(data_dir, &st) == 0 && (uint64_t)st.f_bavail * st.f_frsize < START_BYTES && unlink(path) == 0)
-        diag_warn("the disk is full; the space kept for that is used", "path=\"%s\"", path);
+        diag_warn("the disk is full; using the reserved space", "path=\"%s\"", path);
     mem_free(path);
 }
 
@@ -51,7 +51,7 @@ void spare_look(struct log_store *s)
     } else if (s->spare && avail < bytes / 2) {
         s->spare = false;
         if (unlinkat(s->dirfd, "spare", 0) == 0)
-            diag_warn("the disk is full; the space kept for that is given to deletes, trims and snapshots",
+            diag_warn("the disk is full; the reserved space is released for deletes, trims and snapshots",
                       "free_bytes=%llu spare_bytes=%llu", (unsigned long long)avail,
                       (unsigned long long)bytes);
         store_refresh_disk(s);

@@ -164,9 +164,9 @@ void store_refresh_disk(struct log_store *s)
     if (may != ALOADX(&s->may_grow)) {
         ASTOREX(&s->may_grow, may);
         if (may)
-            diag_info("disk space is back, writes are accepted", "free_bytes=%llu", (unsigned long long)avail);
+            diag_info("disk space is available again, writes are accepted", "free_bytes=%llu", (unsigned long long)avail);
         else
-            diag_warn("disk nearly full, what grows data is refused", "free_bytes=%llu reserve_bytes=%llu",
+            diag_warn("disk nearly full, writes that add data are refused", "free_bytes=%llu reserve_bytes=%llu",
                       (unsigned long long)avail, (unsigned long long)s->opt.disk_reserve_bytes);
     }
 }
@@ -314,7 +314,7 @@ int store_trash(struct log_store *s, const char *dir)
     job->path = mem_printf("trash/%lld-%u", (long long)clock_wall_us(), __atomic_add_fetch(&serial, 1, __ATOMIC_RELAXED));
     if (mkdirat(s->dirfd, "trash", 0750) < 0 && errno != EEXIST) {
         err = err_from_errno(errno);
-        diag_warn("trash/ cannot be made", "error=\"%s\"", strerror(errno));
+        diag_warn("cannot create trash/", "error=\"%s\"", strerror(errno));
     }
     if (renameat(s->dirfd, dir, s->dirfd, job->path) < 0) {
         if (errno != ENOENT) {
@@ -374,13 +374,13 @@ void store_put_aside(struct log_store *s, const char *dir)
     mutex_lock(&s->aside_mutex);
     make_room(s);
     if (mkdirat(s->dirfd, "damaged", 0750) < 0 && errno != EEXIST)
-        diag_warn("damaged/ cannot be made", "error=\"%s\"", strerror(errno));
+        diag_warn("cannot create damaged/", "error=\"%s\"", strerror(errno));
     if (!ALOADX(&s->may_grow)) {
         store_trash(s, dir); /* what is whole needs the space */
     } else if (renameat(s->dirfd, dir, s->dirfd, path) == 0) {
-        diag_warn("what is damaged was put aside; it can be deleted", "from=\"%s\" to=\"%s/%s\" kept=%u", dir, s->data_dir, path, DAMAGED_MAX);
+        diag_warn("corrupt data was quarantined; it can be deleted", "from=\"%s\" to=\"%s/%s\" kept=%u", dir, s->data_dir, path, DAMAGED_MAX);
     } else if (errno != ENOENT) {
-        diag_error("a damaged directory cannot be put aside", "from=\"%s\" to=\"%s\" error=\"%s\"", dir, path, strerror(errno));
+        diag_error("cannot quarantine a corrupt directory", "from=\"%s\" to=\"%s\" error=\"%s\"", dir, path, strerror(errno));
         store_trash(s, dir);
     }
     mutex_unlock(&s->aside_mutex);
@@ -500,7 +500,7 @@ static int remember(struct log_store *s, const char *name, const char *text, boo
 static void forget_what(struct log_store *s, const char *name)
 {
     if ((unlinkat(s->dirfd, name, 0) < 0 && errno != ENOENT) || fsync(s->dirfd) < 0)
-        diag_warn("a file cannot be removed; the next start goes by it again", "path=\"%s/%s\" error=\"%s\"", s->data_dir, name, strerror(errno));
+        diag_warn("a file cannot be removed; the next start will use it again", "path=\"%s/%s\" error=\"%s\"", s->data_dir, name, strerror(errno));
 }
 
 /* Before the ledger has this boot's id, or is whole again. */
@@ -658,7 +658,7 @@ void log_store_close(struct log_store *s)
     /* Rounds knew of what this process wrote. The clean mark vouches for all logs, also for those that a killed one left in the page cache and nobody has touched since. */
     clean = clean && syncfs(s->dirfd) == 0;
     if (clean && ledger_snapshot(s, true) != 0)
-        diag_error("the clean mark could not be written", "path=\"%s/ledger\"", s->data_dir);
+        diag_error("cannot write the clean-shutdown marker", "path=\"%s/ledger\"", s->data_dir);
     free_store(s);
 }
 
@@ -953,7 +953,7 @@ void log_store_sweep(struct log_store *s, bool (*keep)(void *arg, const char *di
             next = l->table_next;
             if (l->opens > 0 || keep(arg, l->dir, l->log_id) || was_made_again(s, l, keep, arg))
                 continue;
-            diag_info("a log of nothing that exists; moved to trash/", "log=\"%s\"", l->dir);
+            diag_info("orphaned log; moved to trash/", "log=\"%s\"", l->dir);
             bury(s, l);
         }
     }

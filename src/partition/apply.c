@@ -107,7 +107,7 @@ int partition_prepare_cut(struct partition *p, int64_t end)
     }
     mutex_unlock(&p->replica_mutex);
     if (removed) {
-        diag_warn("the log is cut below its snapshot, which goes with it", "partition=%u end=%lld", p->index, (long long)end);
+        diag_warn("log truncated below its snapshot; deleting the snapshot", "partition=%u end=%lld", p->index, (long long)end);
         partition_count_snapshot_files(p);
     }
     mem_free(dir);
@@ -121,7 +121,7 @@ int partition_apply_cut(struct partition *p, int64_t end) NO_THREAD_SAFETY_ANALY
     partition_note_cut(p);
     if (ALOAD(&p->applied) <= end && ALOADX(&p->cache.resync_end) <= end)
         return 0;
-    diag_info("the log was cut below what memory held; memory is rebuilt", "partition=%u applied=%lld end=%lld", p->index,
+    diag_info("log truncated below the applied offset; rebuilding the in-memory state", "partition=%u applied=%lld end=%lld", p->index,
               (long long)ALOAD(&p->applied), (long long)end);
     partition_lock_background(p);
     err = partition_reload(p);

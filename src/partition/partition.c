@@ -528,7 +528,7 @@ static int leave_reader(struct partition_guard *g)
         queue_table_flush(p->queues.table, NULL); /* exclusive queues live here whoever leads (rule 18) */
     if (!batch_is_empty(g->fx.batch)) {
         if (!ALOADX(&p->rebuilding))
-            diag_error("effects without leadership are dropped", "partition=%u role=%u", p->index, ALOADX(&p->role));
+            diag_error("changes discarded: this node is not the leader", "partition=%u role=%u", p->index, ALOADX(&p->role));
         batch_builder_fini(g->fx.batch);
         partition_rebuild(p, ERR_NOT_LEADER);
     }
@@ -649,7 +649,7 @@ void partition_rebuild(struct partition *p, int err)
     }
     if (ALOADX(&p->rebuilding) || ALOAD(&p->state) == PARTITION_FAILED)
         return;
-    diag_warn("memory and log have parted, the partition is rebuilt from its log", "partition=%u error=%s", p->index, err_name(err));
+    diag_warn("memory and log have diverged, the partition is rebuilt from its log", "partition=%u error=%s", p->index, err_name(err));
     ASTOREX(&p->rebuilding, true);
     ASTORE(&p->state, (uint32_t)PARTITION_RECOVERING);
     kv_snapshot_restart(p->kv);

@@ -157,7 +157,7 @@ static void judge_all(struct partitions *ps)
                 continue;
             err = find_incomplete(p, salvaged, &base);
             if (err == 1) {
-                diag_warn("an incomplete command over several partitions is dropped", "partition=%u offset=%lld behind=%lld", p->index, (long long)base,
+                diag_warn("discarded an incomplete multi-partition command", "partition=%u offset=%lld behind=%lld", p->index, (long long)base,
                           (long long)(log_end(p->main) - base));
                 err = log_truncate(p->main, base);
                 if (salvaged)

@@ -182,7 +182,7 @@ static void end_segment(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partit
     segs = mem_calloc(n + 1, sizeof(segs[0]));
     n = MIN_OF(n, log_segments(p->main, segs, n));
     if (n > 0 && segs[n - 1].bytes >= (ALOADX(&p->cache.on) ? 1 : partition_is_short(p) ? SEAL_SHORT : SEAL_LEAST) && log_seal(p->main) != 0)
-        diag_warn("a segment cannot be ended before a snapshot", "partition=%u", p->index);
+        diag_warn("cannot seal a segment before a snapshot", "partition=%u", p->index);
     mutex_unlock(&p->replica_mutex);
     partition_unlock(p);
     if (n > 0)

@@ -330,7 +330,7 @@ int queue_unshelve(struct queue *q)
         s->log = NULL;
         err = restore(q, buf_slice(&s->state));
         if (err != 0)
-            diag_error("a queue in memory cannot be taken over", "queue=%llu error=\"%s\"",
+            diag_error("cannot restore an in-memory queue after a handover", "queue=%llu error=\"%s\"",
                        (unsigned long long)s->id, err_text(err));
     }
     if (s != NULL)

@@ -85,7 +85,7 @@ static void end_forsaken(struct backups *b)
 
         if (s->phase == FREE || (!idle && (!s->had_room || log_store_may_grow(b->server->logs))))
             continue;
-        diag_warn("a backup is given up", "why=\"%s\"", idle ? "gomsgctl has gone" : "the disk is full");
+        diag_warn("backup aborted", "why=\"%s\"", idle ? "gomsgctl disconnected" : "the disk is full");
         end_session(b, s);
     }
     mutex_unlock(&b->steps);

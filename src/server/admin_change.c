@@ -532,7 +532,7 @@ json_t *admin_shutdown(struct server *s, unsigned argc, const struct slice *argv
             return NULL;
         json_decref(saved);
     }
-    diag_info("asked to end", "by=SHUTDOWN");
+    diag_info("shutdown requested", "by=SHUTDOWN");
     CHECK(kill(getpid(), SIGTERM) == 0);
     return done();
 }

@@ -195,7 +195,7 @@ static void count_dropped(const char *where, uint64_t count)
     if (count == 0)
         return;
     metrics_add(METRIC_AUDIT_DROPPED, count);
-    DIAG_EVERY(DIAG_WARN, "lines of the audit stream were dropped", "where=%s count=%llu", where,
+    DIAG_EVERY(DIAG_WARN, "audit records were dropped", "where=%s count=%llu", where,
                (unsigned long long)count);
 }
 
@@ -218,8 +218,8 @@ static void feed(struct server_audit *a, struct sink *k, struct slice lines)
         err = k->write(a, &k->backlog);
     }
     if (err != 0 && err != ERR_AGAIN)
-        DIAG_EVERY(DIAG_WARN, "lines of the audit stream wait", "where=%s bytes=%zu err=\"%s\"", k->name,
-                   k->backlog.len, err_text(err));
+        DIAG_EVERY(DIAG_WARN, "audit records are waiting to be written", "where=%s bytes=%zu err=\"%s\"",
+                   k->name, k->backlog.len, err_text(err));
     if (k->backlog.len == 0)
         buf_fini(&k->backlog);
 }

@@ -469,7 +469,8 @@ static void renew_state(struct server *s, const struct entry *e, const struct st
     char *path = mem_printf("%s/%s", s->config->node_data_dir, name);
     bool asked = is_file(path, damaged) && ask_for_state(s, e);
 
-    diag_error("a backup met a damaged snapshot or checkpoint", "path=\"%s\" written_again=%d", path, asked);
+    diag_error("a backup found a corrupt snapshot or checkpoint", "path=\"%s\" written_again=%d", path,
+               asked);
     while (asked && is_file(path, damaged) && clock_mono_us() < until &&
            __atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY)
         usleep(COMMIT_LOOK_US);

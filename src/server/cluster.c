@@ -287,7 +287,7 @@ void server_cluster_leading(void *arg, bool leading, uint64_t term)
 {
     struct server *s = arg;
 
-    diag_info(leading ? "this node is the controller" : "this node is the controller no more", "term=%llu", (unsigned long long)term);
+    diag_info(leading ? "this node is the controller" : "this node is no longer the controller", "term=%llu", (unsigned long long)term);
     if (leading)
         server_events_leading(s, term);
     member_leading(s->member, leading, term);
@@ -378,7 +378,7 @@ static void lease_ended(void *arg)
 {
     struct server *s = arg;
 
-    diag_warn("this node hears no majority of the cluster: it refuses writes", "hint=\"are the other nodes running, and does the network reach them? gomsgctl doctor\"");
+    diag_warn("this node cannot reach a majority of the cluster: it refuses writes", "hint=\"are the other nodes running, and does the network reach them? gomsgctl doctor\"");
     if (__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
         kafka_front_lease_ended(s->kafka);
 }
@@ -448,7 +448,7 @@ int server_cast_pubsub(void *arg, struct slice message)
     lost = bus == NULL ? 0 : bus_cast(bus, BUS_PUBSUB, message);
     if (lost != 0) {
         metrics_add(METRIC_PUBSUB_LOST, lost);
-        DIAG_EVERY(DIAG_WARN, "a published message is lost to nodes that do not take what waits for them", "nodes=%u", lost);
+        DIAG_EVERY(DIAG_WARN, "a Pub/Sub message was dropped for nodes whose send queue is full", "nodes=%u", lost);
     }
     return 0;
 }
@@ -475,7 +475,7 @@ static void hear_pubsub(void *arg, const struct bus_peer *from, struct bus_reque
 
     (void)r;
     if (resp_front_receive(s->resp, payload) < 0)
-        DIAG_EVERY(DIAG_WARN, "a published message of another node cannot be read", "node=%u", from->node_id);
+        DIAG_EVERY(DIAG_WARN, "cannot decode a Pub/Sub message from another node", "node=%u", from->node_id);
 }
 
 /* Any thread; may only post. */

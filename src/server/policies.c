@@ -131,7 +131,7 @@ void server_policies_changed(struct server_policies *p)
     if (!p->runs && !is_stopped(p)) {
         p->runs = thread_start(&p->thread, "policies", run, p) == 0;
         if (!p->runs)
-            diag_error("open queues keep their former policies", "reason=\"no thread can be started\"");
+            diag_error("open queues keep their previous policies", "reason=\"no thread can be started\"");
     }
     (void)pthread_cond_broadcast(&p->news);
     while (p->runs && !behind && p->done != p->wanted && cond_wait_until(&p->news, &p->lock, until_us))

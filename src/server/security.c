@@ -36,7 +36,7 @@ int server_read_token_keys(struct server *s)
     wrong = err < 0 ? err_text(err) : token_keys_read(buf_slice(&text), &keys);
     buf_fini(&text);
     if (wrong != NULL) {
-        diag_error("the keys of tokens cannot be read", "file=%s option=security.token_keys why=\"%s\"",
+        diag_error("cannot read the token verification keys", "file=%s option=security.token_keys why=\"%s\"",
                    c->security_token_keys, wrong);
         return ERR_INVALID;
     }

@@ -97,7 +97,7 @@ static int lock_data_dir(struct server *s)
     int err = file_make_dirs(s->config->node_data_dir);
 
     if (err < 0) {
-        diag_error("the data directory cannot be made", "dir=%s option=node.data_dir err=\"%s\"", s->config->node_data_dir, err_text(err));
+        diag_error("the data directory cannot be created", "dir=%s option=node.data_dir err=\"%s\"", s->config->node_data_dir, err_text(err));
         goto done;
     }
     s->lock_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
@@ -345,7 +345,7 @@ static void look_at_memory(struct worker *w, struct io_timer *t)
     used = budget_used();
     is_short = budget_is_short();
     if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_RECOVERING && used > s->memory_there / 16 * 15) {
-        diag_error("the data needs more memory than there is, the node ends", "recovered=%u of=%u used_mib=%llu there_mib=%llu",
+        diag_error("the data does not fit in memory; the node exits", "recovered=%u of=%u used_mib=%llu there_mib=%llu",
                    __atomic_load_n(&s->recovered, __ATOMIC_RELAXED), partitions_count(s->partitions), MIB(used), MIB(s->memory_there));
         _exit(EXIT_FAILURE); /* as if killed now, which costs nothing that was acknowledged */
     }
@@ -355,9 +355,9 @@ static void look_at_memory(struct worker *w, struct io_timer *t)
         return;
     s->told_memory = is_short;
     if (is_short)
-        DIAG_EVERY(DIAG_WARN, "memory is short: what adds data is refused", "used_mib=%llu limit_mib=%llu option=node.memory_limit", MIB(used), MIB(limit));
+        DIAG_EVERY(DIAG_WARN, "memory is low: writes that add data are refused", "used_mib=%llu limit_mib=%llu option=node.memory_limit", MIB(used), MIB(limit));
     else
-        DIAG_EVERY(DIAG_INFO, "there is memory again", "used_mib=%llu limit_mib=%llu", MIB(used), MIB(limit));
+        DIAG_EVERY(DIAG_INFO, "memory is available again", "used_mib=%llu limit_mib=%llu", MIB(used), MIB(limit));
 }
 
 /* ---- parts ---------------------------------------------------------------------------------------------------------------- */
@@ -375,7 +375,7 @@ static int open_workers(struct server *s)
     }
     err = workers_new(&o, &s->workers);
     if (err < 0)
-        diag_error("the workers cannot be made", "err=\"%s\"", err_text(err));
+        diag_error("cannot create the worker threads", "err=\"%s\"", err_text(err));
     return err;
 }
 
@@ -603,7 +603,7 @@ static int open_engines(struct server *s)
     partitions.store = s->logs;
     err = partitions_new(&partitions, &s->partitions);
     if (err < 0) {
-        diag_error("the partitions cannot be made", "err=\"%s\"", err_text(err));
+        diag_error("cannot create the partitions", "err=\"%s\"", err_text(err));
         return err;
     }
     server_set_snapshot_sizes(s);
@@ -1018,7 +1018,7 @@ static void stop(struct server *s)
 static void warn_of_limit(void *arg, const char *finding, const char *advice)
 {
     (void)arg;
-    diag_warn("the system gives less than the options ask for", "finding=\"%s\" advice=\"%s\"", finding, advice);
+    diag_warn("a system limit is lower than the configuration requires", "finding=\"%s\" advice=\"%s\"", finding, advice);
 }
 
 int server_run(struct config *config, const char *file, int argc, char **argv)

@@ -70,7 +70,7 @@ static void follow(struct server *s, const char *name)
         return;
     if (config_differs(s->config, name, &own, &where))
         diag_warn(
-            "the cluster has another value of an option than this node's configuration: the cluster's counts",
+            "local option ignored: the cluster-wide value overrides it",
             "option=%s cluster=%s own=%.*s at=\"%.*s\" hint=\"gomsgctl config set %s VALUE changes it on all "
             "nodes\"",
             name, value, (int)own.len, (const char *)own.data, (int)where.len, (const char *)where.data,

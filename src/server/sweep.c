@@ -54,8 +54,8 @@ int server_check_topology(struct server *s)
     if (n.id < next)
         return 0;
     diag_error("the data directory is refused",
-               "reason=\"raft/ has lost its end: it does not know the queue or topic of %s. Bring raft/ back from a copy; "
-               "nothing was deleted\"",
+               "reason=\"raft/ has lost its latest entries: it does not know the queue or topic of %s. Restore raft/ from a "
+               "copy; nothing was deleted\"",
                n.dir);
     return ERR_CORRUPT;
 }

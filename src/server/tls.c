@@ -56,8 +56,8 @@ void server_reload_tls(struct server *s)
     if (s->tls == NULL)
         return;
     if (tls_reload(s->tls, &why) < 0)
-        diag_error("the certificates were not reloaded, the former stay in use", "why=\"%.*s\"", (int)why.len,
-                   why.data);
+        diag_error("the certificates were not reloaded, the previous ones stay in use", "why=\"%.*s\"",
+                   (int)why.len, why.data);
     else
         diag_info("the certificates were reloaded", "file=%s", s->config->tls_certificate);
     tls_each_certificate(s->tls, warn_if_invalid, NULL);

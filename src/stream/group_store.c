@@ -275,7 +275,7 @@ void group_save(struct kv_ctx *c, struct group *g, int64_t wall_ms)
     if (kv_hash_set(c, k.key, pair, 1, &added) == ERR_TOO_LARGE) {
         /* An earlier generation must not stay: the next coordinator would wait for its members. */
         (void)kv_hash_del(c, k.key, &pair[0], 1, &added);
-        DIAG_EVERY(DIAG_WARN, "a consumer group is too large to be kept; behind a failover its members join again",
+        DIAG_EVERY(DIAG_WARN, "a consumer group is too large to persist; its members must rejoin after a failover",
                    "group=\"%s\" members=%u bytes=%zu", g->id, g->member_count, bytes.len);
     }
     key_fini(&k);

@@ -172,7 +172,7 @@ def disk_full(r) -> None:
     r.expect(lambda: row_of(other, node)["leads"] == 0, "the full node hands over")
     r.goes_on("a disk is below its reserve")
     disks.crowd(node, 0)
-    r.struck(lambda: "the space kept for that" in node.log(), "it gives its spare blocks back")
+    r.struck(lambda: "the reserved space" in node.log(), "it gives its spare blocks back")
     r.goes_on("a disk is full")
     restart(r, node)
     r.goes_on("a node has started on a full disk")

@@ -144,7 +144,7 @@ def a_topology_that_lost_its_end_takes_no_data_with_it() -> None:
                 node.start()
                 raise AssertionError("the node started")
             except StartError as e:
-                assert "raft/ has lost its end" in str(e), e
+                assert "raft/ has lost its latest entries" in str(e), e
             with open(path, "wb") as f:
                 f.write(whole)
             start_well(node)

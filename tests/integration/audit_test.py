@@ -121,7 +121,7 @@ def a_file_that_takes_nothing_holds_nobody_up():
             assert all("NOPERM" in str(e) for e in r.pipeline([("GET", "\1" * 2000)] * 10))
         eventually(lambda: node.metric("gomsg_audit_lines_total") == 1001)
         eventually(lambda: node.metric("gomsg_audit_dropped_total") > 0)
-        eventually(lambda: "lines of the audit stream were dropped" in node.log())
+        eventually(lambda: "audit records were dropped" in node.log())
 
         def all_is_accounted_for():
             while more := os.read(pipe, 1 << 20):

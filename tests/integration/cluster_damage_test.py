@@ -190,7 +190,7 @@ def a_damaged_copy_is_fetched_anew():
                 whole(c)
                 assert glob.glob(os.path.join(member.data, "damaged", "*-" + os.path.dirname(relative).replace("/", "_"))), kind
                 log = member.log()
-                assert "is damaged" in log and "begins anew" not in log.split("is damaged")[0][-200:]
+                assert "is corrupt" in log and "begins anew" not in log.split("is corrupt")[0][-200:]
                 other = next(m for m in c.members if m is not member)
                 eventually(lambda: written(mine) == written(os.path.join(other.data, relative)), timeout=20)
                 eventually(lambda: equal(c), timeout=20)
@@ -368,8 +368,8 @@ def what_a_disk_changed_is_found_before_anybody_reads_it():
             eventually(lambda: victim.metric("gomsg_replica_repaired_total") > repaired, timeout=60)
             eventually(lambda: victim.metric("gomsg_logs_suspect") == 0, timeout=20)
             said = victim.log()[said_before:]
-            assert "a segment differs from its checksum: its disk" in said
-            assert ("hands over" in said.split("copy of a partition is damaged")[0]) == (who == "leader"), said
+            assert "segment checksum mismatch: data on disk" in said
+            assert ("handing over leadership" in said.split("replica of a partition is corrupt")[0]) == (who == "leader"), said
             whole(c)
         got = on_some(c, lambda m: [v for _, v in Kafka(m.ports["kafka"]).read_all("t", 0)])
         assert got[-40:] == [body] * 40 and len(got) == N + 40, len(got)

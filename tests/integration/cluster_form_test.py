@@ -143,7 +143,7 @@ def one_missing_is_waited_for_by_name():
             raise AssertionError("an answer without a cluster")
         except Exception as e:
             assert "LOADING" in str(e), e
-        eventually(lambda: "in no cluster yet" in a.log() and late.address in a.log())
+        eventually(lambda: "has not joined a cluster yet" in a.log() and late.address in a.log())
         late.begin()
         for m in c.members:
             eventually(m.is_ready, timeout=15)

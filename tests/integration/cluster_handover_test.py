@@ -85,10 +85,10 @@ def queues_in_use_do_not_end_by_themselves_when_leaders_move_or_a_node_stands_st
         last = queue_led_by(cluster, b, "l")
         third.declare(last, auto_delete=True)
         third.consume(last)
-        said = b.log().count("hears no majority")
+        said = b.log().count("cannot reach a majority")
         for node in a, still:
             node.pause()
-        eventually(lambda: b.log().count("hears no majority") > said)
+        eventually(lambda: b.log().count("cannot reach a majority") > said)
         third.sock.shutdown(socket.SHUT_WR)
         assert third.at_end()
         for node in a, still:
@@ -321,7 +321,7 @@ def queues_in_memory_go_along() -> None:
         publish(3000, b" " * 5000)
         for to in (a, b, leader):
             move_leader(cluster, q, to)
-        parked = re.findall(r"parks for a handover.* copied=(\d+) left=(\d+)", leader.log())
+        parked = re.findall(r"for a leadership handover.* copied=(\d+) left=(\d+)", leader.log())
         copied, left = map(int, parked[-1])
         assert copied > 3000 * 5000 and left < 1 << 20, "nobody waits while the bulk is copied"
         assert amqp(a).declare(q, durable=False, passive=True)[1:] == (3010, 0)

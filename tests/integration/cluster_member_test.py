@@ -264,7 +264,7 @@ def says_that_it_hears_no_majority(member):
     assert len(findings) < 20 and all(f["finding"].isprintable() for f in findings), findings
     assert member.metric("gomsg_cluster_lease") == 0
     assert member.metric("gomsg_cluster_partitions_offline") == PARTITIONS
-    eventually(lambda: "hears no majority" in member.log())
+    eventually(lambda: "cannot reach a majority" in member.log())
 
 
 def a_minority_of_one_has_no_lease_and_gets_it_back():

@@ -129,7 +129,7 @@ def single_copies_are_balanced_come_back_and_leave_for_good():
             assert share(first, three) == (2, 2)
             number = ids(first)[second.name]
             first.ctl("cluster", "drain", number, "--replicas", "--wait", timeout=120)
-            eventually(lambda: second.log().count("moved away is deleted") >= 4, 30)
+            eventually(lambda: second.log().count("deleted the local copy") >= 4, 30)
             first.ctl("cluster", "undrain", number)
             first.ctl("cluster", "rebalance", "--wait", timeout=120)
             assert share(first, number) == (2, 2)

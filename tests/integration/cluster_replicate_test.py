@@ -211,7 +211,7 @@ def a_value_of_any_size_survives_its_leader():
         leader.kill()
         assert client.call("big", "STRLEN", "big") == size
         assert client.call("big", "GETRANGE", "big", "-20", "-1") == b"cdef0123456789abcdef"
-        assert "leaves the in-sync set" not in leader.log()
+        assert "leaves the ISR" not in leader.log()
         client.close()
 
 
@@ -340,7 +340,7 @@ def who_is_stopped_hands_over_first():
                     pass
                 gap, last = max(gap, time.monotonic() - last), time.monotonic()
         print("longest gap %.2f s" % gap)
-        assert " msg=\"hands over\"" in leaver.log() and "a handover is given up" not in leaver.log()
+        assert " msg=\"handing over leadership\"" in leaver.log() and "handover aborted" not in leaver.log()
         for k in keys:
             assert int(client.get(k)) == n
         client.close()
@@ -365,7 +365,7 @@ def who_is_stopped_outwaits_a_successor_that_stalls():
                 assert client.call("k", "SET", "k", b"%02d" % n + os.urandom(1 << 20)) == b"OK"
             stopping = threading.Thread(target=leaver.stop)
             stopping.start()
-            eventually(lambda: "a handover is given up" in leaver.log() or not stopping.is_alive(), timeout=20)
+            eventually(lambda: "handover aborted" in leaver.log() or not stopping.is_alive(), timeout=20)
             if not returns:
                 stopping.join()
             second.signal(signal.SIGCONT)

@@ -487,7 +487,7 @@ def a_partition_that_is_being_handed_over_is_not_left_out(at, key, to):
 
     def holds_throughout(check):
         deadline = time.monotonic() + 20 * PATIENCE
-        while at.log().count("a handover is given up") == given_up:
+        while at.log().count("handover aborted") == given_up:
             assert time.monotonic() < deadline
             if not check(at.resp(timeout=20 * PATIENCE)):
                 return False
@@ -500,7 +500,7 @@ def a_partition_that_is_being_handed_over_is_not_left_out(at, key, to):
               lambda c: c.call("EVAL", "return redis.call('DBSIZE')", 0) == 1,
               file_has_key]
     at.resp().call("SET", key, "v")
-    given_up = at.log().count("a handover is given up")
+    given_up = at.log().count("handover aborted")
     with thread_held(to.pid, "worker-2"), ThreadPoolExecutor(len(checks)) as pool:
         admin = ask_for_handover(at, key, to)
         held = list(pool.map(holds_throughout, checks))

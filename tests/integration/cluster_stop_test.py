@@ -253,7 +253,7 @@ def young_logs_that_cannot_be_read_are_named():
         Path(last.data, "p-0000/topic/t-0/identity").write_bytes(b"damaged")
         Path(last.data, "p-0000/queue").write_bytes(b"no folder")
         c.form()
-        for words in ("its identity file is damaged", "a folder of logs cannot be read", "a damaged copy is put aside"):
+        for words in ("identity file is corrupt", "a log directory cannot be read", "corrupt replica quarantined"):
             eventually(lambda words=words: words in last.log(), timeout=20)
         healthy(c)
 

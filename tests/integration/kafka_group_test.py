@@ -328,7 +328,7 @@ def what_is_named_again_and_again_is_not_answered_without_end():
                 assert len(k.response()) == size
             else:
                 assert k.sock.recv(1) == b"", api
-        assert "the answer to its request is too long" in node.log()
+        assert "the response to its request is too long" in node.log()
 
 
 def a_short_request_does_not_cost_without_end():

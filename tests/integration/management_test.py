@@ -183,7 +183,7 @@ def costly_and_unreadable_input_is_refused():
         policies = [{"name": f"p{i}", "pattern": costly, "definition": {"max-length": 1}} for i in range(30)]
         api("POST", "/definitions/%2F", {"policies": policies})
         api("PUT", "/operator-policies/%2F/o", {"pattern": "a", "definition": {"max-length": 2}})
-        assert api.get("/queues")[0]["operator_policy"] == "o" and "policies are passed over" in node.log()
+        assert api.get("/queues")[0]["operator_policy"] == "o" and "policies skipped" in node.log()
 
 
 def bad_requests_get_clear_answers():

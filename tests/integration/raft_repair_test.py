@@ -83,7 +83,7 @@ def it_elects_nobody_who_lacks_what_it_had():
         hurt.kill()  # the next start finds no damage, only an empty log
         hurt.begin()
         behind.begin()
-        eventually(lambda: "with whole Raft logs" in hurt.log() or behind.status()["leader"], timeout=30)
+        eventually(lambda: "with intact Raft logs" in hurt.log() or behind.status()["leader"], timeout=30)
         eventually(lambda: "cannot be reached yet" in behind.log() or behind.status()["leader"], timeout=30)
         assert behind.status()["leader"] == 0 and "does not vote" in hurt.state()
         holder.begin()

@@ -294,10 +294,10 @@ def sighup_takes_new_certificates_and_no_bad_ones():
         assert second != first
         shutil.copy(ca.file("client.key"), ca.file("node.key"))
         reload(node)
-        assert re.search("the former stay in use.*node.key: the key is not that", node.log())
+        assert re.search("the previous ones stay in use.*node.key: the key is not that", node.log())
         os.truncate(ca.file("node.crt"), 300)
         reload(node)
-        assert re.search("the former stay in use.*node.crt: .*cut short", node.log())
+        assert re.search("the previous ones stay in use.*node.crt: .*cut short", node.log())
         assert serial(port, tls) == second
         assert stays.call("PING") == b"PONG"
 

@@ -262,7 +262,7 @@ static void stir(struct captures *all) REQUIRES(all->lock)
     if (needed && all->ready && !all->runs && !is_stopped(all)) {
         all->runs = thread_start(&all->thread, "captures", run, all) == 0;
         if (!all->runs)
-            diag_error("captures get no snapshots", "reason=\"no thread can be started\"");
+            diag_error("cannot take snapshots for captures", "reason=\"no thread can be started\"");
     }
     all->stirred = true;
     (void)pthread_cond_broadcast(&all->news);

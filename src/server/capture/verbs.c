@@ -261,7 +261,7 @@ static bool declare(struct server *s, struct topo_capture *c, struct buf *why)
 {
     if (others_of(s, c).namesake != OTHER)
         return enable(s, c, why);
-    diag_warn("the cluster has another capture of this name than kv.captures: the cluster's counts",
+    diag_warn("kv.captures entry ignored: the cluster's capture of the same name overrides it",
               "name=\"%.*s\"", (int)c->name.len, (const char *)c->name.data);
     return true;
 }
