@@ -510,7 +510,7 @@ static void check_salvaged(struct run *r, const struct table *t)
 
     if (t->start < t->synced && !read_log(r, t->start, t->synced, &f))
         violation(r, "the beginning of the log went with the ledger");
-    failed(r, ERR_CORRUPT, "the ledger of the logs is damaged");
+    failed(r, ERR_CORRUPT, "the ledger file is corrupt");
 }
 
 static void open_log(struct run *r, struct table *t)
