@@ -18,9 +18,9 @@ enum { EXIT_GOOD = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_REMOVED = 3 };
 
 static void usage(FILE *out)
 {
-    char *about = mem_printf("One server for Redis, Kafka and RabbitMQ clients. Without a file it runs alone on "
-                             "loopback with its%cdata in ./data. gomsg.yaml(5) lists the options; "
-                             "--print-config shows those in force.\n",
+    char *about = mem_printf("One server for Redis, Kafka and RabbitMQ clients. By default it runs standalone on "
+                             "loopback with its%cdata in ./data. gomsg.yaml(5) lists the options; --print-config "
+                             "shows those in force.\n",
                              terminal_width(out) != 0 ? ' ' : '\n');
 
     fprintf(out, "usage: gomsgd [--config FILE] [--section.name=value ...]\n"
@@ -51,7 +51,7 @@ static int act(int argc, char **argv, char **rest)
     for (int i = 1; i < argc; i++) {
         if (strcmp(argv[i], "--config") == 0 || strcmp(argv[i], "-c") == 0) {
             if (i + 1 == argc) {
-                fprintf(stderr, "gomsgd: %s wants a file\n", argv[i]);
+                fprintf(stderr, "gomsgd: %s needs a file\n", argv[i]);
                 return EXIT_USAGE;
             }
             file = argv[++i];

@@ -158,7 +158,7 @@ static int open_dirs(struct backup_folder *f, bool write, struct buf *why)
         if (errno != ENOENT)
             return say_errno(f, "", why);
         /* It is not made: it may be on a disk that is not mounted. */
-        buf_printf(why, "the folder above %s is missing: make or mount it first", f->path);
+        buf_printf(why, "the parent directory of %s is missing: create or mount it first", f->path);
         return ERR_NOT_FOUND;
     }
     f->fd = open(f->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -242,7 +242,7 @@ int folder_load(struct backup_folder *f, struct buf *why, struct manifest *ret)
 
     *ret = (struct manifest){0};
     if (fd < 0 && errno == ENOENT) {
-        buf_printf(why, "%s has no manifest: no backup into it has come to its end", f->path);
+        buf_printf(why, "%s has no manifest: no backup into it has completed", f->path);
         return ERR_NOT_FOUND;
     }
     if (fd < 0)
@@ -287,12 +287,12 @@ static int check_batches(struct reading *r, size_t *ret)
     while ((err = batch_header_read(r->window.data + at, r->window.len - at, &h)) == 0 &&
            h.length <= r->window.len - at) {
         if (h.base_offset != r->next || !batch_crc_ok(r->window.data + at, &h))
-            return fails(r, "a batch is damaged");
+            return fails(r, "a batch is corrupt");
         r->next += (int64_t)h.last_offset_delta + 1;
         at += h.length;
     }
     *ret = at;
-    return err == 0 || err == ERR_MORE ? 0 : fails(r, "a batch is damaged");
+    return err == 0 || err == ERR_MORE ? 0 : fails(r, "a batch is corrupt");
 }
 
 static int read_runs(struct reading *r, int fd)
@@ -352,16 +352,16 @@ static int read_piece(struct reading *r, const struct manifest *m, int fd, uint6
     int err;
 
     r->next = p->base;
-    err = size == p->bytes ? read_runs(r, fd) : fails(r, "it has another size than it had");
+    err = size == p->bytes ? read_runs(r, fd) : fails(r, "its size has changed");
     if (err == 0 && r->crc != p->crc)
-        err = fails(r, "it differs from its checksum");
+        err = fails(r, "it fails its checksum");
     if (err == 0)
         err = r->refusal;
     if (err == 0 && p->role == PIECE_SEGMENT && (r->window.len != 0 || (p->next >= 0 && r->next != p->next)))
         err = fails(r, "it does not end where it should");
     if (err == 0 && p->role == PIECE_STATE &&
         !backup_state_is_sound(fd, m->cluster_id, r->log, p, still_reading, r))
-        err = fails(r, "its contents are damaged");
+        err = fails(r, "its contents are corrupt");
     buf_fini(&r->window);
     return err;
 }
@@ -435,7 +435,7 @@ int folder_end(struct backup_folder *f, const struct manifest *m, const struct b
     err = read_piece(&r, m, f->new_fd, f->new_bytes);
     if (r.defect != NULL) {
         say_piece(l, p, why);
-        buf_printf(why, " is no good as it came from its node: %s", r.defect);
+        buf_printf(why, " was invalid when received from its node: %s", r.defect);
     }
     if (err != 0)
         return err;

@@ -233,7 +233,7 @@ static bool visit_topic(const struct topo_topic *t, void *arg)
     struct restoring *r = arg;
 
     if (!is_topic_name(t->name) || t->partitions > backup_topic_log_id(1, 0)) {
-        buf_put_str(r->why, "the backup's topology has a topic that no cluster can have");
+        buf_put_str(r->why, "the backup's topology contains an invalid topic");
         r->err = ERR_CORRUPT;
     }
     for (uint32_t i = 0; i < t->partitions && r->err == 0; i++)
@@ -366,7 +366,7 @@ static int claim(const char *data_dir, int fd, struct buf *why)
     int lock;
 
     if (!backup_dir_is_empty(fd, PID_FILE)) {
-        buf_printf(why, "%s is not empty: stop its node, and move away what is in it", data_dir);
+        buf_printf(why, "%s is not empty: stop its node, and move its contents elsewhere", data_dir);
         return ERR_NOT_EMPTY;
     }
     lock = openat(fd, PID_FILE, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);

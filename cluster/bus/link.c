@@ -215,7 +215,7 @@ static bool has_former_secret(struct bus *b)
 }
 
 /* A reason is shown beside the peer's name, where REFUSAL_OLD's own text would have a sound node removed. */
-#define OWN_DISK_IS_OLD "our own disk is older than what the cluster knows of it (an old copy?): on another node run gomsgctl cluster remove for ours, then start ours with an empty data directory"
+#define OWN_DISK_IS_OLD "this node's disk is older than the cluster's record of it (an old copy?): run gomsgctl cluster remove for it on another node, then start it with an empty data directory"
 
 static void take_refusal(struct link *l, struct slice payload)
 {
@@ -556,7 +556,7 @@ static ssize_t input(struct conn *c, const uint8_t *data, size_t len)
         char who[128];
 
         conn_peer_text(c, who, sizeof(who));
-        say_refused(l, who, "it begins with TLS, and cluster.tls is off here", false);
+        say_refused(l, who, "it uses TLS, and cluster.tls is off here", false);
         return ERR_MALFORMED;
     }
     link_ref(l);
@@ -597,7 +597,7 @@ static void tls_came_to_nothing(struct link *l, const char *failure, int reason)
     enum { HANGUPS_MAX = 3 };
     char text[200];
 
-    snprintf(text, sizeof(text), "TLS: %s", failure != NULL ? failure : "it hangs up in the handshake; is cluster.tls off there?");
+    snprintf(text, sizeof(text), "TLS: %s", failure != NULL ? failure : "it disconnects during the handshake; is cluster.tls off there?");
     if (l->bus->options.plain_too) {
         if (failure != NULL)
             DIAG_EVERY(DIAG_WARN, "connecting to a node without TLS", "address=%s reason=\"%s\"", l->dialled_to, text);

@@ -70,16 +70,16 @@ bool proof_equal(const uint8_t a[PROOF_SIZE], struct slice b); /* in constant ti
 
 /* ---- refusals: X(NAME, number, what to do) ---- */
 #define BUS_REFUSALS(X)                                                                                                                         \
-    X(VERSION, 1, "it speaks another version of the bus: run builds of neighbouring releases")                                                  \
+    X(VERSION, 1, "it uses a different bus protocol version: run builds of adjacent releases")                                                  \
     X(LEVEL, 2, "its feature levels and ours do not overlap: upgrade the older node")                                                           \
     X(CLUSTER, 3, "it is another cluster's node: correct cluster.seeds, or give the node an empty data directory")                              \
-    X(PARTITIONS, 4, "its cluster.total_partitions is another: the number is fixed when a cluster is formed and must be the same on every node") \
+    X(PARTITIONS, 4, "its cluster.total_partitions differs: the number is fixed when a cluster is formed and must be the same on every node") \
     X(OURSELVES, 5, "this is the node itself")                                                                                                  \
     X(DISK, 6, "another disk has this node id: the data directory was replaced or copied; remove the old node or start with an empty directory") \
     X(SECRET, 7, "the secrets differ: cluster.secret must be the same on every node")                                                           \
     X(COPY, 9, "another process with this node's identity is connected: is a copy of its data directory in use? stop one, and give it an empty directory to join again") \
-    X(OLD, 10, "the node's disk is older than what the cluster knows of it (an old copy?): run gomsgctl cluster remove for it, then start it with an empty data directory") \
-    X(MALFORMED, 8, "what it says is not the bus protocol: is another server listening there?")
+    X(OLD, 10, "the node's disk is older than the cluster's record of it (an old copy?): run gomsgctl cluster remove for it, then start it with an empty data directory") \
+    X(MALFORMED, 8, "it does not use the bus protocol: is another server listening there?")
 
 enum bus_refusal {
     REFUSAL_NONE,

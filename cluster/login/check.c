@@ -6,7 +6,7 @@
 
 enum { PASSWORD_MAX = 4096 }; /* that is held against Kafka's verifiers */
 
-#define MAKE_A_USER "gomsgctl user add NAME makes a user to log in as"
+#define MAKE_A_USER "gomsgctl user add NAME creates a user to log in as"
 
 static const char guest_advice[] = "guest is for clients on the server's machine; " MAKE_A_USER;
 static const char default_advice[] =
@@ -69,7 +69,7 @@ static const char *check_token(struct logins *all, const struct topology *v, con
     const char *why = logins_check_token(all, c->secret, &user, &ret->expires_ms);
 
     if (why == NULL && c->user.len != 0 && !slice_eq(c->user, buf_slice(&user)))
-        why = "the token is another user's";
+        why = "the token belongs to another user";
     if (why == NULL && (v == NULL || !name_is(ret, buf_slice(&user))))
         why = "there is no such user";
     buf_fini(&user);
@@ -106,7 +106,7 @@ static const char *check_named(struct logins *all, const struct topology *v, con
     if (u == NULL)
         return "there is no such user";
     if (c->redis && user_is_barred_from_redis(v, c->user))
-        return "guest with its built-in password is no Redis login while the user default is protected";
+        return "guest with its built-in password cannot log in to Redis while the user default is protected";
     why = topo_user_barred(v, c->user, c->local);
     if (why != NULL || c->proof == LOGIN_BY_CERTIFICATE)
         return why;

@@ -239,11 +239,11 @@ void login_tick(struct login *l, uint64_t now_us)
             lapse(l, "guest needs security.trust_loopback");
     } else if (!is_open_to(l)) {
         if (l->standing == LOGIN_SKIPPED)
-            lapse(l, "a login is needed from now on");
+            lapse(l, "authentication is now required");
         else if (timeout_us != 0 && now_us > l->since_us + timeout_us)
             lapse(l, "no login within security.login_timeout");
         else if (conn_output_pending(l->conn) > UNREAD_MAX)
-            lapse(l, "it has not logged in, and reads no answers");
+            lapse(l, "it has not logged in and does not read responses");
     }
 }
 
@@ -289,7 +289,7 @@ static void admit(struct login *l, struct login_finding *found)
         if (l->user.len != 0 && !speaks_redis(l))
             found->why = "a connection cannot change its user";
         else if ((u = logins_enter(l->all, name)) == NULL)
-            found->why = "the user has all the connections that security.max_user_connections allows";
+            found->why = "the user has reached security.max_user_connections";
         found->advice = found->why;
         if (u == NULL)
             return;

@@ -308,7 +308,7 @@ struct plan_input controller_input(struct member *m, struct plan_node *facts, un
 
 static void decide_states(struct member *m, const struct plan_input *in)
 {
-    static const char *const why[] = {[PLAN_HEARD] = "heard again", [PLAN_SILENT] = "silent", [PLAN_REFUSED] = "connection refused", [PLAN_FITNESS] = "fitness"};
+    static const char *const why[] = {[PLAN_HEARD] = "reachable again", [PLAN_SILENT] = "silent", [PLAN_REFUSED] = "connection refused", [PLAN_FITNESS] = "fitness"};
     struct plan_state d[64];
     unsigned n = plan_states(in, d, ARRAY_LEN(d));
     uint64_t now = member_now_us();

@@ -139,10 +139,10 @@ static const char *fitness_text(unsigned before, unsigned now)
         unsigned flag;
         const char *begins, *ends;
     } texts[] = {
-        {TOPO_NODE_SLOW, "is slow: its disk or its replication stands still", "is as quick as before"},
-        {TOPO_NODE_CLOCK_OFF, "has another time than most: it may not lead", "has the time of most again"},
-        {TOPO_NODE_FULL, "has less disk space than log.disk_reserve: nodes that have room lead", "has room on its disk again"},
-        {TOPO_NODE_BUILDING, "builds its memory: others lead meanwhile", "has built its memory: it may lead again"},
+        {TOPO_NODE_SLOW, "is slow: its disk or its replication is stalled", "is no longer slow"},
+        {TOPO_NODE_CLOCK_OFF, "has clock skew: it may not lead", "no longer has clock skew"},
+        {TOPO_NODE_FULL, "has less disk space than log.disk_reserve: nodes with free space lead", "has free disk space again"},
+        {TOPO_NODE_BUILDING, "is loading its data: other nodes lead meanwhile", "has loaded its data: it may lead again"},
     };
 
     for (unsigned i = 0; i < ARRAY_LEN(texts); i++)
@@ -169,9 +169,9 @@ static bool look_at_node(const struct topo_node *n, void *arg)
     if (t->epoch != n->epoch)
         t->refused[0] = '\0';
     if (t->epoch == 0 && n->state == TOPO_NODE_JOINING)
-        tell(m, "node %u (%.*s) is taken into the cluster", n->id, (int)MIN_OF(n->name.len, 64u), (const char *)n->name.data);
+        tell(m, "node %u (%.*s) is admitted to the cluster", n->id, (int)MIN_OF(n->name.len, 64u), (const char *)n->name.data);
     else if (t->epoch != n->epoch)
-        tell(m, "node %u (%.*s) started, epoch %llu%s", n->id, (int)MIN_OF(n->name.len, 64u), (const char *)n->name.data, (unsigned long long)n->epoch, n->unclean ? ", after a crash of its system" : "");
+        tell(m, "node %u (%.*s) started, epoch %llu%s", n->id, (int)MIN_OF(n->name.len, 64u), (const char *)n->name.data, (unsigned long long)n->epoch, n->unclean ? ", after a system crash" : "");
     if (t->state != n->state && !(t->epoch != n->epoch && n->state == TOPO_NODE_FENCED)) {
         tell(m, "node %u %s", n->id, state_text(n->state));
         if (n->state == TOPO_NODE_FENCED)
@@ -254,9 +254,9 @@ static void put_tally(enum tally_kind kind, const struct tally *x, char *text, s
 
     which(x, what, sizeof(what));
     if (kind != TALLY_LED)
-        snprintf(text, size, "node %u %s the in-sync set of %s", x->from, kind == TALLY_LEFT ? "left" : "joined", what);
+        snprintf(text, size, "node %u %s the ISR of %s", x->from, kind == TALLY_LEFT ? "left" : "joined", what);
     else if (x->to == 0)
-        snprintf(text, size, "%s: no leader, node %u led", what, x->from);
+        snprintf(text, size, "%s: no leader, previously node %u", what, x->from);
     else if (x->from == 0)
         snprintf(text, size, "%s: led by node %u", what, x->to);
     else
@@ -356,9 +356,9 @@ void member_partition_damaged(struct member *m, uint32_t node, uint32_t partitio
 
     topology_unpin(m->o.topology);
     if (leader != 0)
-        events_add(m, "partition %u: the copy on node %u is damaged and is fetched again from node %u", partition, node, leader);
+        events_add(m, "partition %u: the replica on node %u is corrupt and is fetched again from node %u", partition, node, leader);
     else if (waits)
-        events_add(m, "partition %u: the copy on node %u is damaged; it is fetched again when another that has everything is back", partition, node);
+        events_add(m, "partition %u: the replica on node %u is corrupt; it is fetched again when a complete replica is back", partition, node);
     else
-        events_add(m, "partition %u: the copy on node %u is damaged and was the last that may lead; gomsgctl partitions recover elects the best of what is left", partition, node);
+        events_add(m, "partition %u: the replica on node %u is corrupt and was the last eligible leader; gomsgctl partitions recover elects the best remaining one", partition, node);
 }

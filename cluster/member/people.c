@@ -210,7 +210,7 @@ static int recover(struct member *m, uint32_t partition, struct buf *out)
 
         topo_cmd_partition_change(&b, topology_node_id(m->o.topology), changes, n);
         controller_order(m, &b, 0);
-        events_add(m, "%u partitions recovered by an administrator's word: what only absent replicas had is lost", n);
+        events_add(m, "%u partitions recovered by an administrator: data that only absent replicas had is lost", n);
     }
     buf_put_uvarint(out, n);
     buf_put_uvarint(out, left);

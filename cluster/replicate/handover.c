@@ -307,13 +307,13 @@ void handover_progress(struct rpart *part)
         if (drained(part) && (rpart_in_sync(part, h->to) || !leave_is_under_way(part->r)) && successor_has_synced(part, now))
             send(part);
         else if (now - h->since_us > (part->r->single_copies || h->sync_asked_us != 0 ? DRAIN_SYNCED_US : DRAIN_US))
-            resume_held_up(part, "in-sync members did not reach the ends in time");
+            resume_held_up(part, "in-sync replicas did not catch up in time");
         else
             replication_arm_soon(part->r);
         break;
     case SENT:
         if (part->rec.version != h->version && part->rec.leader == part->r->node_id)
-            resume_held_up(part, "another change of the record came first"); /* the compare-and-set is refused for certain */
+            resume_held_up(part, "a concurrent change of the partition's record came first"); /* the compare-and-set is refused for certain */
         else
             wait_for_record(part, now);
         break;
@@ -375,7 +375,7 @@ static void copied_on_the_way(struct rpart *part, uint64_t took)
     } else if (h->left / (h->copied / took + 1) < CARRY_US / 2) {
         park(part);
     } else {
-        resume(part, "its queues in memory grow as quickly as they are copied");
+        resume(part, "its in-memory queues grow as quickly as they are copied");
     }
 }
 
@@ -392,7 +392,7 @@ static void copied(struct rpart *part)
     else if (took < CARRY_US)
         copy(part, CARRYING);
     else
-        resume(part, "its queues in memory are too large");
+        resume(part, "its in-memory queues are too large");
 }
 
 static void taken(struct bus_call *call, int err, struct slice payload)
@@ -404,7 +404,7 @@ static void taken(struct bus_call *call, int err, struct slice payload)
     if (h->part->r->stopping)
         return;
     if (err != 0) {
-        resume(h->part, "its successor does not take the queues in memory");
+        resume(h->part, "the next leader does not accept the in-memory queues");
         return;
     }
     ASTORE(&h->part->r->carried_us, replication_now_us());

@@ -255,7 +255,7 @@ void repair_suspects(struct rpart *part, uint64_t now)
     if (part->role == PARTITION_LEADER) {
         handover_to_any(part);
     } else if (part->role == PARTITION_FOLLOWER && part->leader != 0 && part->leader != r->node_id) {
-        log_damaged(l->log, "a segment differs from its checksum");
+        log_damaged(l->log, "a segment fails its checksum");
         repair_look(part);
     }
 }

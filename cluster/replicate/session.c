@@ -169,7 +169,7 @@ static void doubt(struct rlog *l, int64_t from, int32_t its_epoch)
     while (seen < FETCH_BYTES && log_cursor_next(&c, &h, &batch) == 1) {
         if (h.base_offset < next || (h.base_offset != next && c.place.segment == segment && next >= 0) || h.leader_epoch < epoch ||
             h.leader_epoch > log_epoch_at(l->log, INT64_MAX)) {
-            log_damaged(l->log, "offsets or epochs of its batches do not follow each other");
+            log_damaged(l->log, "offsets or epochs of its batches are out of sequence");
             break;
         }
         next = h.base_offset + h.last_offset_delta + 1;

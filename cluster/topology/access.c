@@ -344,13 +344,14 @@ static struct access_verdict usual_of_kafka(const struct access_rights *r, const
     if (r->tagged == TOPO_ADMINISTERS)
         return because(true, "the user is an administrator");
     if (is_audit_topic(q))
-        return because(false, "the audit topic is for administrators and those whom a rule allows");
+        return because(false, "the audit topic is for administrators and users allowed by a rule");
     if (topo_rules_name(v, q->kind, q->name))
         return because(false, "rules name the resource, and none of them allows this");
     if (r->scope.kafka_closed && !follows_from_grant(r, v, q))
         return because(
-            false, r->confined ? "the user came by the management API, and has no rule and no tag kafka"
-                               : "the user is restricted in Redis or AMQP, and has no rule and no tag kafka");
+            false, r->confined
+                       ? "the user was created through the management API, and has no rule and no tag kafka"
+                       : "the user is restricted in Redis or AMQP, and has no rule and no tag kafka");
     if (q->kind == RULE_TOPIC && (q->by_queue || (q->operations & ~(MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS))) &&
         exposes_keys(r, v, q))
         return because(false,
@@ -379,7 +380,7 @@ static struct access_verdict usual_of_routing_keys(const struct access_rights *r
 static struct access_verdict usual_of_verbs(const struct access_rights *r, const struct access_question *q)
 {
     if (r->tagged >= (q->verb == ACCESS_LOOKS ? TOPO_MONITORS : TOPO_ADMINISTERS))
-        return because(true, "the user has the tag for it");
+        return because(true, "the user has the required tag");
     if (q->local && r->scope.restricted != 0 && !q->by_redis &&
         (q->verb != ACCESS_LOOKS || (r->redis_protected && !slice_eq(r->user, ACCESS_NOBODY_OF_REDIS))))
         return because(false, "a restricted user needs a tag or a rule, on the server's machine too");
@@ -489,11 +490,11 @@ bool access_allows_events(const struct access_rights *r, const uint8_t *host, bo
 static const char *events_topic_refusal(const struct access_rights *r, const struct access_question *q)
 {
     if (q->operations & (MAY_WRITE | MAY_CREATE))
-        return "only the server writes the topic of events";
+        return "only the server writes the events topic";
     if ((q->operations & ~(MAY_READ | MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS)) && r->tagged != TOPO_ADMINISTERS)
-        return "only administrators change the topic of events";
+        return "only administrators change the events topic";
     return access_allows_events(r, q->host, q->local) ? NULL
-                                                      : "events need the right to the verb cluster.events";
+                                                      : "events need permission for verb:cluster.events";
 }
 
 struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
@@ -506,7 +507,7 @@ struct access_verdict access_decide(const struct access_rights *r, const struct 
         (why = events_topic_refusal(r, q)) != NULL)
         return because(false, why);
     if (q->kind == RULE_TOPIC && d.allowed && !q->by_queue && !stream_queue_allows(r, v, q))
-        return because(false, "the topic is a stream queue's, whose rules do not allow this");
+        return because(false, "the topic belongs to a stream queue whose rules do not allow this");
     return d;
 }
 

@@ -46,7 +46,7 @@ static bool is_surely_new(const struct form_view *v, const struct form_seed *fou
     }
     if (others == 0 || answered + majority > others + 1)
         return true;
-    say(text, size, "founded with the cluster of %s; more of its founders have to say that this node never took part before it does", founded->address);
+    say(text, size, "an initial member of the cluster of %s; more initial members must confirm that this node has never taken part before it can", founded->address);
     for (unsigned i = 0; i < v->count; i++) {
         if (!v->seeds[i].answered)
             say(text, size, "; %s does not answer%s%s", v->seeds[i].address, v->seeds[i].problem[0] == '\0' ? "" : ": ", v->seeds[i].problem);
@@ -69,7 +69,7 @@ static enum form_action look_for_members(const struct form_view *v, unsigned *re
             return FORM_REFUSED;
         }
         if (v->promised && memcmp(s->cluster_id, v->cluster_id, 16) != 0) {
-            say(text, size, "%s belongs to another cluster than the one this node was founded with: correct cluster.seeds, or empty this node's data directory", s->address);
+            say(text, size, "%s belongs to another cluster than the one this node was bootstrapped with: correct cluster.seeds, or empty this node's data directory", s->address);
             return FORM_REFUSED;
         }
         if (member >= 0 && memcmp(s->cluster_id, v->seeds[member].cluster_id, 16) != 0) {
@@ -135,18 +135,18 @@ static void find_obstacles(const struct form_view *v, char *text, size_t size)
             return;
         }
         if (!s->same_list) {
-            say(text, size, "%s has another list in cluster.seeds: it must be the same on every node", s->address);
+            say(text, size, "%s has a different list in cluster.seeds: it must be the same on every node", s->address);
             return;
         }
         if (s->promised && !(v->promised && memcmp(s->cluster_id, v->cluster_id, 16) == 0)) {
-            say(text, size, "%s was founded with a cluster whose other nodes do not answer: start them, or empty its data directory", s->address);
+            say(text, size, "%s was bootstrapped with a cluster whose other nodes do not answer: start them, or empty its data directory", s->address);
             return;
         }
     }
     if (!myself)
         say(text, size, "none of the addresses in cluster.seeds is this node, and none is a member of a cluster yet: correct the list, or start the seeds");
     else if (v->promised)
-        say(text, size, "this node was founded with a cluster whose other nodes do not answer: start them, or empty its data directory");
+        say(text, size, "this node was bootstrapped with a cluster whose other nodes do not answer: start them, or empty its data directory");
 }
 
 enum form_action form_decide(const struct form_view *v, unsigned *ret_seed, char *text, size_t size)
@@ -167,12 +167,12 @@ enum form_action form_decide(const struct form_view *v, unsigned *ret_seed, char
         return FORM_JOIN;
     }
     if (v->count == 1 && !v->left_alone) {
-        say(text, size, "founding a cluster of one unless a member of another calls");
+        say(text, size, "bootstrapping a one-node cluster unless a member of another cluster connects");
         return FORM_WAIT;
     }
     for (unsigned i = 0; i < v->count; i++) {
         if (memcmp(v->seeds[i].uuid, v->own_uuid, 16) < 0) {
-            say(text, size, "waiting for %s to found the cluster", v->seeds[i].address);
+            say(text, size, "waiting for %s to bootstrap the cluster", v->seeds[i].address);
             return FORM_WAIT;
         }
     }

@@ -169,7 +169,7 @@ static void take_answer(struct topology_store *t, struct form_call *c, struct sl
     size_t n;
 
     if (in.bad) {
-        snprintf(s->problem, sizeof(s->problem), "what it answers cannot be read; does it run this version?");
+        snprintf(s->problem, sizeof(s->problem), "its response cannot be read; does it run this version?");
         return;
     }
     s->answered = true;
@@ -278,7 +278,7 @@ static int forming_adopt(struct topology_store *t, const uint8_t cluster_id[16],
     if (err == 0)
         err = become_formed(t);
     if (err < 0) {
-        host_fail(t, err, "the founding of the cluster cannot be written to the data directory");
+        host_fail(t, err, "the cluster's bootstrap record cannot be written to the data directory");
         return err;
     }
     diag_info("cluster bootstrapped", "node=%u of=%zu%s", id, n, n == 2 ? " hint=\"a two-node cluster tolerates no node failure; three nodes tolerate one\"" : "");
@@ -359,7 +359,7 @@ void forming_handle_commit(void *arg, const struct bus_peer *from, struct bus_re
     int err = 0;
 
     if (in.bad || raft_config_decode(config, &members, &n) < 0) {
-        bus_reply(t->o.bus, r, ERR_MALFORMED, SLICE_LIT("the founding cannot be read"));
+        bus_reply(t->o.bus, r, ERR_MALFORMED, SLICE_LIT("the bootstrap request cannot be read"));
         return;
     }
     if ((t->raft != NULL || is_promised(t)) && memcmp(cluster, t->identity.cluster_id, 16) != 0)
@@ -434,7 +434,7 @@ static void joined(struct bus_call *call, int err, struct slice payload)
     if (err < 0) {
         struct slice why = payload.len == 0 ? slice_str(err_text(err)) : slice_of(payload.data, MIN_OF(payload.len, (size_t)200));
 
-        store_set_phase(t, TOPOLOGY_FORMING, t->caller[0] == '\0' ? "joining is not possible yet: %.*s" : "a member of a cluster calls this node, which cannot join it yet: %.*s; name the cluster's nodes in cluster.seeds", (int)why.len,
+        store_set_phase(t, TOPOLOGY_FORMING, t->caller[0] == '\0' ? "joining is not possible yet: %.*s" : "a member of a cluster connects to this node, which cannot join it yet: %.*s; name the cluster's nodes in cluster.seeds", (int)why.len,
                         (const char *)why.data);
         return;
     }
@@ -465,11 +465,11 @@ static void join(struct topology_store *t, const char *member)
     if (own == NULL && address_towards(t, member))
         own = t->own_address;
     if (own == NULL) {
-        say(t, "this node is none of cluster.seeds and listens on every interface: set cluster.advertise to the address the others reach it by");
+        say(t, "this node is not in cluster.seeds and listens on every interface: set cluster.advertise to the address the others reach it by");
         return;
     }
     if (member == t->caller)
-        say(t, "a member of a cluster calls this node, which joins it");
+        say(t, "a member of a cluster connects to this node, which joins it");
     else
         store_set_phase(t, TOPOLOGY_FORMING, "joining the cluster of %s", member);
     t->joining = true;
@@ -643,7 +643,7 @@ int topology_form_without(struct topology_store *t, const char *const *without, 
     CHECK(worker_current() == NULL);
     why[0] = '\0';
     if (t->o.bus == NULL) {
-        snprintf(why, why_size, "cluster.seeds is empty: this node runs alone");
+        snprintf(why, why_size, "cluster.seeds is empty: this node is standalone");
         return ERR_INVALID;
     }
     for (unsigned i = 0; i < n; i++) {
@@ -658,7 +658,7 @@ int topology_form_without(struct topology_store *t, const char *const *without, 
     }
     mutex_lock(&t->lock);
     if (t->group.phase != TOPOLOGY_FORMING || t->form_word != NULL) {
-        snprintf(why, why_size, t->form_word != NULL ? "the same is asked already" : "this node belongs to a cluster already");
+        snprintf(why, why_size, t->form_word != NULL ? "the same request is already in progress" : "this node belongs to a cluster already");
         mutex_unlock(&t->lock);
         return ERR_EXISTS;
     }

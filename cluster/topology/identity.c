@@ -113,7 +113,7 @@ int identity_open(const char *data_dir, struct identity *ret, char *why, size_t 
     if (err == ERR_LEVEL)
         snprintf(why, size, "%s was written by a newer version (feature level %u, this one knows %u)", data_dir, ret->level, EFFECT_LEVEL_MAX);
     else if (err == ERR_NOT_FOUND || err == ERR_CORRUPT)
-        snprintf(why, size, "%s/node.id is %s. A node without others makes it again when it is started without that file and without cluster.seeds; any other goes on as one that lost its disk",
+        snprintf(why, size, "%s/node.id is %s. A standalone node recreates it when started without that file and without cluster.seeds; treat any other node as one that lost its disk",
                  data_dir, err == ERR_CORRUPT ? "damaged" : "missing");
     else if (err < 0)
         snprintf(why, size, "%s/node.id: %s", data_dir, err_text(err));

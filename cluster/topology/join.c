@@ -54,7 +54,7 @@ static void entered(struct topology_proposal *p)
     buf_fini(&p->command);
     j->proposing = false;
     if (p->err < 0)
-        reply(j, p->err, SLICE_LIT("the controller could not enter the node"));
+        reply(j, p->err, SLICE_LIT("the controller could not register the node"));
     j->node.id = (uint32_t)p->id;
     j->state = JOIN_ADDING;
     store_soon(j->store);
@@ -129,7 +129,7 @@ static void add(struct topology_store *t, struct join_wait *j)
         j->state = JOIN_SETTLING;
         store_soon(t);
     } else if (err != ERR_BUSY && err != ERR_AGAIN) {
-        reply(j, err, SLICE_LIT("the group could not take the node in"));
+        reply(j, err, SLICE_LIT("the Raft group could not add the node"));
     }
     mem_free(members);
 }
@@ -140,7 +140,7 @@ void join_turn(struct topology_store *t)
 
     for (struct join_wait **at = &t->joins, *j; (j = *at) != NULL;) {
         if (j->request != NULL && now >= j->deadline_us)
-            reply(j, ERR_AGAIN, SLICE_LIT("taking the node in takes longer; ask again"));
+            reply(j, ERR_AGAIN, SLICE_LIT("the node is still being added; try again"));
         if (j->request != NULL && j->state == JOIN_ADDING && t->failed == 0 && raft_role(t->raft) == RAFT_LEADER)
             add(t, j);
         if (j->request != NULL && j->state == JOIN_SETTLING && t->applied >= j->index)
@@ -157,7 +157,7 @@ void join_turn(struct topology_store *t)
 void join_fail(struct topology_store *t, int err)
 {
     for (struct join_wait *j = t->joins; j != NULL; j = j->next)
-        reply(j, err, SLICE_LIT("the controller changed; ask again"));
+        reply(j, err, SLICE_LIT("the controller changed; try again"));
 }
 
 void join_drop(struct topology_store *t)

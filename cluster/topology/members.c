@@ -239,7 +239,7 @@ static void say_whom_we_miss(struct topology_store *t, uint64_t now_us)
     bool any = false, repairing = raft_is_repairing(t->raft);
 
     if (repairing)
-        snprintf(text, sizeof(text), "the Raft log was damaged: waiting for a controller to send it again; this node does not vote until then");
+        snprintf(text, sizeof(text), "the Raft log was corrupt: waiting for a controller to send it again; this node does not vote until then");
     for (unsigned i = 0; i < n; i++) {
         size_t at = strlen(text);
 
@@ -396,7 +396,7 @@ static void plan_voters(struct topology_store *t, const struct raft_member *memb
     struct raft_peer_status peers[RAFT_MEMBERS_MAX];
     size_t peer_n = raft_peers(t->raft, peers, RAFT_MEMBERS_MAX);
     static const uint8_t changes[] = {[VOTERS_PROMOTE] = RAFT_PROMOTE, [VOTERS_DEMOTE] = RAFT_DEMOTE, [VOTERS_REMOVE] = RAFT_REMOVE};
-    static const char *const words[] = {[VOTERS_PROMOTE] = "votes", [VOTERS_DEMOTE] = "votes no more", [VOTERS_REMOVE] = "is no member any more"};
+    static const char *const words[] = {[VOTERS_PROMOTE] = "votes", [VOTERS_DEMOTE] = "no longer votes", [VOTERS_REMOVE] = "is no longer a member"};
     struct raft_event ev = {.type = RAFT_CHANGE};
     enum voter_change change;
     uint32_t id = 0;

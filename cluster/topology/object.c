@@ -176,7 +176,7 @@ const char *topo_user_barred(const struct topology *v, struct slice name, bool f
     if (u == NULL)
         return "there is no such user";
     if (slice_eq(name, SLICE_LIT("guest")) && !from_loopback)
-        return "guest is for clients on the server's machine; gomsgctl user add makes others";
+        return "guest is for clients on the server's machine; gomsgctl user add creates others";
     if (topo_user_has_rule(u, SLICE_LIT("off")))
         return "the user is disabled (gomsgctl user enable)";
     return NULL;

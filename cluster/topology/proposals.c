@@ -130,7 +130,7 @@ static void answer_list(struct proposal_list *l, int err)
 const char *topology_answer_text(int err)
 {
     if (err == ERR_TIMEOUT)
-        return "timed out: whether it was done is not known, so look before repeating it";
+        return "timed out: the outcome is not known, so check before retrying";
     if (err == ERR_UNSUPPORTED)
         return "this needs a newer version on all nodes of the cluster";
     return err == ERR_NO_LEADER ? "no majority of the cluster answers: nothing can be changed now" : err_text(err);

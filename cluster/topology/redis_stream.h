@@ -20,7 +20,8 @@ const char *topo_redis_stream_refusal(uint32_t level, const struct topo_topic *t
 struct access_rights;
 bool access_allows_redis_stream(const struct access_rights *r, const struct topology *v, struct slice name,
                                 const uint8_t *host, bool local);
-#define TOPO_REDIS_STREAM_DENIED "a Redis stream is made by an administrator, or a user who may use all keys"
+#define TOPO_REDIS_STREAM_DENIED                                                                             \
+    "a Redis stream can be created only by an administrator or a user who may use all keys"
 
 /* The partition that owns a topic partition. placement_of_topic is right for other topics only. */
 uint32_t topo_topic_home(const struct topo_topic *t, uint32_t index, uint32_t partitions);

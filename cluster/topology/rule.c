@@ -87,7 +87,7 @@ const char *rule_check(const struct topo_rule *r)
     if (!is_text(r->user, true) || !is_text(r->name, true) || !is_text(r->host, true) ||
         !is_text(r->vhost, face == FACE_RABBITMQ && r->kind != RULE_VHOST) ||
         !is_text(r->exchange, r->kind == RULE_ROUTING_KEY))
-        return "names have 1 to 1024 bytes, none of them NUL";
+        return "names must have 1 to 1024 bytes, none of them NUL";
     if (r->kind == RULE_CLUSTER && !slice_eq(r->name, RULE_CLUSTER_NAME))
         return "the only valid name for the CLUSTER resource is kafka-cluster";
     /* Kafka takes any other word for a host, which no client then has. */

@@ -76,12 +76,12 @@ bool rule_regex_check(struct slice pattern, struct buf *why)
     bool good;
 
     if (pattern.len > RULE_TEXT_MAX || (pattern.len != 0 && memchr(pattern.data, 0, pattern.len) != NULL))
-        buf_put_str(&reason, "it is too long, or holds a zero");
+        buf_put_str(&reason, "it is too long, or contains a NUL byte");
     else
         r = rule_regex_new(pattern, SLICE_LIT("user"), SLICE_LIT("vhost"), &reason);
     good = r != NULL;
     if (!good) {
-        buf_printf(why, "\"%.*s\" is no regular expression: ", (int)MIN_OF(pattern.len, 100u),
+        buf_printf(why, "\"%.*s\" is not a regular expression: ", (int)MIN_OF(pattern.len, 100u),
                    pattern.len == 0 ? "" : (const char *)pattern.data);
         buf_put_slice(why, buf_slice(&reason));
     }

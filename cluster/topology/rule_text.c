@@ -87,7 +87,7 @@ static bool read_kind(struct slice word, struct topo_rule *r, struct buf *why)
             return true;
         }
     }
-    buf_printf(why, "\"%.*s\" is no kind of resource; write KIND:NAME with one of ", SHOWN(word));
+    buf_printf(why, "\"%.*s\" is not a kind of resource; write KIND:NAME with one of ", SHOWN(word));
     for (unsigned i = 0; i < RULE_KINDS; i++) {
         if (rule_kinds[i].operations != 0) {
             buf_printf(why, "%s%s", comma, rule_kinds[i].word);
@@ -107,7 +107,7 @@ static bool read_operations(struct slice list, struct topo_rule *r, struct buf *
                (operation_words[i] == NULL || !slice_ieq(word, operation_words[i])))
             i++;
         if (i == ARRAY_LEN(operation_words)) {
-            buf_printf(why, "\"%.*s\" is no operation; those on %s are ", SHOWN(word),
+            buf_printf(why, "\"%.*s\" is not an operation; those on %s are ", SHOWN(word),
                        rule_kinds[r->kind].word);
             rule_write_operations(why, rule_kinds[r->kind].operations | MAY_ALL);
             return false;
@@ -133,7 +133,7 @@ static bool read_pattern(struct slice text, struct buf *space, struct topo_rule 
     }
     for (size_t i = 0; i < text.len; i++) {
         if (text.data[i] == '*' && i + 1 < text.len) {
-            buf_put_str(why, "a * stands at the end of the name only; \\* is the character itself");
+            buf_put_str(why, "a * is allowed at the end of the name only; \\* is the character itself");
             return false;
         }
         if (text.data[i] == '*')
@@ -157,7 +157,7 @@ static bool read_clauses(const struct slice *words, unsigned count, struct topo_
                                                                                          : NULL;
 
         if (value == NULL || i + 1 == count) {
-            buf_printf(why, "behind %s:NAME may stand %s%s\"from HOST\", not \"%.*s\"%s",
+            buf_printf(why, "%s:NAME may be followed by %s%s\"from HOST\", not \"%.*s\"%s",
                        rule_kinds[r->kind].word, r->kind == RULE_ROUTING_KEY ? "\"on EXCHANGE\", " : "",
                        in_vhost ? "\"in VHOST\" and " : "", SHOWN(words[i]), value == NULL ? "" : " alone");
             return false;
@@ -166,7 +166,7 @@ static bool read_clauses(const struct slice *words, unsigned count, struct topo_
     }
     if (r->kind != RULE_ROUTING_KEY || r->exchange.len != 0)
         return true;
-    buf_put_str(why, "routing keys are those of a topic exchange: add \"on EXCHANGE\"");
+    buf_put_str(why, "routing keys belong to a topic exchange: add \"on EXCHANGE\"");
     return false;
 }
 

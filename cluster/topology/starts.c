@@ -103,9 +103,8 @@ bool starts_is_old_copy(struct topology_store *t)
     diag_error("this data directory is an old copy", "its_epoch=%llu registered=%llu",
                (unsigned long long)t->identity.epoch, (unsigned long long)n->epoch);
     host_fail(t, ERR_FENCED,
-              STARTS_OLD_COPY
-              "; remove the node (gomsgctl cluster remove on another node) and start it with an "
-              "empty data directory: what it held comes back from the others");
+              STARTS_OLD_COPY "; remove the node (gomsgctl cluster remove on another node) and start it with "
+                              "an empty data directory: its data is copied from the other nodes");
     return true;
 }
 

@@ -273,7 +273,7 @@ int topology_propose_wait(struct topology_store *t, struct topology_proposal *p)
 static int refuse_without_raft(const struct topology_store *t, char *why, size_t why_size)
 {
     snprintf(why, why_size, "%s belongs to a formed cluster but its topology (raft/) is missing: %s", t->o.data_dir,
-             t->o.bus != NULL ? "where other nodes have the data, " AS_A_NEW_NODE : "bring it back, or restore a backup");
+             t->o.bus != NULL ? "where other nodes have the data, " AS_A_NEW_NODE : "put it back, or restore a backup");
     return ERR_CORRUPT;
 }
 
@@ -342,7 +342,7 @@ static int check_recovered(struct topology_store *t, char *why, size_t why_size)
 /* It might vote a second time in a term, and no other node can tell in which. */
 static int refuse_without_vote(const struct topology_store *t, char *why, size_t why_size)
 {
-    snprintf(why, why_size, "%s/vote is damaged or missing, and no other node knows what this one promised. Never give it an older or another node's vote: " AS_A_NEW_NODE ", then run gomsgctl cluster replace %u NEW",
+    snprintf(why, why_size, "%s/vote is corrupt or missing, and no other node knows how this one voted. Never give it an older or another node's vote: " AS_A_NEW_NODE ", then run gomsgctl cluster replace %u NEW",
              t->raft_dir, t->identity.node_id);
     return ERR_CORRUPT;
 }
@@ -371,7 +371,7 @@ static int give_up_log(struct topology_store *t, char *why, size_t why_size)
     int err;
 
     if (t->identity.level < REPAIR_LEVEL) {
-        snprintf(why, why_size, "%s is damaged, and is repaired only from feature level %u on: %s", t->raft_dir, REPAIR_LEVEL, hint);
+        snprintf(why, why_size, "%s is corrupt, and is repaired only from feature level %u on: %s", t->raft_dir, REPAIR_LEVEL, hint);
         return ERR_CORRUPT;
     }
     err = raft_log_give_up(t->raft_dir);
@@ -395,7 +395,7 @@ static int open_disk(struct topology_store *t, char *why, size_t why_size)
     if (err == ERR_CORRUPT && t->o.bus != NULL && t->identity.formed && (err = give_up_log(t, why, why_size)) == 0)
         err = raft_store_open(t->raft_dir, wake_from_disk, t, &t->disk, &t->recovered, &payload);
     if (err == ERR_CORRUPT && t->o.bus == NULL)
-        snprintf(why, why_size, "a file of %s is damaged or missing, as said above, and a node alone has no other copy: bring the file back, or restore a backup", t->raft_dir);
+        snprintf(why, why_size, "a file of %s is corrupt or missing, as logged above, and a standalone node has no other copy: put the file back, or restore a backup", t->raft_dir);
     if (err == 0 && t->recovered.snapshot.index != 0) {
         err = host_read_snapshot(t, payload, &t->state, &whole);
         t->state.v.index = t->recovered.snapshot.index;
@@ -424,14 +424,14 @@ static int open_without_identity(struct topology_store *t, char *why, size_t why
         return err;
     if (!find_cluster(t, t->identity.cluster_id, &total) || !raft_log_sole_member(rec, &sole, &since) ||
         rec->vote.id != sole.id || memcmp(rec->vote.uuid, sole.uuid, 16) != 0) {
-        snprintf(why, why_size, "%s/node.id is missing, and raft/ does not tell which node this is: " AS_A_NEW_NODE, t->o.data_dir);
+        snprintf(why, why_size, "%s/node.id is missing, and raft/ does not identify this node: " AS_A_NEW_NODE, t->o.data_dir);
         return ERR_CORRUPT;
     }
     if (rec->term <= since) {
         identity_hex(t->identity.cluster_id, cluster);
         identity_hex(sole.uuid, uuid);
-        snprintf(why, why_size, "%s/node.id is missing. If this node was removed from its cluster, start it with an empty data directory. Only if it is node %u, which was left, "
-                 "write that file with these five lines: 'cluster_id: %s' 'node_uuid: %s' 'level: 1' 'formed: yes' 'node_id: %u'", t->o.data_dir, sole.id, cluster, uuid, sole.id);
+        snprintf(why, why_size, "%s/node.id is missing. If this node was removed from its cluster, start it with an empty data directory. Only if it is node %u, the remaining "
+                 "member, write that file with these five lines: 'cluster_id: %s' 'node_uuid: %s' 'level: 1' 'formed: yes' 'node_id: %u'", t->o.data_dir, sole.id, cluster, uuid, sole.id);
         return ERR_CORRUPT;
     }
     memcpy(t->identity.node_uuid, sole.uuid, 16);

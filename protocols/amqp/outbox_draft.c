@@ -69,8 +69,8 @@ static int add_record(const struct amqp_front *f, const struct topo_topic *t, ui
     size_t most = MIN_OF(stream_batch_max(f, t), (size_t)PAYLOAD_MAX);
 
     if (bytes > most)
-        return refuse(d, ERR_TOO_LARGE, "the record takes %zu bytes, and topic '%.*s' at most %zu", bytes,
-                      NAME_FMT(t->name), most);
+        return refuse(d, ERR_TOO_LARGE, "the record has %zu bytes, but topic '%.*s' allows at most %zu",
+                      bytes, NAME_FMT(t->name), most);
     if (p->key.data == NULL && topo_topic_is_compacted(t))
         return refuse(d, ERR_INVALID, "topic '%.*s' is compacted, and the record has no key",
                       NAME_FMT(t->name));
@@ -91,7 +91,7 @@ static int write_record_headers(const struct outbox_record *r, struct buf *out, 
         struct slice s = r->headers[i];
 
         if (i % 2 == 0 && (!amqp_is_utf8(s) || slice_eq(s, SLICE_LIT("x-amqp"))))
-            return refuse(d, ERR_INVALID, "the name of a header is UTF-8, and not x-amqp");
+            return refuse(d, ERR_INVALID, "a header name must be UTF-8, and not x-amqp");
         buf_put_varint(out, i % 2 == 1 && s.data == NULL ? -1 : (int64_t)s.len);
         buf_put_slice(out, s);
     }
@@ -195,14 +195,14 @@ static int read_properties(const struct outbox_message *m, struct amqp_propertie
     *p = (struct amqp_properties){.flags = AMQP_HAS_delivery_mode, .delivery_mode = 2};
     for (size_t i = 0; i < m->property_count; i++)
         if (!set_property(p, m->properties[2 * i], m->properties[2 * i + 1]))
-            return refuse(d, ERR_INVALID, "'%.*s' is no property, or cannot have that value",
+            return refuse(d, ERR_INVALID, "'%.*s' is not a property, or cannot have that value",
                           NAME_FMT(m->properties[2 * i]));
     if (p->delivery_mode != 1 && p->delivery_mode != 2)
-        return refuse(d, ERR_INVALID, "delivery-mode is 1 or 2");
+        return refuse(d, ERR_INVALID, "delivery-mode must be 1 or 2");
     if ((p->flags & AMQP_HAS_expiration) && !parse_number(p->expiration, EXPIRATION_MAX_MS, &ms))
-        return refuse(d, ERR_INVALID, "expiration is a number of milliseconds, of ten years at most");
+        return refuse(d, ERR_INVALID, "expiration must be a number of milliseconds, at most ten years");
     if ((p->flags & AMQP_HAS_user_id) && m->sender.may != NULL && !slice_eq(p->user_id, m->sender.user))
-        return refuse(d, ERR_ACCESS, "user-id is the name of the user who publishes");
+        return refuse(d, ERR_ACCESS, "user-id must be the name of the publishing user");
     return 0;
 }
 
@@ -215,7 +215,7 @@ static int write_headers(const struct outbox_message *m, struct buf *table, stru
         if (name.len > SHORT_MAX || !amqp_is_utf8(name) || slice_eq(name, SLICE_LIT("CC")) ||
             slice_eq(name, SLICE_LIT("BCC")))
             return refuse(d, ERR_INVALID,
-                          "the name of a header is UTF-8 of 255 bytes at most, and not CC or BCC");
+                          "a header name must be UTF-8 of 255 bytes at most, and not CC or BCC");
         buf_put_u8(table, (uint8_t)name.len);
         buf_put_slice(table, name);
         buf_put_u8(table, 'S');
@@ -267,9 +267,9 @@ static int compose(struct sending *s)
     int err;
 
     if (s->m->exchange.len > SHORT_MAX || s->m->routing_key.len > SHORT_MAX)
-        return refuse(s->d, ERR_INVALID, "an exchange and a routing key have 255 bytes at most");
+        return refuse(s->d, ERR_INVALID, "an exchange and a routing key may have 255 bytes at most");
     if (s->m->body.len > body_max)
-        return refuse(s->d, ERR_TOO_LARGE, "the body has %zu bytes, and a message at most %llu",
+        return refuse(s->d, ERR_TOO_LARGE, "the body has %zu bytes, but a message may have at most %llu",
                       s->m->body.len, (unsigned long long)body_max);
     if ((err = read_properties(s->m, &s->p, s->d)) != 0 ||
         (err = write_headers(s->m, &s->headers, s->d)) != 0)

@@ -139,10 +139,10 @@ static bool check_redis(const struct topology *v, const struct topo_queue *q, st
         return refuse(why, REDIS " needs feature level %d, which some node does not have yet",
                       TOPO_REDIS_STREAM_LEVEL);
     if (!slice_eq(topic, q->name))
-        return refuse(why, "invalid arg '" REDIS "' for %s: it takes vhost '/' and a name that Kafka allows",
+        return refuse(why, "invalid arg '" REDIS "' for %s: it needs vhost '/' and a name that Kafka allows",
                       queue);
     return t == NULL || topo_is_redis_stream(t) ||
-           refuse(why, "invalid arg '" REDIS "' for %s: the topic exists, and is no Redis stream", queue);
+           refuse(why, "invalid arg '" REDIS "' for %s: the topic exists, and is not a Redis stream", queue);
 }
 
 /* A topic that is there stays as Kafka's clients made it. Those with a vhost in their name are never
@@ -160,7 +160,7 @@ static bool check_topic(const struct topology *v, const struct topo_queue *q, st
     if (topo_topic_find(v, topic) == NULL)
         return true;
     if (!slice_eq(topic, q->name))
-        return refuse(why, "the topic '%.*s' is in the way of %s", SLICE_FMT(topic), queue);
+        return refuse(why, "the topic '%.*s' conflicts with %s", SLICE_FMT(topic), queue);
     return retention == NULL ||
            refuse(why, "invalid arg '%s' for %s: the topic exists, with settings of its own", retention,
                   queue);

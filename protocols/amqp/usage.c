@@ -9,7 +9,6 @@ void amqp_usage_register(void)
 #undef X
 
     if (amqp_sizes == NULL) /* a front end made again goes on with it */
-        amqp_sizes =
-            metrics_counters_register(AMQP_SIZES_METRIC, "Published messages by the bytes of their bodies",
-                                      NULL, "up_to", bounds, ARRAY_LEN(bounds));
+        amqp_sizes = metrics_counters_register(AMQP_SIZES_METRIC, "Published messages by body size in bytes",
+                                               NULL, "up_to", bounds, ARRAY_LEN(bounds));
 }

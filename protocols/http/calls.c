@@ -85,7 +85,7 @@ static void *serve_main(void *arg)
                                      __atomic_load_n(&all->unread, __ATOMIC_RELAXED) > UNREAD_MAX))
             http_call_spill_rest(&p->call);
         if (p->call.spill_err < 0)
-            refuse_busy(p, "the answer is too long for memory, and the disk does not take it");
+            refuse_busy(p, "the response is too large for memory and cannot be written to disk");
         if (p->call.out.len == 0)
             buf_fini(&p->call.out);
         p->unread = p->call.out.len;
@@ -276,7 +276,7 @@ enum MHD_Result http_calls_go_on(struct http_calls *all, void *state, const char
         return p->discarded > DISCARDED_MAX ? MHD_NO : MHD_YES;
     }
     if (!p->answered && all->suspended == all->suspended_max)
-        refuse_busy(p, "too many requests wait");
+        refuse_busy(p, "too many requests are waiting");
     if (p->answered)
         return answer(p);
     MHD_suspend_connection(p->connection);

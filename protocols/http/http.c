@@ -210,7 +210,7 @@ static enum MHD_Result answer_metrics(struct http *h, struct MHD_Connection *c)
         const char *text;
     } refusals[] = {
         [HTTP_LOG_IN] = {MHD_HTTP_UNAUTHORIZED, "log in as a user with the tag monitoring; on the server's machine, "
-                                                "gomsgctl user add NAME PASSWORD monitoring makes one\n"},
+                                                "gomsgctl user add NAME PASSWORD monitoring creates one\n"},
         [HTTP_FORBIDDEN] = {MHD_HTTP_FORBIDDEN, "the user needs a tag: gomsgctl user tags NAME monitoring\n"},
         [HTTP_TOO_MANY] = {MHD_HTTP_TOO_MANY_REQUESTS, "too many logins from this address have failed\n"},
         [HTTP_NOT_YET] = {MHD_HTTP_SERVICE_UNAVAILABLE, "the node is starting, and does not know its users yet\n"},

@@ -176,9 +176,9 @@ static int change(struct kafka_session *s, const struct kafka_request *rq, bool 
         const char *why = code != 0 ? kafka_error_text(code) : check_numbers(&a, filters);
 
         if (why == NULL && filters && i >= FILTERS_MAX)
-            why = "a request has 1000 filters at most";
+            why = "a request may have 1000 filters at most";
         if (why == NULL && filters && matched > MATCHED_MAX)
-            why = "the filters in front of this one match as much as one request may";
+            why = "earlier filters have reached the match limit of one request";
         if (why == NULL)
             why = prepare(s, &a, &item->proposal.command);
         matched += item->proposal.command.len;

@@ -64,7 +64,7 @@ static void proposal_done(struct topology_proposal *p)
         *p = (struct topology_proposal){0};
         a->again(a->async.session, item);
     } else if (p->err == ERR_MISMATCH && a->again != NULL)
-        kafka_admin_fail(item, KAFKA_ERR_REQUEST_TIMED_OUT, "others keep changing the same: try again");
+        kafka_admin_fail(item, KAFKA_ERR_REQUEST_TIMED_OUT, "conflict with concurrent changes: try again");
     else if (p->err == ERR_UNSUPPORTED)
         kafka_admin_fail(item, KAFKA_ERR_UNSUPPORTED_VERSION, "this needs a newer version on all nodes of the cluster");
     else if (p->err != 0)

@@ -192,7 +192,7 @@ static const char *objection(const struct edit *e, const struct kafka_config_row
     int64_t n;
 
     if (value.len > (is_live_default(row) ? KAFKA_CONFIG_TEXT : KERBEROS_VALUE_MAX))
-        return "cannot have so long a value";
+        return "has a value that is too long";
     if (e->node != TOPO_ALL_NODES && e->view->nodes.count > 1 && topo_default_is_common(slice_str(row->name)))
         return "is the same on all nodes: set the cluster's default (--entity-default)";
     if (!kafka_config_number(value, &n))

@@ -237,7 +237,7 @@ static int check_value(const struct kafka_config_row *row, struct slice value, s
         buf_printf(why, "Expected value to be either true or false");
     } else if (strcmp(row->words, "*") == 0) {
         if (!is_replica_list(value))
-            buf_printf(why, "it is * or a list of partition:node, with commas between");
+            buf_printf(why, "it must be * or a comma-separated list of partition:node");
     } else if (row->words[0] != '\0' && !has_only_words(row, value)) {
         buf_printf(why, "String must be one of: ");
         for (const char *c = row->words; *c != '\0'; c++)

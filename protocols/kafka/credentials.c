@@ -187,7 +187,7 @@ static const char *make_verifier(const struct alterations *x, struct buf *out)
     if (x->iterations > SCRAM_ITERATIONS_MAX)
         return "Too many iterations";
     if (x->salt.len == 0 || x->salt.len > SCRAM_SALT_MAX)
-        return "A salt has 1 to 128 bytes";
+        return "A salt must have 1 to 128 bytes";
     if (x->salted_password.len != scram_key_size(v.mechanism))
         return "The salted password is not as long as the mechanism's hash";
     v.iterations = (uint32_t)x->iterations;
@@ -216,9 +216,9 @@ static void alter(struct kafka_admin *a, struct kafka_admin_item *item, const st
     if (x->name.len == 0)
         wrong = "Username must not be empty";
     else if (x->name.len > NAME_MAX_BYTES || memchr(x->name.data, 0, x->name.len) != NULL)
-        wrong = "A user's name has at most 255 bytes, none of them NUL";
+        wrong = "A user name may have at most 255 bytes, none of them NUL";
     else if (slice_eq(x->name, SLICE_LIT("default")))
-        wrong = "Redis clients are this user before they log in: change it by CONFIG SET requirepass";
+        wrong = "Unauthenticated Redis clients run as this user: change it with CONFIG SET requirepass";
     else if (x->upserts)
         wrong = make_verifier(x, &verifier);
     if (wrong != NULL) {

@@ -89,7 +89,7 @@ const char *kafka_error_text(int code)
 #include "protocols/kafka/errors.def"
 #undef X
     }
-    return "the server met an error it has no better code for";
+    return "unexpected server error";
 }
 
 const char *const kafka_error_names[] = {

@@ -189,9 +189,9 @@ static void apply(struct kafka_admin_item *item, struct buf *pairs, struct slice
     else if (op == KAFKA_OP_SET && value.len <= VALUE_MAX && parse(i, value, &n))
         kafka_config_pairs_put(pairs, name, rows[i].parse != NULL ? value : number_text(n, text));
     else if (rows[i].parse != NULL)
-        kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s is set to %s", rows[i].name, rows[i].words);
+        kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s must be %s", rows[i].name, rows[i].words);
     else
-        kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s is set to a number from %d to %d", rows[i].name,
+        kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s must be a number from %d to %d", rows[i].name,
                          rows[i].least, rows[i].most);
 }
 

@@ -183,11 +183,11 @@ static const char *contradiction(const struct heartbeat *q)
         return "InstanceId can't be empty.";
     if (!is_text(q->group) || !is_text(h->member_id) || !is_text(h->instance) || !is_text(h->rack) ||
         !is_text(h->regex))
-        return "Ids and patterns have at most 32767 bytes, and none is zero.";
+        return "Ids and patterns may have at most 32767 bytes, none of them NUL.";
     if (q->name_count > CONSUMER_NAMES_MAX || q->names.len > (size_t)CONSUMER_NAMES_MAX * 256)
         return "SubscribedTopicNames has too many names.";
     if (h->sharing && q->group.len > SHARE_ID_MAX)
-        return "The GroupId of a share group has at most 1024 bytes.";
+        return "The GroupId of a share group may have at most 1024 bytes.";
     if (h->epoch < (h->sharing ? CONSUMER_EPOCH_LEAVE : CONSUMER_EPOCH_AWAY))
         return "MemberEpoch is invalid.";
     if (h->epoch == CONSUMER_EPOCH_AWAY && h->instance.data == NULL)
@@ -293,7 +293,7 @@ static const char *other_type(const struct heartbeat *q, const struct group *g)
         return "The group is not a share group.";
     if (group_is_share(g))
         return "The group is not a consumer group.";
-    return "The group is a classic one whose members are no consumers, or whose assignor sends them user "
+    return "The group is a classic one whose members are not consumers, or whose assignor sends them user "
            "data.";
 }
 

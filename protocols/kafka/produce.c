@@ -192,7 +192,7 @@ static void refuse(struct produce_part *part, int16_t code, const char *why)
 static void refuse_unvouched(struct produce_part *part, int16_t code, int version)
 {
     if (errand_may_pass(code))
-        refuse(part, KAFKA_ERR_NOT_ENOUGH_REPLICAS, "the transaction's coordinator has not vouched for the batch");
+        refuse(part, KAFKA_ERR_NOT_ENOUGH_REPLICAS, "the transaction's coordinator has not verified the batch");
     else if (code == KAFKA_ERR_INVALID_TXN_STATE)
         refuse(part, version >= 11 ? KAFKA_ERR_TRANSACTION_ABORTABLE : code, "the partition is not part of an open transaction");
     else
@@ -290,7 +290,7 @@ static void append_part(const struct kafka_front *f, int version, const struct p
         return;
     }
     if ((h.attributes & BATCH_ATTR_TRANSACTIONAL) && p->transactional_id.data == NULL) {
-        refuse(part, KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED, "a batch of a transaction comes with its transactional id");
+        refuse(part, KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED, "a transactional batch requires a transactional id");
         return;
     }
     if (!log_store_engine_may_grow(f->options.logs, ENGINE_TOPICS)) {
@@ -306,7 +306,7 @@ static void append_part(const struct kafka_front *f, int version, const struct p
     if (err == ERR_NOT_FOUND)
         part->code = KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
     else if (err == ERR_MISMATCH)
-        refuse(part, KAFKA_ERR_INVALID_TXN_STATE, "the producer has a transaction open, and the batch is no part of it");
+        refuse(part, KAFKA_ERR_INVALID_TXN_STATE, "the producer has a transaction open, and the batch is not part of it");
     else if (err == ERR_UNKNOWN_PRODUCER) /* its transaction ended a moment ago; sent again, it hears why */
         refuse_unvouched(part, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE, version);
     else if (err != 0)

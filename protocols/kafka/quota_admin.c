@@ -131,13 +131,13 @@ static const char *read_entity(struct kin *in, struct quota_entity *e)
         unsigned i = index_of(kin_string(in, "EntityType"), parts, QUOTA_PARTS);
 
         if (i == QUOTA_PARTS || e->match[i] != QUOTA_ABSENT) {
-            why = "an entity is a user, a client-id, or one of each";
+            why = "an entity must be a user, a client-id, or one of each";
             continue;
         }
         e->name[i] = kin_string(in, "EntityName");
         e->match[i] = e->name[i].data == NULL ? QUOTA_DEFAULT : QUOTA_NAMED;
         if (!is_name(e->name[i]))
-            why = "a name has at most 1024 bytes and no control characters";
+            why = "a name may have at most 1024 bytes and no control characters";
     }
     return why;
 }

@@ -42,7 +42,7 @@ static void read_line(const struct kafka_session *s, const struct kafka_walk *w,
                 "The manual partition assignment includes broker %d, but no such broker is registered.",
                 node);
         else if (n->drain == TOPO_DRAIN_REPLICAS)
-            kafka_admin_fail(line, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT, "Broker %d is being emptied.", node);
+            kafka_admin_fail(line, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT, "Broker %d is being drained.", node);
         else if (topo_set_has(ret, n->id))
             kafka_admin_fail(line, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT,
                              "The manual partition assignment includes the broker %d more than once.", node);

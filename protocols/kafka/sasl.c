@@ -136,7 +136,7 @@ int kafka_handle_sasl_authenticate(struct kafka_session *s, struct kafka_request
     if (verdict >= LOGIN_REFUSED) {
         buf_printf(&answer, "Authentication failed: %s%c",
                    s->login.advice != NULL            ? s->login.advice
-                   : s->mechanism == SASL_OAUTHBEARER ? "Invalid token; the server's diagnostics say why"
+                   : s->mechanism == SASL_OAUTHBEARER ? "Invalid token; see the server log for the reason"
                                                       : "Invalid username or password",
                    0);
         reply(s, rq, KAFKA_ERR_SASL_AUTHENTICATION_FAILED, (const char *)answer.data, SLICE_NONE, 0);

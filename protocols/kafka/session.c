@@ -340,7 +340,7 @@ static int unknown_version(struct kafka_session *s, int key, int version, int32_
     struct kout *o;
 
     if (key != KAFKA_API_API_VERSIONS)
-        return refuse_request(s, api == NULL ? "unknown API" : "version not served", key, version);
+        return refuse_request(s, api == NULL ? "unknown API" : "version not supported", key, version);
     o = kafka_reply_begin(s, &rq, &r);
     kout_i16(o, "ErrorCode", KAFKA_ERR_UNSUPPORTED_VERSION);
     kout_array(o, "ApiKeys");

@@ -142,13 +142,13 @@ static void check_new_topic(struct kafka_session *s, bool twice, struct kafka_ad
                          kafka_error_text(KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT));
     else if (assigned > 0 && (partitions != -1 || factor != -1))
         kafka_admin_fail(item, KAFKA_ERR_INVALID_REQUEST,
-                         "with assignments, partitions and replication factor are both -1");
+                         "with assignments, partitions and replication factor must both be -1");
     else if (assigned < 0 && (partitions == 0 || partitions < -1 || partitions > PARTITIONS_MAX))
         kafka_admin_fail(item, KAFKA_ERR_INVALID_PARTITIONS, "%s",
                          kafka_error_text(KAFKA_ERR_INVALID_PARTITIONS));
     else if (assigned < 0 && (factor == 0 || factor < -1 || factor > node_count(s)))
         kafka_admin_fail(item, KAFKA_ERR_INVALID_REPLICATION_FACTOR,
-                         "the replication factor is at most the number of nodes, which is %d", node_count(s));
+                         "the replication factor must be at most the number of nodes, which is %d", node_count(s));
     else if (!kafka_has_room(s))
         kafka_admin_fail(item, KAFKA_ERR_KAFKA_STORAGE_ERROR, "the disk is full");
 }
@@ -304,7 +304,7 @@ static void delete_one(struct kafka_session *s, unsigned i, struct slice name, c
         (t != NULL && kafka_admin_refused(item, kafka_topic_refusal(s, MAY_DELETE, t, name))))
         return;
     if (t != NULL && uuid != NULL && memcmp(uuid, no_id, 16) != 0 && memcmp(uuid, t->uuid, 16) != 0) {
-        kafka_admin_fail(item, KAFKA_ERR_INVALID_REQUEST, "the topic of this name has another id");
+        kafka_admin_fail(item, KAFKA_ERR_INVALID_REQUEST, "the topic of this name has a different id");
         return;
     }
     if (t == NULL) {

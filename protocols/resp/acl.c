@@ -298,9 +298,10 @@ bool acl_refuse(struct exec *x)
 
     if (!x->s->authenticated && !(c->flags & CMD_NO_AUTH)) {
         if (is_open(x->w))
-            reply_error(&x->r, "NOAUTH Authentication required. The user default has no password, so it is "
-                               "for clients on the "
-                               "server's machine; there, gomsgctl user add NAME makes a user to log in as.");
+            reply_error(
+                &x->r,
+                "NOAUTH Authentication required. The user default has no password, so it is for clients on "
+                "the server's machine; there, gomsgctl user add NAME creates a user to log in as.");
         else
             reply_error(&x->r, "NOAUTH Authentication required.");
         return true;

@@ -696,7 +696,7 @@ const char *acl_rules_explain_command(const struct acl_rules *r, struct slice na
         return c == NULL ? "there is no such command" : "every client may run it";
     for (uint32_t i = 0; i < r->count; i++)
         *ret_allowed |= may_run(&r->selectors[i], c->id);
-    return *ret_allowed ? "the user's commands have it" : "the user's commands do not have it";
+    return *ret_allowed ? "the user's commands include it" : "the user's commands do not include it";
 }
 
 bool acl_rules_allow_all(const struct acl_rules *r)

@@ -16,7 +16,7 @@
 #include "protocols/resp/exec.h"
 
 #define BUSY_SCRIPT "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
-#define BUSY_LOST "ERR the script is ended: its partition was lost while it ran. It has changed nothing"
+#define BUSY_LOST "ERR the script was aborted: its partition was lost while it ran. It has changed nothing"
 
 struct busy;
 struct lua_home;

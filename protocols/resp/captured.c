@@ -151,7 +151,7 @@ static void count_key(struct slice key, enum kv_type type, void *arg)
         (void)kv_tap_refuses(n->c.kv, n->c.db, key, &n->why);
     else
         buf_printf(&n->why,
-                   "more than %d captured keys would go at once: delete them in steps, or disable "
+                   "more than %d captured keys would be deleted at once: delete them in steps, or disable "
                    "the capture",
                    FLUSH_KEYS_MAX);
 }

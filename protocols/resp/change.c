@@ -51,7 +51,7 @@ static void finish(struct change *c, int err)
         if (err == ERR_TIMEOUT || err == ERR_NO_LEADER)
             transaction_give_up(s);
         if (err == ERR_MISMATCH)
-            reply_error(&r, "ERR somebody else changed the same at the same time: try again");
+            reply_error(&r, "ERR conflict with a concurrent change: try again");
         else if (err != 0)
             reply_errorf(&r, "ERR %s", topology_answer_text(err));
         else

@@ -678,18 +678,18 @@ void cmd_cluster_refused(struct exec *x)
     } hints[] = {
         {COMMAND_CLUSTER_ADDSLOTS, "slots are always placed; see gomsgctl cluster partitions"},
         {COMMAND_CLUSTER_ADDSLOTSRANGE, "slots are always placed; see gomsgctl cluster partitions"},
-        {COMMAND_CLUSTER_BUMPEPOCH, "epochs are the controller's; see gomsgctl cluster partitions"},
-        {COMMAND_CLUSTER_COUNT_FAILURE_REPORTS, "the controller decides who has failed; see gomsgctl cluster nodes"},
+        {COMMAND_CLUSTER_BUMPEPOCH, "epochs are managed by the controller; see gomsgctl cluster partitions"},
+        {COMMAND_CLUSTER_COUNT_FAILURE_REPORTS, "the controller detects failed nodes; see gomsgctl cluster nodes"},
         {COMMAND_CLUSTER_DELSLOTS, "slots are always placed; see gomsgctl cluster partitions"},
         {COMMAND_CLUSTER_DELSLOTSRANGE, "slots are always placed; see gomsgctl cluster partitions"},
         {COMMAND_CLUSTER_FAILOVER, "use gomsgctl cluster transfer-leader"},
         {COMMAND_CLUSTER_FLUSHSLOTS, "slots are always placed; see gomsgctl cluster partitions"},
-        {COMMAND_CLUSTER_FORGET, "the controller replaces nodes that stay away; see gomsgctl cluster nodes"},
+        {COMMAND_CLUSTER_FORGET, "the controller replaces nodes that stay down; see gomsgctl cluster nodes"},
         {COMMAND_CLUSTER_MEET, "a node joins by the cluster.seeds of its configuration"},
         {COMMAND_CLUSTER_REPLICATE, "the controller places replicas; see cluster.replication_factor"},
         {COMMAND_CLUSTER_RESET, "a node leaves by stopping it and removing its data directory"},
         {COMMAND_CLUSTER_SAVECONFIG, "the topology is saved with every change"},
-        {COMMAND_CLUSTER_SET_CONFIG_EPOCH, "epochs are the controller's; see gomsgctl cluster partitions"},
+        {COMMAND_CLUSTER_SET_CONFIG_EPOCH, "epochs are managed by the controller; see gomsgctl cluster partitions"},
         {COMMAND_CLUSTER_SETSLOT, "partitions are moved whole; use gomsgctl cluster transfer-leader"},
     };
 
@@ -697,7 +697,7 @@ void cmd_cluster_refused(struct exec *x)
         return;
     for (size_t i = 0; i < ARRAY_LEN(hints); i++) {
         if (hints[i].id == x->cmd->id) {
-            reply_errorf(&x->r, "ERR %s is not done by clients here: %s", x->cmd->fullname, hints[i].instead);
+            reply_errorf(&x->r, "ERR %s is not supported: %s", x->cmd->fullname, hints[i].instead);
             return;
         }
     }

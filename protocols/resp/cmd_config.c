@@ -101,7 +101,7 @@ static bool set_one(struct exec *x, struct slice name, struct slice value, bool 
         return false;
     }
     if (p == NULL && slice_glob(SLICE_LIT("*.*"), name, false) && !acl_may_set_option(x->s, name)) {
-        cannot_set(x, name, SLICE_LIT("this option is not Redis' own: it needs the tag administrator, or a rule for verb:config.set"));
+        cannot_set(x, name, SLICE_LIT("this option is not a Redis option: it needs the tag administrator, or a rule for verb:config.set"));
         return false;
     }
     if (p == NULL)

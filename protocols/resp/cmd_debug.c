@@ -124,7 +124,7 @@ static bool enter_keys_from(struct exec *x, uint32_t at)
 
     if (!x->in_exec)
         return exec_enter_keys(x, &keys);
-    reply_error(&x->r, "ERR this subcommand of DEBUG is not done inside a transaction");
+    reply_error(&x->r, "ERR this subcommand of DEBUG is not allowed inside a transaction");
     return false;
 }
 
@@ -209,7 +209,7 @@ static void debug_populate(struct exec *x)
             (void)kv_string_set(kv, buf_slice(&key), slice_of(value.data, len), KV_EXPIRE_NONE);
         }
         if (exec_leave(x) != 0) {
-            reply_error(&x->r, "ERR the log does not take them");
+            reply_error(&x->r, "ERR the keys cannot be written to the log");
             goto out;
         }
     }
@@ -246,7 +246,7 @@ static void debug_reload(struct exec *x, bool save)
     struct reload *r;
 
     if (x->in_exec) {
-        reply_error(&x->r, "ERR this subcommand of DEBUG is not done inside a transaction");
+        reply_error(&x->r, "ERR this subcommand of DEBUG is not allowed inside a transaction");
         return;
     }
     if (save_refused_in_cache_mode(x))
@@ -326,10 +326,10 @@ static void debug_help(struct exec *x)
     static const char *const lines[] = {
         "DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
         "DIGEST, DIGEST-VALUE <key> [<key> ...]: checksums that are equal for equal data.",
-        "LOADAOF, RELOAD [NOSAVE] [NOFLUSH] [MERGE]: memory is built again from the disk.",
-        "LOG <text>: a line in the diagnostics.",
-        "OBJECT <key>: how its value is kept.",
-        "POPULATE <count> [<prefix>] [<size>]: makes strings.",
+        "LOADAOF, RELOAD [NOSAVE] [NOFLUSH] [MERGE]: reloads the data from disk.",
+        "LOG <text>: writes a line to the server log.",
+        "OBJECT <key>: how its value is stored.",
+        "POPULATE <count> [<prefix>] [<size>]: creates string keys.",
         "PROTOCOL <type>: a reply of that type.",
         "QUICKLIST-PACKED-THRESHOLD <size>: the size of the chunks of lists.",
         "SET-ACTIVE-EXPIRE <0|1>: the sweep of expired keys.",

@@ -78,7 +78,7 @@ void cmd_function_load(struct exec *x)
         replace = true;
     }
     if (code.len > LIBRARY_MAX) {
-        reply_error(&x->r, "ERR a library has 1019 KiB at most");
+        reply_error(&x->r, "ERR a library may have 1019 KiB at most");
         return;
     }
     if (!library_name(code, &name, &why))
@@ -325,7 +325,7 @@ static bool read_payload(struct slice payload, struct restored *ret, struct buf 
     for (uint32_t i = 0; i < ret->count; i++) {
         ret->codes[i] = reader_lslice(&r);
         if (ret->codes[i].len > LIBRARY_MAX)
-            return buf_put_str(why, "a library has 1019 KiB at most"), false;
+            return buf_put_str(why, "a library may have 1019 KiB at most"), false;
         if (!library_name(ret->codes[i], &ret->names[i], why))
             return false;
     }

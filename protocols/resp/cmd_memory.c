@@ -95,19 +95,17 @@ void cmd_memory_doctor(struct exec *x)
     if (budget_is_short() || !maxmemory_budget_allows(f, 1))
         buf_put_str(
             &b,
-            "Memory is short: commands that add data are refused. Free some, or raise node.memory_limit.\n");
+            "Memory is low: commands that add data are refused. Free some, or raise node.memory_limit.\n");
     if (max != 0 && used > max / 10 * 9)
-        buf_put_str(
-            &b,
-            "More than nine tenths of maxmemory are used: beyond it maxmemory-policy says whether keys are "
-            "evicted or writes are refused.\n");
+        buf_put_str(&b, "More than 90 percent of maxmemory is used: at the limit, maxmemory-policy decides "
+                        "whether keys are evicted or writes are refused.\n");
     if (allocated > 64 << 20 && rss > allocated / 2 * 3)
         buf_printf(&b, "The process holds %.1f times what is in use: MEMORY PURGE gives free memory back.\n",
                    (double)rss / (double)allocated);
     if (peak > 64 << 20 && peak > used / 2 * 3)
         buf_printf(&b, "At its peak %.1f times as much was in use as now.\n", (double)peak / (double)used);
     if (b.len == 0)
-        buf_put_str(&b, "No problem was found. gomsgctl doctor looks at the rest of the node.\n");
+        buf_put_str(&b, "No problem was found. gomsgctl doctor checks the rest of the node.\n");
     reply_verbatim(&x->r, "txt", buf_slice(&b));
     buf_fini(&b);
 }

@@ -11,7 +11,7 @@
 
 #define OUTBOX_NO_HOME UINT32_MAX
 #define OUTBOX_FULL_TEXT                                                                                     \
-    "OUTBOXFULL too much waits for a queue or topic that is down or full: see gomsgctl why outbox"
+    "OUTBOXFULL the backlog is too large for a queue or topic that is down or full: see gomsgctl why outbox"
 
 /* What such a command is given by the EXEC or the script that it runs in. */
 struct outbox_visit {

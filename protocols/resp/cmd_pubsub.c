@@ -75,7 +75,7 @@ void cmd_subscribe(struct exec *x)
 {
     for (uint32_t i = 1; i < x->argc; i++) {
         if (slice_eq(x->argv[i], SLICE_LIT(EVENTS_CHANNEL)) && !resp_events_permitted(x->s)) {
-            reply_error(&x->r, "NOPERM topology events need the right to the verb cluster.events");
+            reply_error(&x->r, "NOPERM topology events need permission for verb:cluster.events");
             return;
         }
     }

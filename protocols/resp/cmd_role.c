@@ -93,16 +93,15 @@ void cmd_replicaof(struct exec *x)
     int64_t port;
 
     if (cluster_on(x->w->front)) {
-        reply_error(&x->r, "ERR REPLICAOF not allowed in cluster mode. The cluster places the copies: see "
+        reply_error(&x->r, "ERR REPLICAOF not allowed in cluster mode. The cluster places the replicas: see "
                            "gomsgctl cluster partitions");
     } else if (exec_arg_is(x, 1, "no") && exec_arg_is(x, 2, "one")) {
         reply_ok(&x->r); /* it is */
     } else if (!slice_to_i64(x->argv[2], &port) || port < 0 || port > 65535) {
         reply_error(&x->r, "ERR Invalid master port");
     } else {
-        reply_error(&x->r, "ERR this node cannot follow another server: nodes that have the same "
-                           "cluster.seeds keep copies of each other's "
-                           "data; see gomsgctl cluster status");
+        reply_error(&x->r, "ERR this node cannot replicate another server: nodes that have the same "
+                           "cluster.seeds replicate each other's data; see gomsgctl cluster status");
     }
 }
 
@@ -120,9 +119,8 @@ void cmd_failover(struct exec *x)
 void cmd_psync(struct exec *x)
 {
     reply_errorf(&x->r,
-                 "ERR '%s' is not served: copies are kept by the nodes of a cluster (see gomsgctl cluster "
-                 "status), snapshots by "
-                 "gomsgctl snapshot",
+                 "ERR '%s' is not supported: cluster nodes replicate automatically (see gomsgctl cluster "
+                 "status); for snapshots use gomsgctl snapshot",
                  x->cmd->name);
 }
 
@@ -133,5 +131,5 @@ void cmd_module_list(struct exec *x)
 
 void cmd_module_refused(struct exec *x)
 {
-    reply_error(&x->r, "ERR there are no modules here: the server loads no foreign code");
+    reply_error(&x->r, "ERR modules are not supported: the server loads no external code");
 }

@@ -441,7 +441,7 @@ void cmd_sync(struct exec *x)
 
     if (!(x->s->rdb & RDB_ONLY) &&
         (x->s->ctl || x->s->track != NULL || monitor_is(x->s) || session_is_subscribed(x->s))) {
-        reply_error(&x->r, "ERR a follower needs a connection of its own on the port of RESP");
+        reply_error(&x->r, "ERR a follower needs a connection of its own on the RESP port");
         return;
     }
     if (!(x->s->rdb & RDB_NO_KEYS) && cluster_await_opening(x))

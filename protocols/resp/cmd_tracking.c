@@ -142,7 +142,7 @@ static void search(struct exec *x, const struct request_of *t)
     struct gather *g;
 
     if (x->in_exec && x->w->front->workers_count > 1) {
-        reply_error(&x->r, "ERR CLIENT TRACKING with REDIRECT is not done inside a transaction");
+        reply_error(&x->r, "ERR CLIENT TRACKING with REDIRECT is not allowed inside a transaction");
         return;
     }
     g = gather_new();

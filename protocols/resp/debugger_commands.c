@@ -298,7 +298,8 @@ static const struct {
     {"trace", do_trace, 1, false, "", "Shows the calls that led here."},
     {"eval", do_eval, 2, false, "code", "Runs Lua code, which does not see the script's locals."},
     {"redis", do_redis, 2, false, "command", "Runs a command as the script would."},
-    {"maxlen", do_maxlen, 1, false, "[bytes]", "Sets where values are cut; 0 is the most."},
+    {"maxlen", do_maxlen, 1, false, "[bytes]",
+     "Sets the length at which values are truncated; 0 is the maximum."},
     {"abort", do_abort, 1, true, "", "Ends the script. In sync mode its changes so far stay."},
 };
 

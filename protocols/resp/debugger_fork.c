@@ -202,7 +202,7 @@ bool debugger_fork(struct exec *x)
     if (watch == NULL) {
         __atomic_sub_fetch(&f->debug_children, 1, __ATOMIC_RELAXED);
         if (too_many)
-            reply_errorf(&x->r, "ERR %u scripts are being debugged on this node, which is the most",
+            reply_errorf(&x->r, "ERR %u scripts are being debugged on this node, which is the limit",
                          CHILDREN_MAX);
         else
             reply_error(&x->r, "ERR there is no file descriptor for the debugger");

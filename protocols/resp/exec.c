@@ -101,14 +101,14 @@ bool exec_holds_keys(struct exec *x)
 
     if ((x->cmd->flags & CMD_SPAN) && !cluster_on(x->w->front) &&
         x->guards_count != partitions_count(x->w->front->o.partitions)) {
-        reply_errorf(&x->r, "ERR '%s' may use any key, and not all partitions are held", x->cmd->fullname);
+        reply_errorf(&x->r, "ERR '%s' may use any key, and not all partitions are locked", x->cmd->fullname);
         return false;
     }
     if (!command_keys(x->cmd, x->argv, x->argc, &keys))
         return true;
     EACH_KEY(i, &keys) {
         if (exec_held(x, exec_index_of_key(x, x->argv[i])) == NULL) {
-            reply_errorf(&x->r, "ERR the key '%.*s' was not named in advance: its partition is not held",
+            reply_errorf(&x->r, "ERR the key '%.*s' was not declared in advance: its partition is not locked",
                          (int)MIN_OF(x->argv[i].len, (size_t)128), (const char *)x->argv[i].data);
             return false;
         }

@@ -118,7 +118,7 @@ static void lose(struct follower *fo, const char *why)
 static void put(struct follower *fo, struct slice command)
 {
     if (fo->commands.len + command.len > FEED_BYTES_MAX)
-        lose(fo, "too much has gathered for it");
+        lose(fo, "its backlog is too large");
     if (fo->state != LIVE)
         return;
     buf_put_slice(&fo->commands, command);

@@ -145,7 +145,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     metrics_protocol_register(&f->metrics, "resp", "command", command_names, COMMANDS, code_names, CODES);
     f->rejected = metrics_counters_register("gomsg_resp_rejected_total", "Commands refused before they ran",
                                             NULL, "command", command_names, COMMANDS);
-    f->failed = metrics_counters_register("gomsg_resp_failed_total", "Commands that answered an error", NULL,
+    f->failed = metrics_counters_register("gomsg_resp_failed_total", "Commands that returned an error", NULL,
                                           "command", command_names, COMMANDS);
     session_ops_init(&f->ops);
     session_ops_init(&f->ctl_ops);

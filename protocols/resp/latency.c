@@ -219,7 +219,7 @@ void cmd_latency_doctor(struct exec *x)
         for (uint32_t k = 0; k < s->count; k++)
             sum += sample_at(s, k)->ms;
         if (s->count != 0)
-            buf_printf(&b, "%s: %u seconds with slow ones, %llu ms on average, %u ms at worst. %s\n",
+            buf_printf(&b, "%s: %u seconds with latency spikes, %llu ms on average, %u ms at worst. %s\n",
                        names[i], s->count, (unsigned long long)(sum / s->count), s->max_ms,
                        i == EXPIRE_CYCLE ? "Many keys expire at once."
                                          : "SLOWLOG GET shows which they were.");
@@ -227,8 +227,7 @@ void cmd_latency_doctor(struct exec *x)
     mutex_unlock(&l->mu);
     if (threshold_ms == 0)
         buf_put_str(&b, "The latency monitor is off: CONFIG SET latency-monitor-threshold MILLISECONDS "
-                        "begins it. LATENCY HISTOGRAM "
-                        "always counts.\n");
+                        "enables it. LATENCY HISTOGRAM always counts.\n");
     else if (b.len == 0)
         buf_printf(&b, "No command took %llu ms since the monitor began.\n",
                    (unsigned long long)threshold_ms);

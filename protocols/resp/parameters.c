@@ -234,7 +234,7 @@ static const char *set_clients_memory(struct exec *x, struct slice value, bool a
         return "argument must be a memory or percent value";
     if (percent && v > 100)
         return "percentage argument must be less or equal to 100";
-    return v == 0 ? NULL : "each client's output is bounded by itself: resp.output_max_bytes";
+    return v == 0 ? NULL : "each client's output is limited separately: resp.output_max_bytes";
 }
 
 /* Whether a client from another machine is let in without a password. */
@@ -710,7 +710,7 @@ static const char *check_taken(const struct parameter *p, struct slice value)
     if (is_one_of(value, p->values))
         return NULL;
     return strcmp(p->values, "yes no") == 0 ? "argument must be 'yes' or 'no'"
-                                            : "argument(s) must be one of the words that Redis takes";
+                                            : "argument(s) must be one of the values that Redis accepts";
 }
 
 static const char *set_taken(struct exec *x, const struct parameter *p, struct slice value, bool apply)
@@ -798,7 +798,7 @@ bool parameters_put_changed(struct exec *x, struct buf *out)
         if (strcmp(text, first) == 0)
             continue;
         if (strpbrk(text, ";\r\n") != NULL) {
-            reply_errorf(&x->r, "ERR Rewriting config file: the value of %s has a semicolon or a line's end",
+            reply_errorf(&x->r, "ERR Rewriting config file: the value of %s has a semicolon or a line break",
                          parameters[i].name);
             return false;
         }

@@ -63,7 +63,7 @@ void say(struct slice argument)
 
     if (visit->commands.len + argument.len > FEED_BYTES_MAX ||
         (argument.len >= BUDGET_LARGE && !budget_claim(COPIES * argument.len)))
-        visit->lost = "a write is too large to be passed on";
+        visit->lost = "a write is too large to be propagated";
     if (visit->lost != NULL)
         return;
     reply_bulk(&r, argument);
@@ -164,7 +164,7 @@ static bool tell_effects(struct partition_guard *g, enum telling how)
     while (effect_walk_next(&w, &e)) {
         changed = changed || !is_lapse(&e);
         if ((how != ONLY_LAPSES || is_lapse(&e)) && !say_effect(g, &e, all, how == EACH_OF_NEW_LISTS))
-            visit->lost = "a write cannot be said in commands";
+            visit->lost = "a write cannot be propagated as commands";
     }
     g->retold = g->fx.batch->bytes.len;
     visit->unit_asked = visit->unit_asked || changed;

@@ -8,7 +8,7 @@
 #include "protocols/resp/notify.h"
 #include "protocols/resp/run.h"
 
-#define TOO_LARGE_TEXT "ERR the command is larger than one write may be"
+#define TOO_LARGE_TEXT "ERR the command is larger than the limit for one write"
 
 static void refuse_with(struct exec *x, const char *text)
 {
@@ -27,7 +27,7 @@ bool exec_refuse_bytes(struct exec *x, const struct command_keys *keys, uint64_t
     EACH_KEY(i, keys)
     {
         if (x->argv[i].len > KV_SIZE_MAX) {
-            refuse_with(x, "ERR the key is longer than 512 MiB, which is the most a key may have");
+            refuse_with(x, "ERR the key is longer than 512 MiB, the maximum key length");
             return true;
         }
     }

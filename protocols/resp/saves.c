@@ -164,7 +164,7 @@ static void write_answer(struct blocked_condition *c, struct reply *r)
     struct save_wait *w = CONTAINER_OF(c, struct save_wait, condition);
 
     if (!__atomic_load_n(&w->over, __ATOMIC_ACQUIRE))
-        reply_error(r, "ERR it goes on in the background");
+        reply_error(r, "ERR it continues in the background");
     else if (w->err != 0)
         reply_errorf(r, "ERR it failed: %s", err_text(w->err));
     else

@@ -215,7 +215,7 @@ static bool run_slow(struct session *s, const struct request *q, enum exec_outco
     if (q->argc == 0)
         return true;
     if (is_http(q)) {
-        log_protocol_error(s->c, "HTTP on the port of RESP");
+        log_protocol_error(s->c, "HTTP on the RESP port");
         conn_close_soon(s->c, ERR_MALFORMED);
         return false;
     }

@@ -190,7 +190,7 @@ static bool is_possible(struct exec *x, struct slice key, bool queued)
     if (need->operation == 0)
         return refuse_command(x, key, "");
     if (x->s->c == NULL) /* aside.h */
-        return refuse_command(x, key, " in so large a transaction");
+        return refuse_command(x, key, " in a transaction this large");
     if (need->log != NO_LOG && queued)
         return refuse_command(x, key, " in a transaction or a script");
     if (need->log != NO_LOG && x->s->track != NULL && (x->cmd->flags & CMD_READONLY))

@@ -38,7 +38,7 @@ static bool prepare_trim(struct exec *x, struct topic_use *u, const struct kv_st
         return topic_use_wish(x, u, &(struct entries_wish){.kind = ENTRIES_SEEK, .from = how->id});
     /* Their markers and aborted records have offsets, so fewer entries would stay than were asked for. */
     if (how->length != 0 && stream_has_transactions(u->stream))
-        return topic_key_refuse(x, x->argv[1], "MAXLEN beside Kafka's transactions");
+        return topic_key_refuse(x, x->argv[1], "MAXLEN together with Kafka transactions");
     return true;
 }
 

@@ -93,7 +93,7 @@ static void read_argument(struct config *cfg, const char *arg, struct buf *error
     int index;
 
     if (arg[0] != '-' && equals == NULL) {
-        config_error(errors, count, "command line", "%.80s is no option; a configuration file is named with --config", arg);
+        config_error(errors, count, "command line", "%.80s is not an option; a configuration file is named with --config", arg);
         return;
     }
     if (strncmp(arg, "--", 2) != 0 || equals == NULL) {
@@ -258,7 +258,7 @@ static void check_twice(struct check *c)
                     if (strcmp(lists[b]->items[k], text) != 0)
                         continue;
                     where_of(c->cfg, names[a], where, sizeof(where));
-                    config_error(c->errors, &c->count, where, "%s and %s both want %s", names[b], names[a],
+                    config_error(c->errors, &c->count, where, "%s and %s both use %s", names[b], names[a],
                                  text);
                 }
             }
@@ -411,7 +411,7 @@ void config_notes(const struct config *cfg, struct buf *out)
         if (config_is_default(cfg, i))
             continue;
         where_of(cfg, options[i].full, where, sizeof(where));
-        buf_printf(out, "%s: %s has no effect on a node that runs alone\n", where, options[i].full);
+        buf_printf(out, "%s: %s has no effect on a standalone node\n", where, options[i].full);
     }
 }
 
@@ -726,7 +726,7 @@ static void share_changed(struct config *cfg, const struct config *next, struct 
         if (share(cfg, o, &is, &why) == 0)
             buf_put_str(report, " (on all nodes)\n");
         else
-            buf_printf(report, " (not taken: %.*s)\n", (int)why.len, why.len == 0 ? "" : (const char *)why.data);
+            buf_printf(report, " (not applied: %.*s)\n", (int)why.len, why.len == 0 ? "" : (const char *)why.data);
         buf_fini(&why);
     }
 }

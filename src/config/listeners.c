@@ -40,10 +40,11 @@ const char *config_listener_at(const struct config *cfg, unsigned index, struct 
     struct config_listener other;
 
     if (!config_listener_parse(slice_str(cfg->kafka_listeners.items[index]), ret))
-        return "it is NAME=LISTEN=ADVERTISE, the last a HOST:PORT that clients can reach";
+        return "it must be NAME=LISTEN=ADVERTISE, the last a HOST:PORT that clients can reach";
     ret->tls = is_further_address(&cfg->kafka_tls_listen, ret->listen);
     if (!ret->tls && !is_further_address(&cfg->kafka_listen, ret->listen))
-        return "LISTEN is one of kafka.listen or kafka.tls_listen, written alike, and not the first";
+        return "LISTEN must be one of kafka.listen or kafka.tls_listen, written identically, and not the "
+               "first";
     for (unsigned i = 0; i < index; i++)
         if (config_listener_parse(slice_str(cfg->kafka_listeners.items[i]), &other) &&
             (slice_eq(other.name, ret->name) || slice_eq(other.listen, ret->listen)))

@@ -87,7 +87,7 @@ static int parse_bool(const char *text, int64_t *ret, struct buf *why)
             return 0;
         }
     }
-    return invalid(why, "is true or false, not \"%.40s\"", text);
+    return invalid(why, "must be true or false, not \"%.40s\"", text);
 }
 
 static void note_rounded(const struct option *o, int64_t v, struct buf *why)
@@ -112,8 +112,8 @@ static int parse_with_unit(const struct option *o, const char *text, int64_t *re
     }
     if (n == 0 || n > 18 || !slice_to_i64(slice_of(text, n), &whole))
         return invalid(why,
-                       o->type == OPT_BYTES ? "is a size such as 512, 64KiB or 1GiB, not \"%.40s\""
-                                            : "is a duration such as 250ms, 10s or 5m, not \"%.40s\"",
+                       o->type == OPT_BYTES ? "must be a size such as 512, 64KiB or 1GiB, not \"%.40s\""
+                                            : "must be a duration such as 250ms, 10s or 5m, not \"%.40s\"",
                        text);
     if (*unit == '.') {
         for (unit++; *unit >= '0' && *unit <= '9'; unit++) {
@@ -138,7 +138,7 @@ static int parse_with_unit(const struct option *o, const char *text, int64_t *re
 
         if (*unit == '\0')
             return invalid(why, "needs a unit: %s", forms[o->type]);
-        return invalid(why, "has the unknown unit \"%.20s\"; there are %s", unit, forms[o->type]);
+        return invalid(why, "has the unknown unit \"%.20s\"; use %s", unit, forms[o->type]);
     }
     if (__builtin_mul_overflow(whole, u->factor, &v) ||
         __builtin_add_overflow(v, part * u->factor / scale, &v))
@@ -183,7 +183,7 @@ static int parse_word(const struct option *o, const char *text, int64_t *ret, st
         p += n;
         p += *p == ' ';
     }
-    return invalid(why, "is one of: %s; not \"%.40s\"", o->words, text);
+    return invalid(why, "must be one of: %s; not \"%.40s\"", o->words, text);
 }
 
 static bool is_unspecified(const char *host)
@@ -211,10 +211,10 @@ static int check_advertise(const char *text, struct buf *why)
             return invalid(why, "is too long");
         snprintf(with_port, sizeof(with_port), strchr(text, ':') != NULL ? "[%s]:0" : "%s:0", text);
         if (address_parse(with_port, &a) < 0)
-            return invalid(why, "is HOST:PORT or HOST, not \"%.60s\"", text);
+            return invalid(why, "must be HOST:PORT or HOST, not \"%.60s\"", text);
     }
     if (a.is_unix || is_unspecified(a.host))
-        return invalid(why, "is what clients connect to: \"%.60s\" is no such address", text);
+        return invalid(why, "must be an address that clients can connect to, not \"%.60s\"", text);
     return 0;
 }
 
@@ -275,11 +275,11 @@ static int check_item(const struct option *o, char **item, struct buf *why)
         text = whole;
     }
     if (strncmp(text, "unix:", 5) == 0 && strlen(text) > 5 + UNIX_PATH_MAX_LEN)
-        return invalid(why, "has a unix socket whose path is longer than the %d bytes that the system takes: \"%.200s\"", UNIX_PATH_MAX_LEN, text);
+        return invalid(why, "has a unix socket whose path is longer than the %d bytes that the system allows: \"%.200s\"", UNIX_PATH_MAX_LEN, text);
     if (address_parse(text, &a) < 0)
-        return invalid(why, "is HOST:PORT%s, not \"%.60s\"", o->type == OPT_LISTEN ? ", :PORT or unix:/path" : "", text);
+        return invalid(why, "must be HOST:PORT%s, not \"%.60s\"", o->type == OPT_LISTEN ? ", :PORT or unix:/path" : "", text);
     if (o->type == OPT_LIST && (a.is_unix || is_unspecified(a.host) || a.port == 0))
-        return invalid(why, "is HOST:PORT as other nodes reach it, not \"%.60s\"", text);
+        return invalid(why, "must be HOST:PORT as other nodes reach it, not \"%.60s\"", text);
     return 0;
 }
 
@@ -342,13 +342,13 @@ int value_parse(const struct option *o, const char *text, union value *ret, stru
         break;
     case OPT_INT:
         if (!slice_to_i64(slice_str(text), &v.i))
-            err = invalid(why, "is a whole number, not \"%.40s\"", text);
+            err = invalid(why, "must be a whole number, not \"%.40s\"", text);
         else
             err = check_range(o, v.i, why);
         break;
     case OPT_FLOAT:
         if (!slice_to_double(slice_str(text), &v.f))
-            err = invalid(why, "is a number, not \"%.40s\"", text);
+            err = invalid(why, "must be a number, not \"%.40s\"", text);
         else if (v.f < (double)o->min || v.f > (double)o->max)
             err = invalid(why, "must be from %" PRId64 " to %" PRId64, o->min, o->max);
         else

@@ -60,18 +60,18 @@ static const char *unseen_in(const char *line, size_t len)
     if (front == len || line[front] == '#')
         return NULL;
     if (memchr(line, '\t', front) != NULL)
-        return "is indented with a tab; YAML takes blanks only";
+        return "is indented with a tab; YAML allows spaces only";
     if (len - front >= 3 && memcmp(line + front, "```", 3) == 0)
-        return "is the fence of a Markdown page, not of the file; leave it out";
+        return "is a Markdown code fence, not part of the file; remove it";
     /* Elsewhere, as in a name, these are text like any other. */
     if (memmem(line, len, no_break, 3) != NULL || (len - front >= 2 && memcmp(line + front, no_break + 1, 2) == 0))
-        return "holds a no-break space, as text copied from a page has them; write a plain blank";
+        return "contains a no-break space, common in text copied from a web page; use a plain space";
     if (memmem(line, len, wide, 4) != NULL || (len - front >= 3 && memcmp(line + front, wide + 1, 3) == 0))
-        return "holds a full-width space; write a plain blank";
+        return "contains a full-width space; use a plain space";
     if (memmem(line, len, wide_colon, 3) != NULL && memchr(line, ':', len) == NULL)
-        return "holds a full-width colon; write a plain one and a blank";
+        return "contains a full-width colon; use a plain colon and a space";
     if (has_bare_ipv6(line, len))
-        return "holds an IPv6 address without quotes; write it as \"[::1]:9000\"";
+        return "contains an IPv6 address without quotes; write it as \"[::1]:9000\"";
     return NULL;
 }
 
@@ -161,7 +161,7 @@ static char *scalar(struct reading *r, const yaml_event_t *e, const char *what)
 {
     if (e->type != YAML_SCALAR_EVENT) {
         if (e->type == YAML_ALIAS_EVENT)
-            complain(r, line_of(e), "%s is an alias: anchors and aliases are not read here", what);
+            complain(r, line_of(e), "%s is an alias: anchors and aliases are not supported", what);
         else
             complain(r, line_of(e), "%s must be a plain value", what);
         if (opens(e))
@@ -169,7 +169,7 @@ static char *scalar(struct reading *r, const yaml_event_t *e, const char *what)
         return NULL;
     }
     if (e->data.scalar.anchor != NULL || (e->data.scalar.tag != NULL && !e->data.scalar.quoted_implicit)) {
-        complain(r, line_of(e), "%s has an anchor or a tag: these are not read here", what);
+        complain(r, line_of(e), "%s has an anchor or a tag: these are not supported", what);
         return NULL;
     }
     if (memchr(e->data.scalar.value, '\0', e->data.scalar.length) != NULL) {
@@ -302,7 +302,7 @@ static void read_section(struct reading *r, const char *section)
             if (opens(&value))
                 skip(r);
         } else if (r->seen_line[index] != 0) {
-            complain(r, line, "%s stands in line %u already", full, r->seen_line[index]);
+            complain(r, line, "%s is already set in line %u", full, r->seen_line[index]);
             if (opens(&value))
                 skip(r);
         } else {
@@ -357,7 +357,7 @@ static void read_sections(struct reading *r)
             /* a section with everything commented out */
         } else {
             if (section != NULL && !blame_unseen(r, line + 1))
-                complain(r, line, "section %.80s must hold options, one a line, indented", section);
+                complain(r, line, "section %.80s must contain options, one per line, indented", section);
             if (opens(&value))
                 skip(r);
         }
@@ -384,7 +384,7 @@ void yaml_read(struct config *cfg, const char *file, const char *text, size_t le
         if (e.type == YAML_STREAM_END_EVENT) {
             end = true;
         } else if (e.type == YAML_DOCUMENT_START_EVENT && ++documents > 1) {
-            complain(&r, line_of(&e), "a second document begins; one is read");
+            complain(&r, line_of(&e), "a second document begins; only one is allowed");
             end = true;
         } else if (e.type == YAML_MAPPING_START_EVENT) {
             read_sections(&r);
@@ -392,7 +392,7 @@ void yaml_read(struct config *cfg, const char *file, const char *text, size_t le
             /* an empty document */
         } else if (e.type == YAML_SCALAR_EVENT || e.type == YAML_SEQUENCE_START_EVENT ||
                    e.type == YAML_ALIAS_EVENT) {
-            complain(&r, line_of(&e), "the file must hold sections, such as \"resp:\"");
+            complain(&r, line_of(&e), "the file must contain sections, such as \"resp:\"");
             if (opens(&e))
                 skip(&r);
         }

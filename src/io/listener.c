@@ -166,9 +166,9 @@ static bool refuse_surplus(struct listener *l, int fd)
 
     if (l->options.max_connections != 0 &&
         atomic_load_explicit(&l->connections, memory_order_relaxed) >= l->options.max_connections + surplus)
-        refuse(l, fd, "as many as the listener takes", l->options.max_connections);
+        refuse(l, fd, "the listener's connection limit is reached", l->options.max_connections);
     else if (listener_lacks_descriptors(l))
-        refuse(l, fd, "the other file descriptors are kept for files", ws->sockets_max);
+        refuse(l, fd, "the remaining file descriptors are reserved for files", ws->sockets_max);
     else
         return false;
     return true;
@@ -487,7 +487,7 @@ bool listener_take_place(struct listener *l)
             return true;
         }
     }
-    count_refusal(l, "as many as the listener takes", max);
+    count_refusal(l, "the listener's connection limit is reached", max);
     return false;
 }
 

@@ -104,7 +104,7 @@ static bool read_chain(struct own *o, const char *option, struct buf *why)
         sk_X509_push(o->chain, decoded(next));
     BIO_free(bio);
     if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE)
-        return refuse(why, option, o->file, "a certificate in it is damaged or cut short");
+        return refuse(why, option, o->file, "a certificate in it is corrupt or truncated");
     ERR_clear_error();
     o->leaf = sk_X509_shift(o->chain);
     return o->leaf != NULL || refuse(why, option, o->file, "it holds no certificate in PEM");
@@ -121,7 +121,7 @@ static bool read_key(struct own *o, const char *option, const char *file, struct
     if (o->key == NULL)
         return refuse(why, option, file, "it holds no private key in PEM without a password");
     if (X509_check_private_key(o->leaf, o->key) != 1)
-        return refuse(why, option, file, "the key is not that of the certificate");
+        return refuse(why, option, file, "the key does not match the certificate");
     return true;
 }
 
@@ -174,7 +174,7 @@ static bool read_trust(const char *file, bool lists, STACK_OF(X509_INFO) * *ret,
     *ret = PEM_X509_INFO_read_bio(bio, NULL, no_password, NULL);
     BIO_free(bio);
     if (*ret == NULL)
-        return refuse(why, option, file, "it is damaged or cut short");
+        return refuse(why, option, file, "it is corrupt or truncated");
     for (int i = 0; i < sk_X509_INFO_num(*ret); i++)
         (void)decoded(sk_X509_INFO_value(*ret, i)->x509);
     for (int i = 0; i < sk_X509_INFO_num(*ret); i++) {
@@ -383,8 +383,8 @@ static bool make_contexts(struct tls_set *set, const struct tls_options *o, stru
         return true;
     if (!is_for_servers(set->own[0].leaf))
         return refuse(why, "certificate", o->certificate,
-                      "with cluster.tls it must have the extended key usage serverAuth, by which "
-                      "nodes are told from clients");
+                      "with cluster.tls it must have the extended key usage serverAuth, which distinguishes "
+                      "nodes from clients");
     if (!make_context(set, o, &set->nodes, why))
         return false;
     SSL_CTX_set_verify(set->nodes, verify[TLS_CLIENTS_REQUIRED], judge_node);

@@ -250,7 +250,7 @@ bool tls_look_at_handshake(struct conn_impl *c, uint64_t now)
     if (t->established)
         return false;
     if (now - c->pub.opened_us > t->tls->options.handshake_timeout_ms * 1000ull) {
-        say_failed(c, "it was not done within tls.handshake_timeout");
+        say_failed(c, "it did not finish within tls.handshake_timeout");
         conn_abort(&c->pub, ERR_TIMEOUT);
     } else if (t->ssl == NULL) {
         watch(c, true, false); /* it may have waited for a place */

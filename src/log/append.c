@@ -252,7 +252,7 @@ static int write_failed(struct log *l, struct segfile *f, struct hot *h, uint64_
         if (bad == 0)
             return err;
     }
-    log_fail(l, ERR_IO, "a partial write cannot be taken back", l->end);
+    log_fail(l, ERR_IO, "a partial write cannot be rolled back", l->end);
     return ERR_IO;
 }
 

@@ -465,7 +465,7 @@ static int judge(const struct pass *p, int err)
     if (log_was_cut_since(l, p->cuts) || ALOAD(&l->deleted) || err == ERR_NOT_FOUND)
         return ERR_AGAIN;
     if (err == ERR_CORRUPT && log_verify(l) == 0 && !log_was_cut_since(l, p->cuts))
-        log_fail(l, err, "the cleaner met a damaged batch", p->cleaned);
+        log_fail(l, err, "the cleaner found a corrupt batch", p->cleaned);
     return err;
 }
 

@@ -303,8 +303,8 @@ static int replace(struct pass *p, struct swap *w, uint32_t count, struct segfil
     if (err == 0 || ALOAD(&l->deleted))
         return 0;
     /* No clean stop may follow: only recovery can finish this. */
-    log_fail(l, ERR_IO, "a cleaned segment cannot take its place", w->seg.base);
-    store_fail(l->store, ERR_IO, "a cleaned segment cannot take its place");
+    log_fail(l, ERR_IO, "a compacted segment cannot be swapped in", w->seg.base);
+    store_fail(l->store, ERR_IO, "a compacted segment cannot be swapped in");
     return ERR_IO;
 }
 

@@ -258,7 +258,7 @@ static int write_snapshot(struct log_store *s, bool clean)
         s->ledger_torn = 0;
         s->ledger_written_as = version;
     } else if (err == ERR_IO && !clean) {
-        store_fail(s, err, "the ledger was replaced, perhaps"); /* marks in a file without a name would be none */
+        store_fail(s, err, "the ledger may have been replaced"); /* marks in a file without a name would be none */
     }
     buf_fini(&b);
     mem_free(path);

@@ -396,7 +396,7 @@ static int read_at(struct log *l, int64_t offset, struct log_place hint, int64_t
     if (err == 0 && ret->len != 0 && hint.segment < 0)
         note_left_off(l, ret, cuts);
     if (err == ERR_CORRUPT)
-        log_fail(l, ERR_CORRUPT, "a batch header is damaged", offset);
+        log_fail(l, ERR_CORRUPT, "a batch header is corrupt", offset);
     return err;
 }
 
@@ -634,7 +634,7 @@ int log_cursor_next(struct log_cursor *c, struct batch_header *ret_header, struc
             !batch_crc_ok(p, ret_header) || (c->follows >= 0 && ret_header->base_offset != c->follows)) {
             if (is_stale(c))
                 continue;
-            log_fail(c->log, ERR_CORRUPT, "a batch is damaged", c->offset);
+            log_fail(c->log, ERR_CORRUPT, "a batch is corrupt", c->offset);
             return ERR_CORRUPT;
         }
         c->place = (struct log_place){c->span.segment, c->span.pos + c->at, ret_header->base_offset};

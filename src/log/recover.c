@@ -48,10 +48,10 @@ static bool is_below_start(const struct scan *s, const struct batch_header *h)
 static const char *epoch_defect(const struct scan *s, const struct batch_header *h)
 {
     if (h->base_offset >= s->known)
-        return h->leader_epoch < s->epoch ? "the epoch goes back" : NULL;
+        return h->leader_epoch < s->epoch ? "the epoch decreases" : NULL;
     if (is_below_start(s, h) || h->leader_epoch == epochs_find(s->log, h->base_offset + h->last_offset_delta).epoch)
         return NULL;
-    return "a batch has another epoch than it was written in";
+    return "a batch has an unexpected epoch";
 }
 
 static void take_epoch(struct scan *s, const struct batch_header *h)
@@ -90,12 +90,12 @@ static int scan_file(struct scan *s, struct segment *seg, int fd)
             need = h.length;
             /* Not past the file: a length nobody wrote must not make us allocate. */
             if (eof) {
-                s->why = "a batch is cut short";
+                s->why = "a batch is truncated";
                 break;
             }
         } else if (rc == 0) {
             if (h.base_offset != s->expected) {
-                s->why = "a batch has another offset than the next";
+                s->why = "a batch has an unexpected offset";
                 break;
             }
             why = epoch_defect(s, &h);
@@ -122,7 +122,7 @@ static int scan_file(struct scan *s, struct segment *seg, int fd)
             static const uint8_t zeros[BATCH_HEADER_SIZE];
 
             if (memcmp(b.data + used, zeros, sizeof(zeros)) != 0) /* zeros: written ahead of the tail */
-                s->why = "what follows is no batch";
+                s->why = "the following data is not a batch";
             break;
         } else if (eof) {
             break;
@@ -265,7 +265,7 @@ static int check_listed(struct log *l)
         if ((uint64_t)st.st_size < seg->bytes)
             return fail_at(l, seg->base, "a sealed segment is shorter than it was");
         if (i > 0 && seg->from != seg_at(l, i - 1)->next)
-            return fail_at(l, seg->base, "a hole that nothing explains");
+            return fail_at(l, seg->base, "an unexplained gap in offsets");
         if ((uint64_t)st.st_size > seg->bytes && l->verdict == VERDICT_CUT && !(seg->flags & SEG_REWRITTEN) && (err = trim_listed(l, path, seg->bytes)) != 0)
             return err;
         l->sealed_bytes += seg->bytes;
@@ -464,7 +464,7 @@ int log_scan_unlisted(struct log *l)
     l->start = sc.expected = n > 0 ? bases[0] : 0;
     for (size_t i = 0; i < n && err == 0; i++) {
         if (bases[i] < sc.expected || (bases[i] > sc.expected && l->kind != LOG_QUEUE)) {
-            err = fail_at(l, sc.expected, "a hole that nothing explains");
+            err = fail_at(l, sc.expected, "an unexplained gap in offsets");
             break;
         }
         if (bases[i] > sc.expected) {
@@ -613,7 +613,7 @@ int log_recover_files(struct log *l)
             bool told = l->tail_from == sc.expected && l->tail_next == bases[i];
 
             if (!told && sc.expected < mark) {
-                err = fail_at(l, sc.expected, "a hole that nothing explains");
+                err = fail_at(l, sc.expected, "an unexplained gap in offsets");
                 break;
             }
             if (!told && (sc.cut || l->kind != LOG_QUEUE)) {

@@ -175,7 +175,7 @@ static int check_active(struct log *l, int fd)
     if (fstat(fd, &st) < 0)
         return err_from_errno(errno);
     if ((uint64_t)st.st_size < pos) {
-        log_fail(l, ERR_CORRUPT, "a segment is shorter than at the clean stop", l->end);
+        log_fail(l, ERR_CORRUPT, "a segment is shorter than at the clean shutdown", l->end);
         return ERR_CORRUPT;
     }
     ASTOREX(&l->checked, true);

@@ -767,7 +767,7 @@ static int open_in_vain(struct log_store *s, const struct log_options *o, struct
     l->kind = (uint8_t)o->kind;
     l->opens = 1;
     l->deleted = true;
-    log_fail(l, ERR_IO, "its directory holds what another log left", 0);
+    log_fail(l, ERR_IO, "its directory contains files of another log", 0);
     *ret = l;
     return ERR_IO;
 }
@@ -821,7 +821,7 @@ int log_open(struct log_store *s, const struct log_options *o, struct log **ret)
             l->created = true;
             l->ready = false;
         } else if (err == ERR_CORRUPT && !remains && log_dir_holds_batches(s, o->dir)) {
-            log_fail(l, err, "its identity file is damaged", 0);
+            log_fail(l, err, "its identity file is corrupt", 0);
         } else if (err == 0 || err == ERR_CORRUPT || err == ERR_MISMATCH || err == ERR_FOREIGN) {
             if (err != 0)
                 diag_warn("a log directory has a foreign identity; moved to trash/", "log=\"%s\" error=%s", o->dir, err_name(err));

@@ -54,7 +54,7 @@ int log_file_walk(const char *path, bool verify, int (*fn)(void *arg, const stru
             break;
         rc = batch_header_read(whole.data, head, &b.header);
         if (rc != 0 || b.header.length > size - pos) {
-            b.defect = rc == ERR_MORE ? "the file ends within a header" : rc != 0 ? "this is no batch" : "the file ends within the batch";
+            b.defect = rc == ERR_MORE ? "the file ends within a header" : rc != 0 ? "this is not a batch" : "the file ends within the batch";
             defects = true;
             rc = fn(arg, &b);
             break;
@@ -65,11 +65,11 @@ int log_file_walk(const char *path, bool verify, int (*fn)(void *arg, const stru
         if (verify && !batch_crc_ok(whole.data, &b.header))
             b.defect = "its CRC does not match";
         else if (next >= 0 && b.header.base_offset < next)
-            b.defect = "its offset goes back";
+            b.defect = "its offset decreases";
         else if (next >= 0 && b.header.base_offset > next)
-            b.defect = "offsets are missing in front of it";
+            b.defect = "offsets are missing before it";
         else if (b.header.leader_epoch < epoch)
-            b.defect = "its epoch goes back";
+            b.defect = "its epoch decreases";
         codec = b.header.attributes & BATCH_ATTR_CODEC;
         buf_clear(&plain);
         if (batch_decompress((enum batch_codec)codec, slice_of(whole.data + BATCH_HEADER_SIZE, b.header.length - BATCH_HEADER_SIZE), PLAIN_MAX,

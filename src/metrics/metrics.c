@@ -147,14 +147,14 @@ void metrics_protocol_register(struct metrics_protocol *ret, const char *protoco
     const char *labels = mem_printf("protocol=\"%s\"", protocol); /* lives as long as the process */
 
     ret->latency = metrics_hists_register("gomsg_request_duration_seconds",
-                                          "Time from having read a request to having made its reply", labels,
+                                          "Time from reading a request to producing its reply", labels,
                                           label, requests, request_count);
     ret->bytes_in = metrics_counters_register("gomsg_request_bytes_total", "Bytes of requests", labels, label,
                                               requests, request_count);
     ret->bytes_out =
         metrics_counters_register("gomsg_response_bytes_total", "Bytes of replies and deliveries", labels,
                                   label, requests, request_count);
-    ret->errors = metrics_counters_register("gomsg_request_errors_total", "Errors answered, by their code",
+    ret->errors = metrics_counters_register("gomsg_request_errors_total", "Error responses by code",
                                             labels, "code", codes, code_count);
 }
 

@@ -165,7 +165,7 @@ static void judge_all(struct partitions *ps)
                 again = salvaged;
             }
             if (err != 0)
-                partition_fail(p, err, "a batch of its main log cannot be read, or an incomplete one cut off");
+                partition_fail(p, err, "a batch of its main log cannot be read, or an incomplete one truncated");
         }
     } while (again);
     log_store_salvage_judged(ps->o.store);
@@ -249,7 +249,7 @@ static void recover_state(struct recovery *r, struct partition *p)
         partition_fail(p, err,
                        err == ERR_LEVEL     ? "an effect of a kind this version does not know"
                        : err == ERR_FOREIGN ? "its snapshot belongs to another cluster or partition"
-                                            : "a file of its snapshot (kv/) or main log (main/) is damaged or missing");
+                                            : "a file of its snapshot (kv/) or main log (main/) is corrupt or missing");
         kv_clear(p->kv);
     } else {
         partition_note_counts(p);

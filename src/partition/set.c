@@ -105,7 +105,7 @@ static int append_all(struct partition_guard *guards, uint32_t n)
         bool changed = !batch_is_empty(guards[i].fx.batch);
 
         if (guards[i].wrote && log_truncate(guards[i].main, guards[i].end) != 0)
-            partition_fail(p, ERR_IO, "an incomplete command could not be cut off its log");
+            partition_fail(p, ERR_IO, "an incomplete command could not be truncated from its log");
         guards[i].wrote = false;
         if (changed)
             partition_rebuild(p, log_failed(guards[i].main) != 0 ? log_failed(guards[i].main) : err == ERR_TOO_LARGE ? err : ERR_NOSPACE);

@@ -102,7 +102,7 @@ static int next_batch(struct queue_reader *r, struct queue *q)
     if (err != 0)
         return damaged(q, r->next, "a malformed batch");
     if (r->header.base_offset != follows)
-        return damaged(q, follows, "a batch with another offset than the next");
+        return damaged(q, follows, "a batch with an unexpected offset");
     if (r->header.length > r->len - r->at)
         return ERR_MORE;
     if (r->data != r->span.data && !r->copied && !batch_crc_ok(r->data + r->at, &r->header))

@@ -310,7 +310,7 @@ const char *token_check(const struct token_keys *k, const struct token_rules *ru
     json_t *object;
 
     if (token.len > TOKEN_MAX || !sasl_cut(&signature, '.', &head) || !sasl_cut(&signature, '.', &body))
-        return "the token is no JSON Web Token of at most 16 KiB";
+        return "the token is not a JSON Web Token of at most 16 KiB";
     object = object_of(head);
     why = check_signature(k, object, slice_of(token.data, head.len + 1 + body.len), signature);
     json_decref(object);

@@ -307,12 +307,12 @@ static void run(struct admin *a, struct resp_admin_call *call)
         return;
     }
     if (call->argc - words < v->min || call->argc - words > v->max) {
-        fail(call, ERR_SYNTAX, "wrong number of arguments for this GOMSG verb");
+        fail(call, ERR_SYNTAX, "wrong number of arguments for this GOMSG subcommand");
         return;
     }
     if (!is_allowed(a, call, v, &by_rule)) {
         fail(call, ERR_ACCESS,
-             by_rule      ? "a rule denies this verb; gomsgctl acl explain shows which"
+             by_rule      ? "a rule denies this subcommand; gomsgctl acl explain shows which"
              : v->changes ? "this needs an administrator: use the control socket in the data directory, or log in as a user with the tag administrator (gomsgctl -u NAME); guest needs another password for that"
                         : "log in as a user with the tag monitoring or administrator (gomsgctl -u NAME)");
         return;

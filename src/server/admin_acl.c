@@ -15,7 +15,7 @@
 /* An empty pattern of topics, which RabbitMQ reads as ^$. A rule needs a name, and tools such as Terraform
  * want to read back which of the two they gave. */
 #define NOTHING "(^$)"
-#define NO_SUCH_RULE "there is no such rule; acl list shows those that are"
+#define NO_SUCH_RULE "there is no such rule; acl list shows the existing rules"
 
 /* Proposes the command unless `wrong` says why not, and frees it. */
 static json_t *carry_out(struct server *s, struct topology_proposal *p, const char *wrong, struct buf *why)
@@ -24,7 +24,7 @@ static json_t *carry_out(struct server *s, struct topology_proposal *p, const ch
 
     buf_fini(&p->command);
     if (err == ERR_MISMATCH)
-        wrong = "somebody else changed the user at the same time: try again";
+        wrong = "the user was changed concurrently: try again";
     else if (err < 0)
         wrong = topology_answer_text(err);
     if (wrong == NULL)
@@ -228,7 +228,7 @@ static const char *edit(const struct topology *v, bool add, const struct topo_ru
     if (acl_has_words_for(r))
         return edit_line(v, add, r, command);
     if (r->kind == RULE_COMMAND)
-        return "commands are in Redis' line of one user, and hold for all hosts";
+        return "command rules belong to one user's Redis ACL and apply to all hosts";
     if (r->kind == RULE_VHOST && is_for_permission(r) && r->form == RULE_LITERAL &&
         !slice_eq(r->name, RULE_ANY))
         return edit_entry(v, add, r, command);
@@ -249,9 +249,10 @@ static bool makes_sense(const struct topo_rule *r, uint32_t besides, struct buf 
         buf_printf(why, "the operations on %s are ", rule_kinds[r->kind].word);
         rule_write_operations(why, known);
     } else if (!rule_hosts_read(r->host, &hosts)) {
-        buf_put_str(why, "a host is an address, or a range as 10.0.0.0/8 or 2001:db8::/32");
+        buf_put_str(why, "a host must be an address, or a range such as 10.0.0.0/8 or 2001:db8::/32");
     } else if (r->kind == RULE_VERB && !admin_has_verb(r->name, r->form == RULE_PREFIX, NULL)) {
-        buf_put_str(why, "there is no such verb; its words are joined by dots, as in verb:cluster.drain");
+        buf_put_str(why,
+                    "there is no such subcommand; its words are joined by dots, as in verb:cluster.drain");
     }
     return why->len == 0;
 }
@@ -304,7 +305,7 @@ static struct access_verdict decide(const struct topology *v, const struct acl_r
         return d;
     }
     if (q->vhost.len != 0 && !(d = access_decide(line->rights, v, &entry)).allowed) {
-        d.why = "no rule lets the user into the virtual host";
+        d.why = "no rule gives the user access to the virtual host";
         return d;
     }
     do {

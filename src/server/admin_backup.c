@@ -252,7 +252,7 @@ static int step_cut(const struct step_call *c)
 static int step_resume(const struct step_call *c)
 {
     if (!let_go(c->backups, c->session->cut))
-        return refuse(c->answer, ERR_TIMEOUT, "the nodes took too long to stand still together");
+        return refuse(c->answer, ERR_TIMEOUT, "the nodes took too long to pause for the backup");
     return 0;
 }
 
@@ -274,7 +274,7 @@ static int step_list(const struct step_call *c)
     uint64_t pos = c->numbers[0], len = c->numbers[1];
 
     if (len > BACKUP_RANGE_MAX || pos + len > listing->len)
-        return refuse(c->answer, ERR_RANGE, "the cut has no such range");
+        return refuse(c->answer, ERR_RANGE, "the backup has no such range");
     buf_put(c->answer, listing->data + pos, len);
     return 0;
 }
@@ -287,7 +287,7 @@ static int step_read(const struct step_call *c)
                   : log_keep_read(backup_cut_files(c->session->cut), file, pos, len, c->answer);
 
     if (err != 0)
-        buf_printf(c->answer, "a file of the cut cannot be read: %s",
+        buf_printf(c->answer, "a file of the backup cannot be read: %s",
                    err_text(err == ERR_MORE ? ERR_RANGE : err));
     if (err == ERR_MORE || err == ERR_IO)
         (void)backup_cut_check(c->session->cut, file);
@@ -356,7 +356,7 @@ static int run_step(struct backups *b, unsigned argc, const struct slice *argv, 
     while (s < b->sessions + SESSIONS && (s->phase == FREE || s->handle != numbers[0]))
         s++;
     if (s == b->sessions + SESSIONS)
-        return refuse(answer, ERR_NOT_FOUND, "the node has given this backup up, or was restarted");
+        return refuse(answer, ERR_NOT_FOUND, "the node has aborted this backup, or was restarted");
     if (step->from != ANY_PHASE && step->from != s->phase)
         err = refuse(answer, ERR_INVALID, "this step of the backup is out of order");
     else if (step->run != NULL)

@@ -166,7 +166,7 @@ json_t *admin_vhost_trace(struct server *s, unsigned argc, const struct slice *a
     int err;
 
     if (!slice_ieq(argv[0], "on") && !slice_ieq(argv[0], "off")) {
-        buf_put_str(why, "say on or off");
+        buf_put_str(why, "specify on or off");
         return NULL;
     }
     topo_cmd_vhost_trace(&p.command, argc > 1 ? argv[1] : SLICE_LIT("/"), slice_ieq(argv[0], "on"));
@@ -330,7 +330,7 @@ static json_t *add_user(struct server *s, struct slice name, struct slice passwo
     int err;
 
     if (name.len == 0 || name.len > 255 || memchr(name.data, 0, name.len) != NULL) {
-        buf_put_str(why, "a user's name has 1 to 255 bytes, none of them NUL");
+        buf_put_str(why, "a user name must have 1 to 255 bytes, none of them NUL");
         return NULL;
     }
     known = topo_user_find(topology_pin(s->topology), name) != NULL;
@@ -409,7 +409,7 @@ json_t *admin_user_delete(struct server *s, unsigned argc, const struct slice *a
 
         topology_unpin(s->topology);
         if (rules) {
-            buf_put_str(why, "Redis clients are this user before they log in: change it by ACL SETUSER or CONFIG SET requirepass");
+            buf_put_str(why, "unauthenticated Redis clients run as this user: change it with ACL SETUSER or CONFIG SET requirepass");
             return NULL;
         }
     }
@@ -451,7 +451,7 @@ json_t *admin_permission_set(struct server *s, unsigned argc, const struct slice
     int err;
 
     if (argc != 2 && argc != 5) {
-        buf_put_str(why, "there are three patterns, for configure, write and read, or none");
+        buf_put_str(why, "specify three patterns, for configure, write and read, or none");
         return NULL;
     }
     for (unsigned i = 0; i < 3; i++) {
@@ -503,7 +503,7 @@ json_t *admin_snapshot(struct server *s, unsigned argc, const struct slice *argv
     (void)argc;
     (void)argv;
     if (!server_has_majority(s)) { /* each partition would wait a minute for its last writes to be committed */
-        buf_put_str(why, "this node hears no majority of the cluster: what it holds may still be undone, and is no snapshot yet");
+        buf_put_str(why, "this node reaches no majority of the cluster: its data may still be rolled back, so it cannot take a snapshot yet");
         return NULL;
     }
     CHECK(sem_init(&w.sem, 0, 0) == 0);

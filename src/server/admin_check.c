@@ -67,9 +67,9 @@ json_t *admin_check_data(struct server *s, unsigned argc, const struct slice *ar
     (void)server_damage(s, topology_pin(s->topology), note_damage, rows);
     topology_unpin(s->topology);
     if (log_store_suspects(s->logs) != 0)
-        (void)judge(rows, false, "logs with a segment that differs from its checksum: %u",
+        (void)judge(rows, false, "logs with a segment that fails its checksum: %u",
                     log_store_suspects(s->logs));
-    return unless_failed(rows, "no damage is known");
+    return unless_failed(rows, "no corruption is known");
 }
 
 json_t *admin_check_listener(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
@@ -160,7 +160,8 @@ static json_t *judge_other_nodes(struct server *s)
     if (count == 0)
         return judge(NULL, true, "every partition keeps its quorum without this node");
     return judge(NULL, false,
-                 "partitions whose quorum would rest on a node that is cut off, silent or cannot write: %u",
+                 "partitions whose quorum would depend on a node that is unreachable, unresponsive or cannot "
+                 "write: %u",
                  count);
 }
 
@@ -172,9 +173,9 @@ json_t *admin_check_quorum_critical(struct server *s, unsigned argc, const struc
 
     (void)argc, (void)argv, (void)why;
     if (!server_is_clustered(s))
-        return judge(NULL, true, "the node is alone, and has no quorum to keep");
+        return judge(NULL, true, "the node is standalone and has no quorum to keep");
     if (!server_has_majority(s))
-        return judge(NULL, false, "the node hears no majority, so it cannot tell");
+        return judge(NULL, false, "the node reaches no majority, so the result is unknown");
     critical = api_critical_partitions(s);
     count = json_array_size(critical);
     json_decref(critical);
@@ -221,7 +222,7 @@ static json_t *judge_alarms(json_t *nodes)
                                 vitals_number(n, "node"), engine_resource_name(r), engine_name(e));
     }
     json_decref(nodes);
-    return unless_failed(rows, "memory and disk have room");
+    return unless_failed(rows, "enough memory and disk space are free");
 }
 
 json_t *admin_check_alarms(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
@@ -242,7 +243,7 @@ static bool read_bound(struct slice word, int64_t *ret, struct buf *why)
 {
     if (slice_to_i64(word, ret) && *ret >= 0)
         return true;
-    buf_put_str(why, "MAX is a number, 0 or more");
+    buf_put_str(why, "MAX must be a number, 0 or more");
     return false;
 }
 
@@ -265,7 +266,7 @@ json_t *admin_check_lag(struct server *s, unsigned argc, const struct slice *arg
     else if (json_is_null(json_object_get(group, "lag")))
         rows = judge(NULL, false, "the lag is not known: the group has committed nothing");
     else
-        rows = judge(NULL, vitals_number(group, "lag") <= most, "the lag is %lld, and may be %lld",
+        rows = judge(NULL, vitals_number(group, "lag") <= most, "the lag is %lld; the limit is %lld",
                      vitals_number(group, "lag"), (long long)most);
     json_decref(survey);
     return rows;
@@ -293,7 +294,7 @@ json_t *admin_check_backlog(struct server *s, unsigned argc, const struct slice 
     known = api_counts_find(&counts, id, &c) && !c.failed;
     api_counts_fini(&counts);
     if (!known)
-        return judge(NULL, false, "the backlog is not known: the queue's leader does not tell it");
-    return judge(NULL, c.now.ready <= (uint64_t)most, "the backlog is %llu, and may be %lld",
+        return judge(NULL, false, "the backlog is not known: the queue's leader does not report it");
+    return judge(NULL, c.now.ready <= (uint64_t)most, "the backlog is %llu; the limit is %lld",
                  (unsigned long long)c.now.ready, (long long)most);
 }

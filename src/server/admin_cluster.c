@@ -90,10 +90,10 @@ static json_t *set_drain(struct server *s, struct slice arg, enum topo_drain dra
         buf_printf(why, "there is no node %lld", (long long)id);
         break;
     case ERR_IN_USE:
-        buf_printf(why, "no node but %lld is active: there is nobody to give to", (long long)id);
+        buf_printf(why, "no node but %lld is active: no other node can take over", (long long)id);
         break;
     case ERR_UNSUPPORTED:
-        buf_put_str(why, "not before every node runs a build that knows draining");
+        buf_put_str(why, "every node must first run a build that supports draining");
         break;
     default:
         buf_put_str(why, topology_answer_text(err));
@@ -106,7 +106,7 @@ static json_t *set_drain(struct server *s, struct slice arg, enum topo_drain dra
 json_t *admin_cluster_drain(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     if (argc == 2 && !slice_ieq(argv[1], "--replicas")) {
-        buf_put_str(why, "the second argument is --replicas or nothing");
+        buf_put_str(why, "the second argument must be --replicas or nothing");
         return NULL;
     }
     return set_drain(s, argv[0], argc == 2 ? TOPO_DRAIN_REPLICAS : TOPO_DRAIN_LEADERS, why);
@@ -142,7 +142,7 @@ static bool is_needed_to_vote(struct server *s, uint32_t id, struct buf *why)
     if (!would_end)
         return false;
     if (others <= (voters - 1) / 2)
-        buf_printf(why, "without node %u too few voters are alive for a majority; start those that are away, or remove them first", id);
+        buf_printf(why, "without node %u too few voters are alive for a majority; start those that are down, or remove them first", id);
     else if ((g.leader == id || g.leader == 0) && others <= voters / 2)
         buf_printf(why, "node %u is or may become the controller, and the others could elect none without it; gomsgctl cluster drain %u first", id, id);
     else

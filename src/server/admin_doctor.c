@@ -70,10 +70,10 @@ static bool check_node_addresses(const struct topo_node *n, void *arg)
             continue;
         if (!topo_node_address(n, (enum topo_listener)i, host, sizeof(host), &port)) {
             advice = mem_printf("set %s.advertise on node %u, or name it in cluster.seeds by an address others can use", names[i], n->id);
-            find(walk->out, "addresses", BAD, advice, "node %u has no address to tell for %s", n->id, names[i]);
+            find(walk->out, "addresses", BAD, advice, "node %u has no address to advertise for %s", n->id, names[i]);
         } else if (is_loopback(host) && !all_local) {
             advice = mem_printf("set %s.advertise on node %u", names[i], n->id);
-            find(walk->out, "addresses", BAD, advice, "node %u tells clients of other machines %s:%u for %s", n->id, host, port, names[i]);
+            find(walk->out, "addresses", BAD, advice, "node %u advertises %s:%u for %s to clients on other machines", n->id, host, port, names[i]);
         } else {
             continue;
         }
@@ -93,7 +93,7 @@ static void check_addresses(struct server *s, json_t *out)
         topo_each_node(v, check_node_addresses, &walk);
     topology_unpin(s->topology);
     if (!walk.bad && walk.nodes != 0)
-        find(out, "addresses", OK, "", "%u node%s, each with addresses that can be told", walk.nodes, walk.nodes == 1 ? "" : "s");
+        find(out, "addresses", OK, "", "%u node%s, each with addresses that can be advertised", walk.nodes, walk.nodes == 1 ? "" : "s");
 }
 
 /* ---- the other nodes -------------------------------------------------------------------------------------------------------- */
@@ -111,7 +111,7 @@ static void find_replaced(json_t *out, const struct bus_peer_info *peer)
 {
     char advice[200];
 
-    snprintf(advice, sizeof(advice), "the new one joins by itself; then gomsgctl cluster remove %u. Where a majority is lost: gomsgctl cluster recover", peer->node_id);
+    snprintf(advice, sizeof(advice), "the new one joins automatically; then gomsgctl cluster remove %u. If a majority is lost: gomsgctl cluster recover", peer->node_id);
     find(out, "peers", WARN, advice, "a node with another disk answers at %s, where node %u was", peer->address, peer->node_id);
 }
 
@@ -133,7 +133,7 @@ static void check_peers(struct server *s, json_t *out)
             continue;
         }
         if (peers[i].refused[0] == '\0' && is_no_member(s, &peers[i])) {
-            find(out, "peers", WARN, "start the node that belongs there; where it has moved or was removed, change cluster.seeds", "no node answers at %s, which cluster.seeds names", peers[i].address);
+            find(out, "peers", WARN, "start the node that belongs there; if it has moved or was removed, change cluster.seeds", "no node answers at %s, which cluster.seeds names", peers[i].address);
             unknown++;
             continue;
         }
@@ -155,7 +155,7 @@ static void check_clocks(struct server *s, json_t *out)
         return;
     n = member_nodes(s->member, nodes, ARRAY_LEN(nodes));
     if (n < 0) {
-        find(out, "clocks", WARN, "ask again when the cluster has a controller", "the clocks cannot be compared: %s", n == ERR_NO_LEADER ? "the cluster has no controller" : err_text(n));
+        find(out, "clocks", WARN, "try again when the cluster has a controller", "the clocks cannot be compared: %s", n == ERR_NO_LEADER ? "the cluster has no controller" : err_text(n));
         return;
     }
     for (int i = 0; i < MIN_OF(n, (int)ARRAY_LEN(nodes)); i++) {
@@ -179,7 +179,7 @@ static bool find_drained(const struct topo_node *n, void *arg)
         return true;
     snprintf(advice, sizeof(advice), "when its maintenance is over: gomsgctl cluster undrain %u", n->id);
     find(arg, "nodes", WARN, advice, "node %u (%.*s) is drained: it %s", n->id, (int)MIN_OF(n->name.len, (size_t)64), (const char *)n->name.data,
-         n->drain == TOPO_DRAIN_LEADERS ? "leads nothing" : "leads nothing and is to hold nothing");
+         n->drain == TOPO_DRAIN_LEADERS ? "leads no partitions" : "leads no partitions and gives up its replicas");
     return true;
 }
 
@@ -201,15 +201,15 @@ static void check_majority(struct server *s, json_t *out)
     if (g.phase == TOPOLOGY_FORMING) /* there is nothing yet that could be lost */
         find(out, "cluster", BAD, "nothing can be written before this node is in a cluster", "%s", g.text);
     else if (server_has_majority(s))
-        find(out, "majority", OK, "", "this node hears a majority of the cluster");
+        find(out, "majority", OK, "", "this node reaches a majority of the cluster");
     else
-        find(out, "majority", BAD, "start the other nodes, and see that the network reaches them; writes are refused until then. If their disks are lost for good: gomsgctl cluster recover",
-             "this node hears no majority of the cluster: what it says of the others may be old");
+        find(out, "majority", BAD, "start the other nodes, and check that the network reaches them; writes are refused until then. If their disks are permanently lost: gomsgctl cluster recover",
+             "this node reaches no majority of the cluster: its view of the other nodes may be stale");
 }
 
 static void find_damage(void *arg, const char *what)
 {
-    find(arg, "data", BAD, "its data is damaged, and there is no other copy: bring the files back that the diagnostics name, and restart. Look after the disk: smartctl -a, dmesg", "%s", what);
+    find(arg, "data", BAD, "its data is corrupt, and there is no other replica: restore the files named in the server log, and restart. Check the disk: smartctl -a, dmesg", "%s", what);
 }
 
 static void check_partitions(struct server *s, json_t *out)
@@ -237,20 +237,20 @@ static void check_partitions(struct server *s, json_t *out)
     if (__atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE))
         replication_totals(s->replication, &totals);
     if (totals.damaged != 0)
-        find(out, "partitions", BAD, "each is fetched again from its leader by itself, the files go to damaged/ in the data directory; where it was the last copy that may lead: bring its files back and restart if you can, then gomsgctl partitions recover PARTITION --accept-loss. Look after the disk: smartctl -a, dmesg",
-             "the copies of %u partitions on this node are damaged", totals.damaged);
+        find(out, "partitions", BAD, "each is fetched again from its leader automatically, and the files are moved to damaged/ in the data directory; if it was the last replica eligible to lead: restore its files and restart if you can, then gomsgctl partitions recover PARTITION --accept-loss. Check the disk: smartctl -a, dmesg",
+             "the replicas of %u partitions on this node are corrupt", totals.damaged);
     if (offline != 0)
-        find(out, "partitions", BAD, "start the nodes that hold them; gomsgctl cluster partitions names them, gomsgctl partitions recover gives a lost one up", "%u partitions have no leader", offline);
+        find(out, "partitions", BAD, "start the nodes that hold them; gomsgctl cluster partitions names them, gomsgctl partitions recover abandons a lost replica", "%u partitions have no leader", offline);
     if (short_of != 0)
-        find(out, "partitions", BAD, "writes of level quorum are refused there until more replicas are in sync", "%u partitions have fewer than min_insync replicas in sync", short_of);
+        find(out, "partitions", BAD, "writes at ack level quorum are refused there until more replicas are in sync", "%u partitions have fewer than min_insync replicas in sync", short_of);
     if (behind != 0)
-        find(out, "partitions", WARN, "they catch up by themselves when their nodes are back; gomsgctl cluster partitions", "%u partitions lack a replica", behind);
+        find(out, "partitions", WARN, "they catch up automatically when their nodes are back; gomsgctl cluster partitions", "%u partitions lack a replica", behind);
     if (few != 0 && server_is_clustered(s))
-        find(out, "copies", WARN, "start more nodes; or, if fewer copies will do: gomsgctl config set cluster.replication_factor N", "%u partitions have fewer copies than cluster.replication_factor (%u)", few, factor);
+        find(out, "copies", WARN, "start more nodes; or, if fewer replicas are enough: gomsgctl config set cluster.replication_factor N", "%u partitions have fewer replicas than cluster.replication_factor (%u)", few, factor);
     if (damaged == 0 && offline + short_of + behind == 0 && server_has_majority(s))
         find(out, "partitions", OK, "", "every partition has its leader and its replicas");
     if (led != 0 && led < 4 * workers)
-        find(out, "parallelism", WARN, "a partition is used by one thread at a time: form clusters of many cores with more of cluster.total_partitions", "this node leads %u partitions for %u worker threads", led, workers);
+        find(out, "parallelism", WARN, "a partition is used by one thread at a time: form clusters that have many cores with a higher cluster.total_partitions", "this node leads %u partitions for %u worker threads", led, workers);
 }
 
 /* ---- this machine ---------------------------------------------------------------------------------------------------------------- */
@@ -268,11 +268,11 @@ static void check_disk(struct server *s, json_t *out)
     }
     free_bytes = (uint64_t)v.f_bavail * v.f_frsize;
     if (free_bytes < reserve)
-        find(out, "disk", BAD, server_is_clustered(s) ? "nodes that have room lead meanwhile; make room, or delete keys, topics or queues" : "writes are refused; make room, or delete keys, topics or queues", "%s has %llu MiB left, less than log.disk_reserve", dir, (unsigned long long)(free_bytes >> 20));
+        find(out, "disk", BAD, server_is_clustered(s) ? "nodes with free space lead meanwhile; free disk space, or delete keys, topics or queues" : "writes are refused; free disk space, or delete keys, topics or queues", "%s has %llu MiB left, less than log.disk_reserve", dir, (unsigned long long)(free_bytes >> 20));
     else if (limits_lack_inodes(s->config))
         find(out, "disk", BAD, "writes that need a new file are refused; delete files there, or topics and queues", "%s is out of inodes", dir);
     else if (free_bytes < 4 * reserve || v.f_bavail < v.f_blocks / 10)
-        find(out, "disk", WARN, "make room before writes are refused at log.disk_reserve", "%s has %llu MiB left", dir, (unsigned long long)(free_bytes >> 20));
+        find(out, "disk", WARN, "free disk space before writes are refused at log.disk_reserve", "%s has %llu MiB left", dir, (unsigned long long)(free_bytes >> 20));
     else
         find(out, "disk", OK, "", "%s has %llu MiB left", dir, (unsigned long long)(free_bytes >> 20));
     switch ((unsigned long)f.f_type) {
@@ -280,15 +280,15 @@ static void check_disk(struct server *s, json_t *out)
         find(out, "file system", WARN, "put node.data_dir on a disk", "%s is in memory (tmpfs): nothing survives a reboot", dir);
         break;
     case 0x6969: /* NFS */
-        find(out, "file system", WARN, "put node.data_dir on a local disk", "%s is on NFS, where a sync may mean little", dir);
+        find(out, "file system", WARN, "put node.data_dir on a local disk", "%s is on NFS, where fsync may not be reliable", dir);
         break;
     default:
         break;
     }
     if (log_store_health(s->logs) != 0)
-        find(out, "disk", BAD, "replace the disk; the other nodes go on", "a sync failed (%s): no log takes appends any more", err_name(log_store_health(s->logs)));
+        find(out, "disk", BAD, "replace the disk; the other nodes keep serving", "an fsync failed (%s): all logs now refuse appends", err_name(log_store_health(s->logs)));
     if (log_store_suspects(s->logs) != 0)
-        find(out, "disk", BAD, "the diagnostics name the files. A partition with replicas fetches them again by itself; look at the disk, and copy what has no replica", "%u logs have a segment that differs from its checksum", log_store_suspects(s->logs));
+        find(out, "disk", BAD, "the server log names the files. A partition with replicas fetches them again automatically; check the disk, and back up data that has no replica", "%u logs have a segment that fails its checksum", log_store_suspects(s->logs));
 }
 
 /* A number of /proc or /sys; -1: not to be had. */
@@ -318,7 +318,7 @@ static void check_limits(struct server *s, json_t *out)
     bool all = limits_check(s->config, find_limit, out) == 0;
 
     if (backlog >= 0 && backlog < 511) {
-        find(out, "limits", WARN, "sysctl -w net.core.somaxconn=4096", "net.core.somaxconn is %lld: connections that come all at once are dropped", backlog);
+        find(out, "limits", WARN, "sysctl -w net.core.somaxconn=4096", "net.core.somaxconn is %lld: bursts of connections are dropped", backlog);
         all = false;
     }
     if (file_read("/sys/kernel/mm/transparent_hugepage/enabled", 256, &b) == 0) {
@@ -344,8 +344,8 @@ static void check_shared(struct server *s, json_t *out)
         config_option_at(i, &o);
         snprintf(name, sizeof(name), "%s.%s", o.section, o.name);
         if (o.shared && config_differs(s->config, name, &own, &where) && config_get(s->config, name, &value) == 0) {
-            snprintf(advice, sizeof(advice), "gomsgctl config set %s %.*s changes it on all nodes; or let the file say what the cluster has", name, (int)own.len, (const char *)own.data);
-            find(out, "settings", WARN, advice, "%s is %.*s in this cluster, and not %.*s as this node was told (%.*s)", name, (int)value.len, (const char *)value.data, (int)own.len,
+            snprintf(advice, sizeof(advice), "gomsgctl config set %s %.*s changes it on all nodes; or put the cluster's value in the file", name, (int)own.len, (const char *)own.data);
+            find(out, "settings", WARN, advice, "%s is %.*s in this cluster, and not %.*s as configured on this node (%.*s)", name, (int)value.len, (const char *)value.data, (int)own.len,
                  (const char *)own.data, (int)where.len, (const char *)where.data);
         }
         buf_fini(&own);
@@ -358,9 +358,9 @@ static void check_settings(struct server *s, json_t *out)
 {
     check_shared(s, out);
     if (CONFIG_GET(s->config, log_fsync) == LOG_FSYNC_NEVER)
-        find(out, "settings", WARN, "log.fsync: interval bounds what a power cut of all replicas loses", "log.fsync is never");
+        find(out, "settings", WARN, "log.fsync: interval limits the data lost if all replicas lose power", "log.fsync is never");
     if (CONFIG_GET(s->config, security_allow_unauthenticated))
-        find(out, "settings", WARN, "keep the ports behind a firewall", "security.allow_unauthenticated lets other machines reach listeners that ask for no login");
+        find(out, "settings", WARN, "keep the ports behind a firewall", "security.allow_unauthenticated lets other machines reach listeners without authentication");
     if (s->bus != NULL && s->config->cluster_secret[0] == '\0')
         find(out, "settings", WARN, "set cluster.secret, the same on every node", "nodes do not have to prove that they belong to this cluster");
 }

@@ -32,7 +32,7 @@ static json_t *survey_of(struct server *s, struct slice name, bool must_exist, s
         (!silent && !must_exist))
         return survey;
     json_decref(survey);
-    return silent ? refuse(why, "no coordinator answers for group", name, "; gomsgctl why tells more")
+    return silent ? refuse(why, "no coordinator answers for group", name, "; see gomsgctl why")
                   : refuse(why, "there is no group", name, "");
 }
 
@@ -263,7 +263,7 @@ static bool add_named(struct reset *x, struct slice word)
             index = index * 10 + (uint64_t)(*at++ - '0');
         if (at == first || index >= partitions || (at < end && *at != ',')) {
             (void)refuse(x->why, "the partitions in", word, "");
-            buf_printf(x->why, " are not numbers from 0 to %u with commas between them", partitions - 1);
+            buf_printf(x->why, " are not comma-separated numbers from 0 to %u", partitions - 1);
             return false;
         }
         add_place(x, topic, id, (uint32_t)index);
@@ -309,7 +309,7 @@ static json_t *refuse_change(struct buf *why, struct slice id, int err)
     if (err == ERR_NOT_FOUND)
         return refuse(why, "there is no group", id, "");
     return refuse(why, "a leader did not answer in time, and group", id,
-                  " may have changed or not; gomsgctl why tells more");
+                  " may or may not have changed; see gomsgctl why");
 }
 
 static bool has_members(const json_t *group)
@@ -326,7 +326,7 @@ static json_t *reset_places(struct reset *x)
     int err;
 
     if (!server_groups_measure(x->server, places, count, x->goal.kind == TO_TIME ? x->goal.value : -1))
-        return refuse(x->why, "a topic partition has no leader that answers; group", x->id, " is as it was");
+        return refuse(x->why, "a topic partition has no leader that answers; group", x->id, " is unchanged");
     for (size_t i = 0; i < count; i++)
         if (x->goal.kind == TO_SHIFT && places[i].committed < 0)
             return refuse(x->why, "the group has no offset to shift in a partition of", places[i].topic, "");
@@ -364,7 +364,7 @@ json_t *admin_groups_reset(struct server *s, unsigned argc, const struct slice *
         return refuse(why, "no group can be reset under the name", x.id, "");
     if (!read_goal(argv[1], &x.goal))
         return refuse(why, "cannot reset to", argv[1],
-                      ": say earliest, latest, an offset, +N, -N, an age such as 90m, or a time such as "
+                      ": specify earliest, latest, an offset, +N, -N, an age such as 90m, or a time such as "
                       "2030-01-31T12:00:00Z");
     survey = survey_of(s, x.id, argc == 2, why);
     if (survey == NULL)

@@ -37,7 +37,7 @@ static bool all_know_moves(struct server *s, struct buf *why)
     topology_unpin(s->topology);
     if (level >= MOVES_LEVEL)
         return true;
-    buf_put_str(why, "not before every node runs a build that knows this verb");
+    buf_put_str(why, "every node must first run a build that supports this subcommand");
     return false;
 }
 
@@ -105,16 +105,16 @@ static bool may_retire(const struct topology *v, const struct topo_node *n, stru
     topo_each_retirement(v, count_rival, &rivals);
     if (!stays(n) || staying > factor + rivals.count)
         return true;
-    buf_printf(why,
-               "without node %u too few are left for %u copies of each partition; start another node first%s",
-               n->id, factor, factor > 1 ? ", or lower cluster.replication_factor" : "");
+    buf_printf(
+        why, "without node %u too few are left for %u replicas of each partition; start another node first%s",
+        n->id, factor, factor > 1 ? ", or lower cluster.replication_factor" : "");
     return false;
 }
 
 static bool may_succeed(const struct topo_node *n, const struct topo_node *successor, struct buf *why)
 {
     if (successor == n)
-        buf_put_str(why, "a node cannot replace itself; started with an empty directory it has another id");
+        buf_put_str(why, "a node cannot replace itself; started with an empty directory it gets a new id");
     else if (successor->state != TOPO_NODE_ACTIVE)
         buf_printf(why, "node %u is not active; gomsgctl cluster nodes shows its state", successor->id);
     else
@@ -160,7 +160,7 @@ static json_t *retire(struct server *s, unsigned argc, const struct slice *argv,
     err = propose(s, &command);
     if (err == ERR_IN_USE) {
         (void)admin_end_retirement(s, node);
-        buf_printf(why, "no node but %u is active: there is nobody to give to", node);
+        buf_printf(why, "no node but %u is active: no other node can take over", node);
         return NULL;
     }
     return is_done(err, why) ? admin_cluster_moves(s, 0, NULL, why) : NULL;
@@ -180,7 +180,7 @@ json_t *admin_cluster_replace(struct server *s, unsigned argc, const struct slic
 static bool is_missed(const struct topology *v, const struct topo_node *n, struct buf *why)
 {
     if (topo_node_alive(n)) {
-        buf_printf(why, "node %u runs; gomsgctl cluster decommission %u takes it out", n->id, n->id);
+        buf_printf(why, "node %u is running; gomsgctl cluster decommission %u removes it", n->id, n->id);
         return true;
     }
     for (uint32_t i = 0; topo_partition_at(v, i) != NULL; i++) {
@@ -230,7 +230,7 @@ static bool rate_arg(struct slice arg, int64_t *ret, struct buf *why)
     if (err != 0)
         return false;
     if (*ret != 0 && *ret < THROTTLE_MIN) {
-        buf_put_str(why, "is at least 64KiB, or off");
+        buf_put_str(why, "must be at least 64KiB, or off");
         return false;
     }
     buf_clear(why);
@@ -313,7 +313,8 @@ static bool cancel_arg(const struct topology *v, struct slice arg, uint32_t *ret
     for (unsigned i = 0; i < p->replica_count; i++) {
         if (topo_node_leaves(topo_node_find(v, p->members[i]))) {
             buf_printf(why,
-                       "partition %u leaves node %u with all others; gomsgctl cluster undrain %u ends that",
+                       "partition %u is being drained from node %u with all others; gomsgctl cluster undrain "
+                       "%u stops that",
                        p->index, p->members[i], p->members[i]);
             return false;
         }

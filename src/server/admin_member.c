@@ -53,13 +53,13 @@ static bool count_node(const struct topo_node *n, void *arg)
     h->active += alive;
     h->unfit += alive && (full || n->building || n->slow || n->clock_off);
     if (!alive)
-        add_reason(h, n->state == TOPO_NODE_JOINING ? "node %u (%.*s) is joining" : "node %u (%.*s) is away: start it, or see why it is not heard", n->id, NAME_OF(n));
+        add_reason(h, n->state == TOPO_NODE_JOINING ? "node %u (%.*s) is joining" : "node %u (%.*s) is down: start it, or check why it is unreachable", n->id, NAME_OF(n));
     if (alive && full)
-        add_reason(h, "the disk of node %u (%.*s) is full: less than log.disk_reserve is free; make room there", n->id, NAME_OF(n));
+        add_reason(h, "the disk of node %u (%.*s) is full: less than log.disk_reserve is free; free disk space there", n->id, NAME_OF(n));
     if (alive && n->building)
-        add_reason(h, "node %u (%.*s) builds its memory and leads afterwards", n->id, NAME_OF(n));
+        add_reason(h, "node %u (%.*s) is loading its data and leads afterwards", n->id, NAME_OF(n));
     if (alive && n->slow)
-        add_reason(h, "node %u (%.*s) is slow: its disk or its replication stands still", n->id, NAME_OF(n));
+        add_reason(h, "node %u (%.*s) is slow: its disk or its replication is stalled", n->id, NAME_OF(n));
     if (alive && n->clock_off)
         add_reason(h, "the clock of node %u (%.*s) is off by more than 10 s: set it", n->id, NAME_OF(n));
     return true;
@@ -97,7 +97,7 @@ static struct health health_of(struct server *s, const struct topology *v)
             continue;
         }
         if (p->leader == 0 && (p->insync | p->eligible | p->last_known) == 0 && given_up++ < DAMAGE_NAMED_MAX)
-            add_reason(&h, "the last copies of partition %u are damaged: bring their files back and restart their nodes if you can, then gomsgctl partitions recover %u --accept-loss", i, i);
+            add_reason(&h, "the last replicas of partition %u are corrupt: restore their files and restart their nodes if you can, then gomsgctl partitions recover %u --accept-loss", i, i);
         insync = topo_insync(p);
         h.led += p->leader != 0;
         h.whole += p->leader != 0 && insync.count == p->replica_count && p->adding_count == 0;
@@ -106,7 +106,7 @@ static struct health health_of(struct server *s, const struct topology *v)
     }
     server_damage(s, v, add_damage, &h);
     if (log_store_health(s->logs) != 0)
-        add_reason(&h, "a sync of this node's disk failed (%s): it takes no writes any more; replace the disk", err_text(log_store_health(s->logs)));
+        add_reason(&h, "an fsync of this node's disk failed (%s): it no longer accepts writes; replace the disk", err_text(log_store_health(s->logs)));
     return h;
 }
 
@@ -134,7 +134,7 @@ static void add_no_majority(struct health *h)
         if (!peers[i].control_up && peers[i].node_id != 0)
             snprintf(missing + at, sizeof(missing) - at, "%s node %u at %s", at == 0 ? "; no connection to" : ",", peers[i].node_id, peers[i].address);
     }
-    add_reason(h, "this node hears no majority of the cluster: it refuses writes, and the rest of this answer may be old%s", missing);
+    add_reason(h, "this node reaches no majority of the cluster: it refuses writes, and the rest of this answer may be stale%s", missing);
 }
 
 /* There are no partitions: this node is in no cluster, or has not heard from its cluster since it started. */
@@ -144,7 +144,7 @@ static void add_phase(struct health *h, const struct topology *v)
 
     topology_group_get(h->s->topology, &g);
     if (g.phase == TOPOLOGY_LOADING)
-        add_reason(h, "this node has not heard from its cluster since it started: %s", g.text);
+        add_reason(h, "this node has not reached its cluster since it started: %s", g.text);
     else if (v->nodes.count == 0)
         add_reason(h, "the cluster is not formed yet: %s", g.text);
     else
@@ -167,7 +167,7 @@ static json_t *health_json(const struct topology *v, struct health *h)
     if (h->led + h->out < h->partitions)
         add_reason(h, "%u partitions have no leader", h->partitions - h->led - h->out);
     if (h->quorum < h->led)
-        add_reason(h, "%u partitions refuse writes of level quorum: too few replicas are in sync", h->led - h->quorum);
+        add_reason(h, "%u partitions refuse writes at ack level quorum: too few replicas are in sync", h->led - h->quorum);
     if (h->whole < h->led)
         add_reason(h, "%u partitions have replicas that are not in sync", h->led - h->whole);
     o = json_pack("{s:b, s:i, s:i, s:i, s:i, s:i, s:i}", "healthy", is_healthy(h), "nodes", (int)h->nodes, "active", (int)h->active, "partitions", (int)h->partitions, "led", (int)h->led, "quorum",
@@ -381,7 +381,7 @@ json_t *admin_cluster_events(struct server *s, unsigned argc, const struct slice
     unsigned n;
 
     if (argc == 1 && (!slice_to_i64(argv[0], &count) || count < 1 || count > 1000)) {
-        buf_put_str(why, "COUNT is a number from 1 to 1000");
+        buf_put_str(why, "COUNT must be a number from 1 to 1000");
         return NULL;
     }
     rows = json_array();
@@ -436,13 +436,13 @@ static void say_unfit(struct server *s, uint32_t partition, uint32_t node, struc
     if (n == NULL)
         buf_printf(why, "there is no node %u; gomsgctl cluster nodes lists them", node);
     else if (p == NULL || !topo_is_replica(p, node))
-        buf_printf(why, "node %u has no copy of partition %u; gomsgctl cluster partitions shows who has", node, partition);
+        buf_printf(why, "node %u has no replica of partition %u; gomsgctl cluster partitions lists the replicas", node, partition);
     else if (n->drain != TOPO_DRAIN_NONE)
-        buf_printf(why, "node %u is drained and leads nothing; gomsgctl cluster undrain %u ends that", node, node);
+        buf_printf(why, "node %u is drained and leads no partitions; gomsgctl cluster undrain %u reverses that", node, node);
     else if (!topo_is_insync(p, node))
-        buf_printf(why, "the copy of partition %u on node %u is not in sync; gomsgctl cluster health --wait waits for that", partition, node);
+        buf_printf(why, "the replica of partition %u on node %u is not in sync; gomsgctl cluster health --wait waits for that", partition, node);
     else
-        buf_printf(why, "node %u is not fit to lead now; gomsgctl cluster health says why", node);
+        buf_printf(why, "node %u is not eligible to lead now; gomsgctl cluster health says why", node);
     topology_unpin(s->topology);
 }
 
@@ -460,12 +460,12 @@ json_t *admin_cluster_transfer_leader(struct server *s, unsigned argc, const str
         return NULL;
     }
     if (s->member == NULL) {
-        buf_put_str(why, "this node is alone: it leads every partition");
+        buf_put_str(why, "this node is standalone: it leads every partition");
         return NULL;
     }
     err = member_transfer(s->member, (uint32_t)partition, (uint32_t)to, &target);
     if (err == ERR_INELIGIBLE && to == 0)
-        buf_put_str(why, "no other replica of the partition is in sync and fit to lead");
+        buf_put_str(why, "no other replica of the partition is in sync and eligible to lead");
     else if (err == ERR_INELIGIBLE)
         say_unfit(s, (uint32_t)partition, (uint32_t)to, why);
     else if (err < 0)
@@ -488,7 +488,7 @@ json_t *admin_cluster_transfer_leader(struct server *s, unsigned argc, const str
     if (err == ERR_INELIGIBLE)
         say_unfit(s, (uint32_t)partition, target, why);
     else
-        buf_printf(why, "the leader did not hand over within %d s: a replica may be too far behind, too many writes wait, or its queues in memory are still being copied; it goes on leading", TRANSFER_MS / 1000);
+        buf_printf(why, "the leader did not hand over within %d s: a replica may be too far behind, too many writes wait, or its in-memory queues are still being copied; it remains the leader", TRANSFER_MS / 1000);
     return NULL;
 }
 
@@ -501,11 +501,11 @@ json_t *admin_partitions_recover(struct server *s, unsigned argc, const struct s
     if (!slice_ieq(argv[0], "all") && !partition_arg(s, argv[0], &partition, why))
         return NULL;
     if (argc != 2 || !slice_ieq(argv[1], "--accept-loss")) {
-        buf_put_str(why, "what only the absent replicas have will be lost; say --accept-loss to go on without them");
+        buf_put_str(why, "data that only the absent replicas have will be lost; pass --accept-loss to continue without them");
         return NULL;
     }
     if (s->member == NULL) {
-        buf_put_str(why, "this node is alone: its partitions have no other replicas");
+        buf_put_str(why, "this node is standalone: its partitions have no other replicas");
         return NULL;
     }
     err = member_recover(s->member, (uint32_t)partition, &recovered, &left);

@@ -135,6 +135,6 @@ void server_outbox_gauges(struct server *s)
 {
     metrics_gauge_register("gomsg_outbox_waiting", "Messages and records that wait in this node's outboxes",
                            NULL, 0, waiting, s);
-    metrics_gauge_register("gomsg_outbox_oldest_seconds", "How long the oldest of them has waited", NULL, 0,
-                           oldest, s);
+    metrics_gauge_register("gomsg_outbox_oldest_seconds",
+                           "Age of the oldest message or record in this node's outboxes", NULL, 0, oldest, s);
 }

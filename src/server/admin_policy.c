@@ -99,7 +99,7 @@ static json_t *set(struct server *s, struct slice component, unsigned argc, cons
     bool made;
 
     if (!json_is_object(definition)) {
-        buf_put_str(why, "the definition is a JSON object, such as '{\"max-length\": 1000}'");
+        buf_put_str(why, "the definition must be a JSON object, such as '{\"max-length\": 1000}'");
         json_decref(definition);
         return NULL;
     }

@@ -68,7 +68,8 @@ static json_t *go_on(struct server *s, const struct topology_take_over *t, struc
 
     if (!wait_until_leading(s, until)) {
         buf_put_str(
-            why, "this node is the group now, but does not lead yet; see its diagnostics, then say it again");
+            why,
+            "this node is now the only Raft voter, but does not lead yet; check its server log, then retry");
         json_decref(kept);
         return NULL;
     }
@@ -114,18 +115,17 @@ json_t *admin_cluster_recover(struct server *s, unsigned argc, const struct slic
     case 0:
         return accept ? go_on(s, &t, why) : tell(s, &t);
     case ERR_EXISTS:
-        buf_put_str(why, "a majority of the voters is there: nothing is lost. gomsgctl partitions recover "
-                         "opens single partitions, "
-                         "gomsgctl cluster remove takes a lost node out");
+        buf_put_str(why, "a majority of the voters is available: nothing is lost. gomsgctl partitions "
+                         "recover opens single partitions, gomsgctl cluster remove removes a lost node");
         if (topology_controller(s->topology) == 0)
-            buf_put_str(why, ". Voters with a damaged Raft log count as lost only when they are stopped");
+            buf_put_str(why, ". Voters with a corrupt Raft log count as lost only when they are stopped");
         return NULL;
     case ERR_CORRUPT:
-        buf_put_str(why, "this node's Raft log was damaged: ask a node whose log is whole; "
-                         "if there is none, restore a backup");
+        buf_put_str(why, "this node's Raft log was corrupt: use a node whose log is intact; if there is "
+                         "none, restore a backup");
         return NULL;
     case ERR_BUSY:
-        buf_put_str(why, "a controller was heard a moment ago; ask again");
+        buf_put_str(why, "a controller was reachable a moment ago; try again");
         return NULL;
     default:
         buf_put_str(why, "this node belongs to no cluster");

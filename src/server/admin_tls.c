@@ -54,7 +54,7 @@ json_t *admin_check_certificates(struct server *s, unsigned argc, const struct s
     int64_t days = WARN_DAYS;
 
     if (argc == 1 && (!slice_to_i64(argv[0], &days) || days < 0 || days > 36500)) {
-        buf_put_str(why, "DAYS is a number from 0 to 36500");
+        buf_put_str(why, "DAYS must be a number from 0 to 36500");
         return NULL;
     }
     return list_certificates(s, days);
@@ -89,8 +89,8 @@ static void check_expiry(struct server *s, json_t *out)
         const char *state = text_of(row, "state");
 
         if (strcmp(state, "reload failed") == 0)
-            find(out, "bad", "the diagnostics name the file; mend it before the node restarts",
-                 "the last reload of the certificates failed, the former are in use");
+            find(out, "bad", "the server log names the file; fix it before the node restarts",
+                 "the last reload of the certificates failed, the previous ones are in use");
         else if (strcmp(state, "ok") != 0)
             find(out, strcmp(state, "expires soon") == 0 ? "warn" : "bad",
                  "renew it, then SIGHUP (systemctl reload gomsgd)", "%s in %s: %s (until %s)",
@@ -134,8 +134,8 @@ static void check_addresses(struct server *s, json_t *out)
         if (!topo_node_address(walk.me, (enum topo_listener)l, host, sizeof(host), &port) ||
             strcmp(host, told) == 0 || tls_names_host(s->tls, host, l != TOPO_BUS))
             continue;
-        find(out, "bad", "have one made that names it (gomsgctl tls node), or advertise another host",
-             "this node is told to others as %s, which its certificate does not name", host);
+        find(out, "bad", "issue one that names it (gomsgctl tls node), or advertise another host",
+             "this node is advertised as %s, which its certificate does not name", host);
         memcpy(told, host, sizeof(told));
     }
     if (walk.me != NULL)
@@ -153,8 +153,8 @@ static void check_bus(struct server *s, json_t *out)
         plain += !links[i].tls;
     if (s->config->cluster_tls != CONFIG_BUS_TLS_REQUIRED)
         find(out, "warn",
-             "cluster.tls: optional on one node after the other; when no connection is "
-             "without TLS, required",
+             "set cluster.tls to optional on one node at a time; when all connections use TLS, set it to "
+             "required",
              "nodes may connect without TLS; %u of %u connections are without it", plain, count);
 }
 

@@ -52,29 +52,30 @@ static void look_at_nodes(struct inquiry *q)
         long long id = vitals_number(n, "node"), other = vitals_cut_from(q->nodes, n);
 
         if (other != 0)
-            tell(q, "bad", "see that the network lets each node reach the cluster.listen port of every other",
-                 "node %lld (%s) has no connection to node %lld, though both run", id, name, other);
+            tell(q, "bad", "check that each node can reach the cluster.listen port of every other",
+                 "node %lld (%s) has no connection to node %lld, though both are running", id, name, other);
         if (strcmp(state, "away") == 0)
-            tell(q, "bad", "start it, or see with gomsgctl doctor why it is not heard",
-                 "node %lld (%s) is away", id, name);
+            tell(q, "bad", "start it, or run gomsgctl doctor to see why it is unreachable",
+                 "node %lld (%s) is down", id, name);
         else if (strcmp(state, "silent") == 0)
             tell(q, "warn",
-                 "ask that node itself; it may be starting, stuck, cut off, or of an older release",
-                 "node %lld (%s) does not answer, so this list may lack something", id, name);
+                 "query that node directly; it may be starting, stuck, unreachable, or running an older "
+                 "release",
+                 "node %lld (%s) does not answer, so this list may be incomplete", id, name);
         else if (strcmp(state, "leaving") == 0)
-            tell(q, "note", "gomsgctl cluster moves shows how far it is; cluster undrain keeps the node",
-                 "node %lld (%s) is being emptied, and then leaves the cluster for good", id, name);
+            tell(q, "note", "gomsgctl cluster moves shows the progress; cluster undrain keeps the node",
+                 "node %lld (%s) is being drained, and then leaves the cluster permanently", id, name);
         else if (strcmp(state, "drained") == 0)
-            tell(q, "note", "gomsgctl cluster undrain gives it its share again", "node %lld (%s) is drained",
-                 id, name);
+            tell(q, "note", "gomsgctl cluster undrain returns it to service", "node %lld (%s) is drained", id,
+                 name);
     }
 }
 
 static void tell_damage(void *q, const char *what)
 {
     if (json_array_size(((struct inquiry *)q)->rows) < 50)
-        tell(q, "bad", "the diagnostics name the files; bring them back and restart, or restore a backup",
-             "%s", what);
+        tell(q, "bad", "the server log names the files; put them back and restart, or restore a backup", "%s",
+             what);
 }
 
 static void look_at_writes(struct inquiry *q)
@@ -95,7 +96,7 @@ static void look_at_writes(struct inquiry *q)
     json_array_foreach (q->nodes, i, row)
         if (vitals_flag(row, "paused"))
             tell(q, "warn", "CLIENT UNPAUSE on that node ends it",
-                 "Redis clients of node %lld wait: somebody said CLIENT PAUSE", vitals_number(row, "node"));
+                 "Redis clients of node %lld are paused by CLIENT PAUSE", vitals_number(row, "node"));
 }
 
 /* ---- room ---- */
@@ -155,22 +156,23 @@ static void look_at_memory(struct inquiry *q)
                   limit = mib(n, "memory_limit_bytes");
 
         if (vitals_flag(n, "memory_short"))
-            tell(q, "bad", advice, "node %lld uses %lld of %lld MiB: it refuses what adds data", id, used,
-                 limit);
+            tell(q, "bad", advice, "node %lld uses %lld of %lld MiB: it refuses writes that add data", id,
+                 used, limit);
         else if (vitals_flag(n, "keys_refused") && !is_exhausted(n, ENGINE_KEYS, ENGINE_MEMORY))
             tell(q, "bad", "delete keys, raise kv.maxmemory, or let kv.maxmemory_policy evict",
-                 "node %lld is above kv.maxmemory (%lld MiB) and may evict nothing: Redis writes get OOM", id,
+                 "node %lld is above kv.maxmemory (%lld MiB) and cannot evict keys: Redis writes get OOM", id,
                  mib(n, "maxmemory_bytes"));
         else if (used > limit / 4 * 3)
-            tell(q, "warn", advice, "node %lld uses %lld of %lld MiB, and will soon refuse what adds data",
-                 id, used, limit);
+            tell(q, "warn", advice,
+                 "node %lld uses %lld of %lld MiB, and will soon refuse writes that add data", id, used,
+                 limit);
         report_budgets(q, n, ENGINE_MEMORY);
     }
 }
 
 static void look_at_disks(struct inquiry *q)
 {
-    static const char advice[] = "make room there, delete topics or queues, or shorten their retention";
+    static const char advice[] = "free disk space there, delete topics or queues, or shorten their retention";
     json_t *n;
     size_t i;
 
@@ -180,11 +182,11 @@ static void look_at_disks(struct inquiry *q)
 
         if (vitals_flag(n, "disk_failed"))
             tell(q, "bad", "replace the disk and restart the node",
-                 "node %lld is read-only: a sync of its disk failed", id);
+                 "node %lld is read-only: an fsync of its disk failed", id);
         else if (vitals_flag(n, "disk_full"))
             tell(q, "bad", advice,
-                 "node %lld is read-only but for deletions: %lld MiB are free, and log.disk_reserve is %lld "
-                 "MiB",
+                 "node %lld is read-only except for deletions: %lld MiB are free, and log.disk_reserve is "
+                 "%lld MiB",
                  id, left, reserve);
         else if (vitals_flag(n, "no_inodes"))
             tell(q, "bad", "delete files there, or topics and queues; df -i counts them",
@@ -257,18 +259,18 @@ static void look_at_publishers(struct inquiry *q)
         /* A full node that leads nothing passes on what is published (amqp/alarm.c). */
         if (!disk && !vitals_flag(n, "memory_short") && !is_exhausted(n, ENGINE_QUEUES, ENGINE_MEMORY))
             continue;
-        tell(q, "bad", "they go on by themselves when that node has room; consumers are served meanwhile",
-             "AMQP publishers%s are blocked, as node %lld is low on %s; connections that were told so: %u",
+        tell(q, "bad",
+             "they resume automatically when that node has free space; consumers are served meanwhile",
+             "AMQP publishers%s are blocked, as node %lld is low on %s; connections notified: %u",
              memory ? " whose messages stay in memory" : "", vitals_number(n, "node"),
              memory ? "memory" : "disk", blocked);
         return;
     }
     if (!server_has_majority(q->server))
-        tell(q, "bad", "they go on by themselves when it hears a majority; see gomsgctl why writes",
-             "AMQP publishers are blocked, as this node is cut off; connections that were told so: %u",
-             blocked);
+        tell(q, "bad", "they resume automatically when it reaches a majority; see gomsgctl why writes",
+             "AMQP publishers are blocked, as this node is cut off; connections notified: %u", blocked);
     else if (blocked != 0)
-        tell(q, "warn", "ask again: the cause may just have ended", "AMQP connections that are blocked: %u",
+        tell(q, "warn", "try again: the cause may just have ended", "AMQP connections that are blocked: %u",
              blocked);
 }
 
@@ -286,18 +288,18 @@ static void explain_queue(struct inquiry *q, const json_t *queue)
     snprintf(what, sizeof(what), "queue %s of virtual host %s has %lld ready", vitals_text(queue, "name"),
              vitals_text(queue, "vhost"), ready);
     if (vitals_number(queue, "consumers") == 0 && out == 0)
-        tell(q, ready < BACKLOG ? "note" : "warn", "start a consumer, or bound the queue by a policy",
-             "%s and no consumer", what);
+        tell(q, ready < BACKLOG ? "note" : "warn",
+             "start a consumer, or limit the queue's length with a policy", "%s and no consumer", what);
     else if (json_is_null(json_object_get(queue, "out")))
-        tell(q, "note", "ask again in some seconds, when its rates are known", "%s", what);
+        tell(q, "note", "try again in a few seconds, when its rates are known", "%s", what);
     else if (out == 0)
-        tell(q, "warn", "see whether its consumers hang; gomsgctl consumers names them",
+        tell(q, "warn", "check whether its consumers hang; gomsgctl consumers names them",
              "%s; its consumers hold %lld and acknowledge none", what, vitals_number(queue, "unacked"));
     else if (in >= out)
-        tell(q, "warn", "add consumers, or raise their prefetch", "%s; %lld a second come and %lld go", what,
-             in, out);
+        tell(q, "warn", "add consumers, or raise their prefetch",
+             "%s; %lld messages per second arrive and %lld leave", what, in, out);
     else
-        tell(q, "note", "wait, or add consumers", "%s, and is empty in about %lld s", what,
+        tell(q, "note", "wait, or add consumers", "%s, and will be empty in about %lld s", what,
              ready / (out - in));
 }
 
@@ -324,7 +326,7 @@ static void look_at_queues(struct inquiry *q)
 static void look_at_outboxes(struct inquiry *q)
 {
     const char *advice =
-        "see whether the target is full or has no leader; gomsgctl outbox on that node lists all";
+        "check whether the target is full or has no leader; gomsgctl outbox on that node lists all";
     json_t *n;
     size_t i;
 
@@ -379,7 +381,7 @@ static void explain_group(struct inquiry *q, const json_t *group)
     snprintf(what, sizeof(what), "group %.300s is %lld record%s behind", vitals_text(group, "name"), lag,
              lag == 1 ? "" : "s");
     if (missed != 0)
-        tell(q, "bad", "lengthen the topic's retention; gomsgctl groups reset says where the group goes on",
+        tell(q, "bad", "increase the topic's retention; gomsgctl groups reset sets where the group resumes",
              "%s; %lld of them were deleted before it read them", what, missed);
     else if (json_array_size(json_object_get(group, "members")) == 0)
         tell(q, lag < BACKLOG ? "note" : "warn",
@@ -442,11 +444,11 @@ static void tell_not_ready(struct inquiry *q)
     q->subject = "nodes";
     tell(q, "bad",
          has_refusal(s) ? "a connection between nodes is refused; gomsgctl doctor says what to do"
-                        : "wait; gomsgctl status shows how far it is",
-         "this node is %s and serves nobody; partitions recovered: %u", server_state_text(s),
+                        : "wait; gomsgctl status shows the progress",
+         "this node is %s and serves no clients; partitions recovered: %u", server_state_text(s),
          __atomic_load_n(&s->recovered, __ATOMIC_RELAXED));
     json_array_foreach (json_object_get(health, "reasons"), i, reason)
-        tell(q, "bad", "gomsgctl doctor looks at the way to the other nodes", "%s",
+        tell(q, "bad", "gomsgctl doctor checks the connections to the other nodes", "%s",
              json_string_value(reason));
     json_decref(health);
 }
@@ -476,7 +478,7 @@ json_t *admin_why(struct server *s, unsigned argc, const struct slice *argv, str
     }
     q.subject = argc == 0 ? "all" : q.subject;
     if (json_array_size(q.rows) == 0)
-        tell(&q, "ok", "", "nothing holds clients up");
+        tell(&q, "ok", "", "nothing is blocking clients");
     json_decref(q.nodes);
     return q.rows;
 }

@@ -225,7 +225,7 @@ static int check_leading(const struct backup_cut *c, struct buf *why)
         }
         if (partition_role(p) < PARTITION_LEADER || partition_epoch(p) != c->epochs[c->led[i]] ||
             !partitions_lease_ok(ps)) {
-            buf_printf(why, "the leader of partition %u changes", c->led[i]);
+            buf_printf(why, "the leader of partition %u is changing", c->led[i]);
             return ERR_NOT_LEADER;
         }
     }
@@ -278,7 +278,7 @@ int backup_cut_new(struct server *s, uint64_t name, struct buf *why, struct back
     topology_cluster_id(s->topology, c->manifest.cluster_id);
     note_led(c);
     if (err != 0)
-        buf_printf(why, "no folder can be made in trash/: %s", err_text(err));
+        buf_printf(why, "cannot create a directory in trash/: %s", err_text(err));
     else
         err = backup_cut_advance(c, why);
     if (err != 0)

@@ -426,10 +426,10 @@ static void write_lags(struct buf *out, const char *name, void *arg)
 
 static void register_partition_series(struct server *s)
 {
-    metrics_collector_register("gomsg_partition_role", "What this node is to a partition: 1 with its role; the first 512 partitions that have one", 0, write_roles, s);
-    metrics_collector_register("gomsg_partition_epoch", "The leader epoch of that role", 0, write_epochs, s);
-    metrics_collector_register("gomsg_partition_lag_records", "Records a follower of a partition led here has not got, over its logs", 0, write_lags, s);
-    metrics_collector_register("gomsg_partition_lag_seconds", "Time since a follower of a partition led here had everything", 0, write_lags, s);
+    metrics_collector_register("gomsg_partition_role", "1 for this node's role in a partition; the first 512 partitions in which it has one", 0, write_roles, s);
+    metrics_collector_register("gomsg_partition_epoch", "Leader epoch of this node's role in a partition", 0, write_epochs, s);
+    metrics_collector_register("gomsg_partition_lag_records", "Replication lag in records of a follower of a partition led here, over all its logs", 0, write_lags, s);
+    metrics_collector_register("gomsg_partition_lag_seconds", "Time since a follower of a partition led here was caught up", 0, write_lags, s);
 }
 
 static void register_cluster_gauges(struct server *s)
@@ -440,11 +440,11 @@ static void register_cluster_gauges(struct server *s)
     metrics_gauge_register("gomsg_cluster_lease", "1 while this node may serve as a leader", NULL, 0, has_lease, s);
     metrics_gauge_register("gomsg_cluster_nodes_unreached", "Nodes that count as alive, and to which this one has no connection", NULL, 0, unreached, s);
     metrics_gauge_register("gomsg_clock_off", "1 while this node's clock is more than 10 s from the others'", NULL, 0, clock_off, s);
-    metrics_gauge_register("gomsg_partitions_by_role", "Partitions by what this node is to them", "role=\"leader\"", 0, leaders, s);
-    metrics_gauge_register("gomsg_partitions_by_role", "Partitions by what this node is to them", "role=\"follower\"", 0, followers, s);
-    metrics_gauge_register("gomsg_partitions_by_role", "Partitions by what this node is to them", "role=\"opening\"", 0, opening, s);
+    metrics_gauge_register("gomsg_partitions_by_role", "Partitions by this node's role", "role=\"leader\"", 0, leaders, s);
+    metrics_gauge_register("gomsg_partitions_by_role", "Partitions by this node's role", "role=\"follower\"", 0, followers, s);
+    metrics_gauge_register("gomsg_partitions_by_role", "Partitions by this node's role", "role=\"opening\"", 0, opening, s);
     metrics_gauge_register("gomsg_cluster_partitions_offline", "Partitions of the cluster that have no leader", NULL, 0, offline, s);
-    metrics_gauge_register("gomsg_cluster_partitions_below_min_insync", "Partitions of the cluster that refuse writes of level quorum", NULL, 0, below_min_insync, s);
+    metrics_gauge_register("gomsg_cluster_partitions_below_min_insync", "Partitions of the cluster that refuse writes at ack level quorum", NULL, 0, below_min_insync, s);
 }
 
 void server_register_gauges(struct server *s)
@@ -457,14 +457,14 @@ void server_register_gauges(struct server *s)
         {"gomsg_up", "1 when every protocol is served", 0, up},
         {"gomsg_uptime_seconds", "Time since the process started", 0, uptime},
         {"gomsg_memory_resident_bytes", "Resident memory of the process", 0, resident},
-        {"gomsg_memory_limit_bytes", "Memory the node takes at most", 0, memory_limit},
+        {"gomsg_memory_limit_bytes", "Memory limit of the node", 0, memory_limit},
         {"gomsg_memory_allocated_bytes", "Memory handed out by the allocator", 0, allocated},
         {"gomsg_kv_keys", "Keys of all databases", 0, keys},
         {"gomsg_kv_snapshot_hold_max_seconds", "Longest hold of a partition's lock by a snapshot", 0, snapshot_hold},
-        {"gomsg_keys_expired_total", "Keys removed because their time had come", 1, expired},
-        {"gomsg_keys_evicted_total", "Keys removed to make room for others", 1, evicted},
+        {"gomsg_keys_expired_total", "Keys removed because they expired", 1, expired},
+        {"gomsg_keys_evicted_total", "Keys evicted to free memory", 1, evicted},
         {"gomsg_partition_parked_total", "Commands that waited for a partition", 1, parked},
-        {"gomsg_partitions_failed", "Partitions that refuse to work", 0, partitions_failed},
+        {"gomsg_partitions_failed", "Partitions that have failed", 0, partitions_failed},
         {"gomsg_topics", "Topics", 0, topics},
         {"gomsg_queues", "Queues", 0, queues},
         {"gomsg_logs", "Logs known", 0, log_logs},
@@ -473,15 +473,15 @@ void server_register_gauges(struct server *s)
         {"gomsg_log_sync_rounds_total", "Sync rounds", 1, log_sync_rounds},
         {"gomsg_log_sync_last_seconds", "Duration of the last sync round", 0, log_sync_last_us},
         {"gomsg_log_sync_max_seconds", "Longest sync round", 0, log_sync_max_us},
-        {"gomsg_log_append_unprefaulted_total", "Appends that met a page not faulted in before", 1, log_unprefaulted},
+        {"gomsg_log_append_unprefaulted_total", "Appends that hit a page that was not prefaulted", 1, log_unprefaulted},
         {"gomsg_log_scrub_bytes_total", "Bytes of segments read and compared with their checksums", 1, log_scrub_bytes},
-        {"gomsg_log_scrub_passes_total", "Passes over all segments that came to their end", 1, log_scrub_passes},
-        {"gomsg_logs_suspect", "Logs of which a segment differs from its checksum", 0, log_suspects},
+        {"gomsg_log_scrub_passes_total", "Completed scrub passes over all segments", 1, log_scrub_passes},
+        {"gomsg_logs_suspect", "Logs with a segment that fails its checksum", 0, log_suspects},
         {"gomsg_logs_failed", "Logs that are out of service", 0, logs_failed},
-        {"gomsg_log_sync_failed", "1 after a sync of the disk has failed: the node takes no writes", 0, sync_failed},
+        {"gomsg_log_sync_failed", "1 after an fsync of the disk has failed: the node accepts no writes", 0, sync_failed},
         {"gomsg_log_appended_bytes_total", "Bytes appended to all logs", 1, log_bytes_appended},
-        {"gomsg_worker_turns_total", "Turns of the workers' loops", 1, worker_turns},
-        {"gomsg_worker_naps_total", "Turns that waited to gather one-way messages (amqp.coalesce)", 1, worker_naps},
+        {"gomsg_worker_turns_total", "Event loop iterations of the workers", 1, worker_turns},
+        {"gomsg_worker_naps_total", "Event loop iterations that waited to batch one-way messages (amqp.coalesce)", 1, worker_naps},
         {"gomsg_worker_mails_total", "Messages between workers", 1, worker_mails},
         {"gomsg_connections_opened_total", "Connections accepted", 1, worker_opened},
         {"gomsg_connections_refused_total", "Connections refused because of a limit", 1, refused},
@@ -490,21 +490,21 @@ void server_register_gauges(struct server *s)
         {"gomsg_amqp_channels", "Open channels", 0, amqp_channels},
         {"gomsg_amqp_consumers", "Consumers of queues", 0, amqp_consumers},
         {"gomsg_amqp_messages_published_total", "Messages published", 1, amqp_published},
-        {"gomsg_amqp_messages_unroutable_total", "Messages no queue wanted", 1, amqp_unroutable},
+        {"gomsg_amqp_messages_unroutable_total", "Unroutable messages", 1, amqp_unroutable},
         {"gomsg_amqp_messages_confirmed_total", "Messages confirmed to publishers", 1, amqp_confirmed},
-        {"gomsg_amqp_messages_nacked_total", "Messages refused to publishers", 1, amqp_nacked},
+        {"gomsg_amqp_messages_nacked_total", "Messages nacked to publishers", 1, amqp_nacked},
         {"gomsg_amqp_messages_delivered_total", "Messages delivered to consumers", 1, amqp_delivered},
         {"gomsg_amqp_messages_got_total", "Messages fetched by basic.get", 1, amqp_got},
         {"gomsg_amqp_messages_acknowledged_total", "Messages acknowledged", 1, amqp_acked},
-        {"gomsg_amqp_messages_redelivered_total", "Deliveries that were not a message's first", 1, amqp_redelivered},
+        {"gomsg_amqp_messages_redelivered_total", "Redelivered messages", 1, amqp_redelivered},
         {"gomsg_partitions_led", "Partitions this node leads in a cluster", 0, partitions_led},
         {"gomsg_partitions_followed", "Partitions this node follows", 0, partitions_followed},
-        {"gomsg_partitions_below_min_insync", "Partitions led here that cannot serve level quorum", 0, partitions_below},
+        {"gomsg_partitions_below_min_insync", "Partitions led here that cannot serve ack level quorum", 0, partitions_below},
         {"gomsg_replicas_out_of_sync", "Followers of partitions led here that are not in sync", 0, replicas_out},
-        {"gomsg_replicas_damaged", "Copies of partitions on this node that are damaged and not repaired yet", 0, replicas_damaged},
-        {"gomsg_replica_lag_records", "Records the slowest follower of a partition led here has not got, over its logs", 0, replica_lag_records},
-        {"gomsg_replica_lag_seconds", "Time since the slowest follower of a partition led here had everything", 0, replica_lag},
-        {"gomsg_disk_free_bytes", "Free space where the data directory lies", 0, log_disk_free},
+        {"gomsg_replicas_damaged", "Replicas of partitions on this node that are corrupt and not repaired yet", 0, replicas_damaged},
+        {"gomsg_replica_lag_records", "Replication lag in records of the slowest follower of a partition led here, over all its logs", 0, replica_lag_records},
+        {"gomsg_replica_lag_seconds", "Time since the slowest follower of a partition led here was caught up", 0, replica_lag},
+        {"gomsg_disk_free_bytes", "Free space on the data directory's file system", 0, log_disk_free},
     };
 
     for (size_t i = 0; i < sizeof(gauges) / sizeof(gauges[0]); i++)

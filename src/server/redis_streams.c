@@ -81,9 +81,9 @@ static const char *parse(unsigned argc, const struct slice *argv, struct topo_to
             buf_put_lslice(configs, SLICE_LIT(TOPO_REDIS_STREAM));
             buf_put_lslice(configs, SLICE_LIT("true"));
         } else if (!slice_eq(argv[i], SLICE_LIT("--partitions")) || ++i == argc) {
-            return "behind the name stand --partitions N or --redis-stream";
+            return "the name may be followed by --partitions N or --redis-stream";
         } else if (!slice_to_i64(argv[i], &n) || n < 1 || n > 100000) {
-            return "a topic has 1 to 100000 partitions";
+            return "a topic must have 1 to 100000 partitions";
         } else {
             t->partitions = (uint32_t)n;
         }
@@ -98,9 +98,9 @@ static const char *refusal(struct server *s, const struct topo_topic *t)
     const char *why;
 
     if (!kafka_topic_name_ok(t->name))
-        return "a topic's name has 1 to 249 letters, digits, dots, underscores and dashes";
+        return "a topic name must have 1 to 249 letters, digits, dots, underscores and dashes";
     if (t->name.len >= 2 && memcmp(t->name.data, "__", 2) == 0)
-        return "names that begin with two underscores are the server's own";
+        return "names that begin with two underscores are reserved for the server";
     v = topology_pin(s->topology);
     why = topo_redis_stream_refusal(v->level, t, NULL);
     if (why == NULL && topo_topic_find(v, t->name) == NULL && kafka_topic_collision(v, t->name) != NULL)

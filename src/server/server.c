@@ -145,7 +145,7 @@ void server_listen_failed(const char *protocol, bool tls, const char *address, i
     if (holder != NULL)
         more = mem_printf(" held_by=\"%s\"", holder);
     else if (err == ERR_ACCESS && port > 0 && port < 1024)
-        more = mem_strdup(" advice=\"ports below 1024 are root's: take another\"");
+        more = mem_strdup(" advice=\"ports below 1024 need root: choose another\"");
     else if (err == ERR_NOT_FOUND && colon != NULL)
         more = mem_strdup(" advice=\"no interface of this machine has this address, or its name is unknown\"");
     diag_error("a listener cannot be opened", "protocol=%s address=%s option=%s.%slisten err=\"%s\"%s", protocol, address, protocol, tls ? "tls_" : "", err_text(err), more == NULL ? "" : more);

@@ -181,7 +181,7 @@ int server_share_option(void *arg, const char *name, const char *value, struct b
     int err = ERR_MISMATCH;
 
     if (!server_has_majority(s)) {
-        buf_printf(why, "%s is the same on all nodes, and this one hears no majority of them\n", name);
+        buf_printf(why, "%s is the same on all nodes, and this one reaches no majority of them\n", name);
         return ERR_NO_LEADER;
     }
     /* A client's CONFIG SET on a worker does not wait, and its next CONFIG GET shows the value. */

@@ -400,7 +400,7 @@ json_t *admin_top(struct server *s, unsigned argc, const struct slice *argv, str
 
     (void)argc;
     if (!slice_to_i64(argv[0], &rows) || rows < 0 || rows > ROWS_MAX) {
-        buf_printf(why, "the number of rows is from 0 to %d", ROWS_MAX);
+        buf_printf(why, "the number of rows must be from 0 to %d", ROWS_MAX);
         return NULL;
     }
     answer = json_pack("{s:o}", "nodes", server_vitals(s));

@@ -58,7 +58,7 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
     if (len < 17)
         return fault(STREAM_FAULT_INVALID, "a partition's data holds no batch", why);
     if (data[16] < 2)
-        return fault(STREAM_FAULT_FORMAT, "record batches have magic 2", why);
+        return fault(STREAM_FAULT_FORMAT, "record batches must have magic 2", why);
     err = batch_header_read(data, len, h);
     if (err == ERR_MORE)
         return fault(STREAM_FAULT_CORRUPT, "the batch is shorter than its header", why);
@@ -69,27 +69,27 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
     if (h->length > len)
         return fault(STREAM_FAULT_CORRUPT, "the batch is longer than the bytes sent", why);
     if (h->length < len)
-        return fault(STREAM_FAULT_INVALID, "a partition's data is exactly one batch", why);
+        return fault(STREAM_FAULT_INVALID, "a partition's data must be exactly one batch", why);
     if (len > rules->max_batch_bytes)
         return fault(STREAM_FAULT_TOO_LARGE, "the batch is larger than max.message.bytes", why);
     if (!batch_crc_ok(data, h))
         return fault(STREAM_FAULT_CORRUPT, "the batch failed its checksum", why);
     if (h->base_offset != 0)
-        return fault(STREAM_FAULT_INVALID, "the base offset of a produced batch is 0", why);
+        return fault(STREAM_FAULT_INVALID, "the base offset of a produced batch must be 0", why);
     if (h->record_count <= 0 || h->last_offset_delta != h->record_count - 1)
         return fault(STREAM_FAULT_INVALID, "the batch's record count and last offset differ", why);
     if (h->attributes & BATCH_ATTR_CONTROL)
-        return fault(STREAM_FAULT_INVALID, "clients write no control batches", why);
+        return fault(STREAM_FAULT_INVALID, "clients may not write control batches", why);
     if (h->attributes & (BATCH_ATTR_DELETE_HORIZON | BATCH_ATTR_PURGED))
         return fault(STREAM_FAULT_INVALID, "the batch has an attribute that only compaction sets", why);
     if ((h->attributes & BATCH_ATTR_TRANSACTIONAL) && h->producer_id < 0)
-        return fault(STREAM_FAULT_INVALID, "a batch of a transaction has a producer id", why);
+        return fault(STREAM_FAULT_INVALID, "a transactional batch requires a producer id", why);
     if ((h->attributes & BATCH_ATTR_CODEC) > BATCH_ZSTD)
         return fault(STREAM_FAULT_INVALID, "the batch names an unknown codec", why);
     if (h->producer_id >= STREAM_OWN_PRODUCERS)
-        return fault(STREAM_FAULT_INVALID, "the producer id is none that is given to clients", why);
+        return fault(STREAM_FAULT_INVALID, "the producer id is outside the range assigned to clients", why);
     if (h->producer_id >= 0 && (h->base_sequence < 0 || h->producer_epoch < 0))
-        return fault(STREAM_FAULT_INVALID, "a producer id comes with an epoch and a sequence", why);
+        return fault(STREAM_FAULT_INVALID, "a producer id requires an epoch and a sequence", why);
     if ((h->attributes & BATCH_ATTR_CODEC) == BATCH_NONE &&
         !stream_check_records(data, h, slice_of(data + BATCH_HEADER_SIZE, len - BATCH_HEADER_SIZE)))
         return fault(STREAM_FAULT_INVALID, "the batch's records do not parse", why);

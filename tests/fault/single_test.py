@@ -64,7 +64,7 @@ def strangers_on_the_port_of_the_nodes_leave_descriptors_for_files():
         held = [stack.enter_context(contextlib.closing(Stream(node.ports["cluster"], node.host))) for _ in range(300)]
         node.resume()
         eventually(lambda: hung_up(held[-1]), 30)
-        assert "kept for files" in node.log() and "out of file descriptors" not in node.log(), node.tail(5)
+        assert "reserved for files" in node.log() and "out of file descriptors" not in node.log(), node.tail(5)
 
 
 def a_node_that_stops_tells_its_amqp_clients_and_a_start_drops_half_a_snapshot():

@@ -389,7 +389,7 @@ def damage_is_found():
         for at in (15, 13):  # later than the next batch's, which the log refuses
             refused(first, lambda data, at=at: data[:at] + bytes([data[at] ^ 2]) + data[at + 1 :], "checksum")
         refused(manifest, lambda m: with_sum(m[:11] + b"\3" + m[12:]), "newer version")
-        refused(manifest, lambda m: with_sum(m.replace(b"\4paid", b"\4../x")), "no cluster can have")
+        refused(manifest, lambda m: with_sum(m.replace(b"\4paid", b"\4../x")), "an invalid topic")
 
         first.write_bytes(flip(first.read_bytes()))
         manifest.write_bytes(b"")
@@ -399,7 +399,7 @@ def damage_is_found():
         ctl("restore", folder, target)
         assert {path.stat().st_uid for path in target.rglob("*")} == {owner}
         assert "neither empty nor a backup" in back_up(node, target, code=1)
-        assert "make or mount it" in back_up(node, f"{target}/disk/gomsg", code=1)
+        assert "create or mount it" in back_up(node, f"{target}/disk/gomsg", code=1)
 
         # As a restore leaves it that is killed before its last step.
         with Node(*SMALL) as new:
@@ -425,8 +425,8 @@ def damage_on_the_node_is_not_taken_for_a_backup():
             f.seek(50000)
             f.write(b"not what was written")
         said = back_up(node, folder, code=1)
-        assert "a batch is damaged" in said and "node 1 finds it damaged too" in said, said
-        assert any("differs from its checksum" in f["finding"] for f in json.loads(r.call("GOMSG", "doctor")))
+        assert "a batch is corrupt" in said and "node 1 finds it damaged too" in said, said
+        assert any("fails its checksum" in f["finding"] for f in json.loads(r.call("GOMSG", "doctor")))
         assert ctl("backup", "verify", folder)["total_bytes"] == 0
 
 
@@ -516,7 +516,7 @@ def writes_wait_for_a_cut_and_not_for_one_that_is_left():
         handle = eventually(lambda: (h := begin(r)) and not refusal(r, "hold", h) and h)
         assert client.call("INCR", "n") > 1
         assert not refusal(r, "cut", handle) and "too long" in refusal(r, "resume", handle)
-        assert "given this backup up" in refusal(r, "finish", handle)
+        assert "aborted this backup" in refusal(r, "finish", handle)
         assert "out of order" in refusal(r, "read", begin(r), 0, 0, 1)
         for words in (["read"], ["read", 1, "../node.id", 0, 1], ["hold", -1], ["other", 1]):
             assert "no such step" in refusal(r, *words)

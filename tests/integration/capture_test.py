@@ -224,7 +224,7 @@ def an_exchange_gets_them_and_a_full_outbox_refuses():
             [("EVAL", write, 2, "other", "{u}:n")],
             [("FLUSHALL",)],
         ):
-            assert "capture 'keys' takes no changes now: a queue" in str(r.pipeline(commands)[-1]), commands
+            assert "capture 'keys' cannot accept changes now: a queue" in str(r.pipeline(commands)[-1]), commands
         assert r.call("MGET", "other", "{u}:n") == [None, b"%d" % done]
         assert r.call("SET", "{u}:2", 1) == r.call("SET", "other", 1) == b"OK"
         r.call("CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", 1)
@@ -313,11 +313,11 @@ def a_deleted_topic_begins_again_and_bad_captures_are_refused():
         ctl(node, "cdc", "enable", "--match", "a:*", "--topic", "a")
         for words, options in (
             ("another capture", "--match x --topic a"),
-            ("says which keys", "--topic x"),
-            ("says where", "--match x"),
+            ("selects the keys", "--topic x"),
+            ("sets the target", "--match x"),
             ("the options are", "--match x --topic"),
-            ("may have this name", "--match x --topic __gomsg_audit"),
-            ("may have this name", "--match x --topic a/b"),
+            ("not a valid name", "--match x --topic __gomsg_audit"),
+            ("not a valid name", "--match x --topic a/b"),
             ("topic exchange", "--match x --exchange amq.direct"),
             ("begins with amq.", "--match x --exchange amq.x"),
             ("no such virtual host", "--match x --exchange x --vhost none"),

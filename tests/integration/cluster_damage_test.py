@@ -195,7 +195,7 @@ def a_damaged_copy_is_fetched_anew():
                 eventually(lambda: written(mine) == written(os.path.join(other.data, relative)), timeout=20)
                 eventually(lambda: equal(c), timeout=20)
                 texts = [e["event"] for e in other.gomsg("cluster", "events")]
-                assert any("the copy on node %d is damaged" % member.status()["node_id"] in t for t in texts), texts
+                assert any("the replica on node %d is corrupt" % member.status()["node_id"] in t for t in texts), texts
         assert repaired == 6
         check(c)
 
@@ -466,8 +466,8 @@ def the_last_copies_wait_for_people():
         for m, bytes_ in zip(others, kept):
             assert written(os.path.join(m.data, main)) == bytes_
             eventually(lambda: "gomsgctl partitions recover %d --accept-loss" % partition in m.log(), timeout=10)
-            assert any(f["level"] == "bad" and "damaged" in f["finding"] for f in m.gomsg("doctor"))
-        assert any("was the last that may lead" in e["event"] for e in old.gomsg("cluster", "events"))
+            assert any(f["level"] == "bad" and "corrupt" in f["finding"] for f in m.gomsg("doctor"))
+        assert any("was the last eligible leader" in e["event"] for e in old.gomsg("cluster", "events"))
         eventually(lambda: recovers(old, partition), timeout=20)
         whole(c)
         eventually(lambda: equal(c), timeout=30)
@@ -497,7 +497,7 @@ def the_word_opens_a_partition_whose_best_copy_is_damaged():
             m.begin()
         for m in others:
             eventually(lambda m=m: "gomsgctl partitions recover %d --accept-loss" % partition in m.log(), timeout=40)
-        eventually(lambda: any("the last copies of partition %d are damaged" % partition in r for r in old.gomsg("cluster", "health")["reasons"]))
+        eventually(lambda: any("the last replicas of partition %d are corrupt" % partition in r for r in old.gomsg("cluster", "health")["reasons"]))
         eventually(lambda: recovers(old, partition), timeout=20)
         whole(c)
         check(c)

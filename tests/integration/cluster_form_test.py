@@ -430,7 +430,7 @@ def another_list_of_seeds_is_named():
         x.seeds = c.seeds[:2] + ["127.0.0.1:%d" % c.spare[0]]
         for m in c.members:
             m.begin()
-        eventually(lambda: "another list" in a.state() and x.address in a.state(), timeout=15)
+        eventually(lambda: "a different list" in a.state() and x.address in a.state(), timeout=15)
         assert not a.is_ready() and not b.is_ready()
         x.kill()
         x.seeds = c.seeds
@@ -570,7 +570,7 @@ def a_disk_from_before_the_founding_is_refused_and_says_what_to_do():
         # Two of three voters, one of which has forgotten everything.
         eventually(lambda: "disk is older" in m.state() and "gomsgctl cluster remove" in m.state(), timeout=20)
         assert away.status()["leader"] == 0 and not away.is_ready()
-        eventually(lambda: any("our own disk is older" in f["finding"] for f in m.gomsg("doctor")))
+        eventually(lambda: any("this node's disk is older" in f["finding"] for f in m.gomsg("doctor")))
         assert "refused" in m.gomsg("why")[0]["advice"]
         rest.begin()
         for x in (away, rest):

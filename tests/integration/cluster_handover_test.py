@@ -105,7 +105,7 @@ def a_cut_between_two_is_told_by_the_third(cluster: Cluster) -> None:
     eventually(may_stop, 30, every=0.2)
     cluster.net.cut(a.index, b.index, reject=True)
     eventually(lambda: not may_stop(), 30, every=0.2)
-    eventually(lambda: "though both run" in str(third.ctl("why", "nodes")), 30, every=0.2)
+    eventually(lambda: "though both are running" in str(third.ctl("why", "nodes")), 30, every=0.2)
 
 
 def a_deletion_that_arrives_after_a_cut_leaves_the_queue_to_its_next_leader() -> None:

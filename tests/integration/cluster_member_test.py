@@ -129,7 +129,7 @@ def a_dead_process_is_fenced_when_all_see_it_and_returns_to_the_in_sync_sets():
             assert members(p["insync"]) == {1, 2, 3} - {number}, p
         assert any("connection refused" in e for m in others(c, victim) for e in events(m)), "not by the fast path"
         reasons = watcher.gomsg("cluster", "health")["reasons"]
-        assert any("node %d (%s) is away" % (number, victim.name) in r for r in reasons), reasons
+        assert any("node %d (%s) is down" % (number, victim.name) in r for r in reasons), reasons
         assert ctl(watcher, "cluster", "health").returncode == 1
         moved = next(p for p in partitions(watcher) if before[p["partition"]]["leader"] == number)
         write(by_id(c, moved["leader"]), key_of(moved["partition"]), "after")
@@ -400,7 +400,7 @@ def a_transfer_whose_target_loses_its_copy_says_so():
             time.sleep(0.3)
             drain.send(drain.encode("GOMSG", "cluster", "drain", str(to), "--replicas"))
             answer = admin.reply()
-            assert re.search("node %d (has no copy|is drained)" % to, str(answer)), answer
+            assert re.search("node %d (has no replica|is drained)" % to, str(answer)), answer
         finally:
             leader.signal(signal.SIGCONT)
 

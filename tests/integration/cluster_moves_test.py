@@ -62,7 +62,7 @@ def nodes_join_are_replaced_and_leave_and_no_request_fails():
         assert "too few are left" in refusal(first, "cluster", "decommission", 1)
         assert "cannot replace itself" in refusal(first, "cluster", "replace", 1, 1)
         assert "there is no node 9" in refusal(first, "cluster", "replace", 1, 9)
-        assert "runs" in refusal(first, "cluster", "forget", 1)
+        assert "is running" in refusal(first, "cluster", "forget", 1)
         with loaded(c, [first, third], strict=True):
             fourth, four = join(c)
             eventually(lambda: share(first, four)[1] >= 5, 60)
@@ -81,7 +81,7 @@ def single_copies_are_throttled_cancelled_moved_and_deleted():
     with formed(2, **{"cluster.replication_factor": 1, "cluster.min_insync": 1, "cluster.replace_after": "1s"}) as c:
         first, second = c.nodes.values()
         data = fill(c, 1 << 20)
-        for rate, words in (("fast", "is a size"), ("1KiB", "at least"), ("-1", "is a size")):
+        for rate, words in (("fast", "must be a size"), ("1KiB", "at least"), ("-1", "must be a size")):
             assert words in refusal(first, "cluster", "moves", "--throttle", "--", rate)
         assert "from 0 to 7" in refusal(first, "cluster", "moves", "--cancel", 8)
         assert first.ctl("cluster", "moves", "--throttle", "64KiB/s")["throttle"] == 64 << 10

@@ -28,7 +28,7 @@ def the_last_node_goes_on_with_all_that_was_acknowledged():
     with Cluster(3, "--kv.ack=quorum") as c:
         healthy(c)
         last, lost = c.members[0], c.members[1:]
-        assert "a majority of the voters is there" in refused(last, "cluster", "recover")
+        assert "a majority of the voters is available" in refused(last, "cluster", "recover")
         client = Client(c)
         for i in range(100):
             assert client.call(None, "SET", key(i), i) == b"OK"
@@ -77,8 +77,8 @@ def an_old_copy_is_told_what_it_is_and_goes_on_only_when_it_is_the_last():
         shutil.rmtree(old.data)
         shutil.move(old.data + ".old", old.data)
         old.begin()
-        eventually(lambda: reasons(old).count("is older than what the cluster knows") == 2, timeout=20)
-        assert "has not heard from its cluster" in reasons(old) and "not formed" not in reasons(old)
+        eventually(lambda: reasons(old).count("is older than the cluster's record") == 2, timeout=20)
+        assert "has not reached its cluster" in reasons(old) and "not formed" not in reasons(old)
         for words in (["--accept-loss"], []):
             assert "is not lost, it refuses this one" in refused(old, "cluster", "recover", *words)
         for m in others:

@@ -396,7 +396,7 @@ def who_is_stopped_waits_for_followers_that_left_the_in_sync_set():
             stopping = threading.Thread(target=leaver.stop)
             if not before:
                 stopping.start()
-            eventually(lambda: leaver.log().count("left the in-sync set") >= 2, timeout=20)
+            eventually(lambda: leaver.log().count("left the ISR") >= 2, timeout=20)
             if before:
                 stopping.start()
             stopping.join(1)

@@ -140,7 +140,7 @@ def what_the_controller_does_is_refused_with_a_hint():
     with formed() as cluster:
         c = cluster.nodes[1].resp()
         for command in (("ADDSLOTS", "1"), ("SETSLOT", "1", "STABLE"), ("MEET", "127.0.0.1", "1"), ("FAILOVER",), ("RESET",)):
-            assert "is not done by clients here" in refused(c, "CLUSTER", *command), command
+            assert "is not supported" in refused(c, "CLUSTER", *command), command
         assert "gomsgctl cluster" in refused(c, "REPLICAOF", "127.0.0.1", "6379") and "gomsgctl cluster" in refused(c, "FAILOVER")
         assert "gomsgctl cluster" in refused(c, "PSYNC", "?", "-1")
         kind, offset, followers = c.call("ROLE")

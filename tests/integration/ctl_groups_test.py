@@ -143,7 +143,7 @@ def any_node_answers_for_the_cluster():
         third.kill()
         ctl(first, "check", "quorum-critical", code=1)  # before the cluster has noticed
         eventually(lambda: [g.get("lag") for g in first.ctl("groups") if "error" not in g] == [6] * 11, 30)
-        eventually(lambda: "is away" in ctl(first, "why", "nodes"))
+        eventually(lambda: "is down" in ctl(first, "why", "nodes"))
         ctl(first, "check", "quorum-critical", code=1)
         ctl(first, "check", "healthy", code=1)
         second.kill()

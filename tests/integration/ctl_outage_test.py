@@ -24,7 +24,7 @@ def a_node_is_needed_for_its_vote():
         first, _, third = cluster.living()
         eventually(lambda: ctl(first, "check", "quorum-critical"))
         third.kill()
-        eventually(lambda: "is away" in ctl(first, "why", "nodes"), 30)
+        eventually(lambda: "is down" in ctl(first, "why", "nodes"), 30)
         ctl(first, "check", "quorum-critical", code=1)
         eventually(lambda: "too few voters" in api_of(first).get(CRITICAL, 503)["reason"], 30)
 

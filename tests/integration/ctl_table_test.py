@@ -159,7 +159,7 @@ def a_node_that_leaves_is_told_of():
             assert not lacking(words, rows(first, *words.split(), last))
         eventually(lambda: first.ctl("cluster", "moves", "--throttle", "64KiB"))
         begun = rows(first, "cluster", "decommission", last)
-        eventually(lambda: "leaves the cluster for good" in ctl(first, "why", "nodes"))
+        eventually(lambda: "leaves the cluster permanently" in ctl(first, "why", "nodes"))
         eventually(lambda: lacking("cluster moves", rows(first, "cluster", "moves")) <= {"to"})
         assert lacking("cluster decommission", begun) <= {"to", "bytes", "left", "node", "removed"}
 

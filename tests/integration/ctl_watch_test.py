@@ -171,7 +171,7 @@ def why_and_check_know_what_is_wrong():
         publisher.confirm_select()
         publisher.publish("größe\x1b[2J", b"m")
         publisher.expect(10, 60)
-        assert found(node, "publishers").endswith("low on disk; connections that were told so: 1")
+        assert found(node, "publishers").endswith("low on disk; connections notified: 1")
         assert "read-only" in found(node, "disk")
         ctl(node, "check", "local-alarms", code=1)
         for protocol in PROTOCOLS:
@@ -195,7 +195,7 @@ def why_tells_what_kind_of_lag_it_is():
         ctl(node, "groups", "reset", "g", "earliest", "t")
         Consumer(k, "m")
         k.produce("t", 1, batch([b"x"] * 999))
-        assert found(node, "lag") == "nothing holds clients up"
+        assert found(node, "lag") == "nothing is blocking clients"
         k.produce("t", 1, batch([b"x"]))
         assert found(node, "lag") == "group g is 1000 records behind, 1000 of them in partition 1 of t"
         k.produce("t", 0, batch([b"x"] * 900))

@@ -102,7 +102,7 @@ def a_refusal_says_why_and_changes_nothing():
             ("1", (RETENTION, 7, "1"), "Unknown operations type 7"),
             ("1", good, "duplicate config keys"),
             ("1", (POLICY, APPEND, "x"), "must be one of"),
-            ("1", (POLICY, SET, "delete," * 99 + "delete"), "so long"),
+            ("1", (POLICY, SET, "delete," * 99 + "delete"), "too long"),
             ("1", ("log.dirs", SET, "x"), "Cannot update these configs dynamically: [log.dirs]"),
             ("1", ("background.threads", SET, "9"), "no effect"),
             ("1", ("log.preallocate", SET, "true"), "no effect"),

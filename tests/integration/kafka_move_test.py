@@ -293,7 +293,7 @@ def a_server_that_talks_nonsense_gets_an_error():
             assert text in said and "\x1b" not in said, said
         assert Side([here.ports["kafka"]]).read("topic") == []
         assert "the same cluster" in once(here, "import", address(here), code=1)[1]
-        assert "--rate is a size" in once(here, "import", address(there), "--rate", "fast", code=2)[1]
+        assert "--rate must be a size" in once(here, "import", address(there), "--rate", "fast", code=2)[1]
         api, spoil = 2, lambda a: None
         hasty = ("import", between.address, "--timeout", "300ms")  # a stall as long ends it with another error
         eventually(lambda: "closed the connection" in once(here, *hasty, code=3)[1])

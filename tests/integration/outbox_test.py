@@ -163,8 +163,8 @@ def what_is_refused_changes_nothing():
             ("at most 4096", ("PUBLISH", "", "q", "v" * 4097)),
             ("into a frame", (*publish, "HEADER", "h", "v" * 131072)),
             ("not CC or BCC", (*publish, "HEADER", "CC", "q")),
-            ("no property", (*publish, "PROPERTY", "colour", "red")),
-            ("no property", (*publish, "PROPERTY", "priority", 256)),
+            ("not a property", (*publish, "PROPERTY", "colour", "red")),
+            ("not a property", (*publish, "PROPERTY", "priority", 256)),
             ("expiration", (*publish, "PROPERTY", "expiration", "soon")),
             ("user-id", (*publish, "PROPERTY", "user-id", "root")),
         ):

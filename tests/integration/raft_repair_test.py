@@ -101,7 +101,7 @@ def without_a_whole_majority_the_rest_goes_on_by_a_word():
         damage(hurt)
         hurt.begin()
         eventually(lambda: "does not vote" in hurt.state(), timeout=30)
-        assert "ask a node whose log is whole" in refused(hurt, "cluster", "recover", "--accept-loss")
+        assert "use a node whose log is intact" in refused(hurt, "cluster", "recover", "--accept-loss")
         eventually(lambda: "only when they are stopped" in refused(last, "cluster", "recover"), timeout=30)
         hurt.kill()
         eventually(lambda: "'not_removed': []" in refused(last, "cluster", "recover", "--accept-loss"), timeout=30)
@@ -135,7 +135,7 @@ def what_cannot_be_repaired_is_refused_and_left():
         set_level(old, 5)
         assert "only from feature level 6" in refusal(old)
         damage(mute, "vote")
-        assert "vote is damaged" in refusal(mute)
+        assert "vote is corrupt" in refusal(mute)
         os.unlink(*raft_files(mute, "vote"))
         seeds, mute.seeds = mute.seeds, []
         assert "cluster replace" in refusal(mute) and not raft_files(mute, "vote")

@@ -230,7 +230,7 @@ def only_committed_transactions_are_read():
             assert r.call("XRANGE", "s", i, "+") == entries[at:]
             ms = parts(i)[0]
             assert r.call("XRANGE", "s", ms, ms) == [e for e in entries if parts(e[0])[0] == ms]
-        assert "MAXLEN beside Kafka's transactions" in said(r, "XTRIM s MAXLEN 2")
+        assert "MAXLEN together with Kafka transactions" in said(r, "XTRIM s MAXLEN 2")
 
 
 def it_answers_as_an_ordinary_stream_with_the_same_entries():
@@ -345,7 +345,7 @@ def what_a_log_cannot_do_is_refused_by_name():
         assert (said(r, "GET a"), said(r, "DEL a"), said(r, "TYPE a")) == (b"1", 1, b"stream")
         assert "one partition" in said(r, "GOMSG topics create b --redis-stream --partitions 2")
         assert k.create_topic("plain", 1) == 0
-        assert "is no Redis stream" in refusal(Amqp(n.ports["amqp"]).declare, "plain", arguments=FOR_REDIS)
+        assert "is not a Redis stream" in refusal(Amqp(n.ports["amqp"]).declare, "plain", arguments=FOR_REDIS)
         for topic, name, value, words in (
             ("s", "redis.stream", "false", b"cannot be changed"),
             ("plain", "redis.stream", "true", b"cannot be changed"),

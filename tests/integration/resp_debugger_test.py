@@ -170,7 +170,7 @@ def children_are_few_and_end_with_their_client_or_node() -> None:
         sessions = [begin(client(node), "YES") for _ in range(4)]
         fifth = client(node)
         fifth.call("SCRIPT", "DEBUG", "YES")
-        assert "the most" in str(finish(fifth, "EVAL redis.call('set','k',1) 0"))
+        assert "the limit" in str(finish(fifth, "EVAL redis.call('set','k',1) 0"))
         assert client(node).call("GET", "k") is None
         sessions.pop().close()
         eventually(lambda: len(children(node)) == 3, WAIT)

@@ -239,7 +239,7 @@ def only_administrators_make_sinks_and_a_later_topic_is_none():
         s.kafka.response()
         assert s.kafka.create_topic("t", 1) == 0
         assert s.admin("keys sinks") == []
-        assert "no sink" in refusal(s.admin, "keys lag t")
+        assert "not a key sink" in refusal(s.admin, "keys lag t")
         s.admin("keys sink t")
         assert (s.settled(("a", "2"))["applied"], s.redis("GET", "a")) == (1, b"2")
 

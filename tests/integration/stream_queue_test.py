@@ -122,7 +122,7 @@ def a_topic_is_no_way_around_its_queues_rules():
         assert bob.produce(topic, 0, batch([b"x"]))[0] == 29
         assert bob.code(20, 1, "iis", [topic], 5000) == 29
         assert bob.create_topic("amq.shop.trap", 1) == 0
-        assert "is in the way" in refusal(Rabbit(n, "ada", "shop").declare, "trap", arguments=STREAM)
+        assert "conflicts with" in refusal(Rabbit(n, "ada", "shop").declare, "trap", arguments=STREAM)
         assert ada.code(20, 1, "iis", [topic], 5000) == 0
         assert refusal(Rabbit(n, "ada", "shop").declare, "pay", passive=True).startswith("404")
 

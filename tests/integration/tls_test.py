@@ -186,7 +186,7 @@ def the_wrong_kind_of_client_is_told_so():
         assert "WRONG_VERSION_NUMBER" in refused(node.ports["resp"], ca.context())
         assert "this port has no TLS" in node.log()
         assert silent.at_end() and stuck.at_end()
-        assert "not done within tls.handshake_timeout" in node.log()
+        assert "did not finish within tls.handshake_timeout" in node.log()
 
         c = ByHand(node.ports["resp_tls"], ca.context())
         c.drive(c.tls.do_handshake)
@@ -294,10 +294,10 @@ def sighup_takes_new_certificates_and_no_bad_ones():
         assert second != first
         shutil.copy(ca.file("client.key"), ca.file("node.key"))
         reload(node)
-        assert re.search("the previous ones stay in use.*node.key: the key is not that", node.log())
+        assert re.search("the previous ones stay in use.*node.key: the key does not match", node.log())
         os.truncate(ca.file("node.crt"), 300)
         reload(node)
-        assert re.search("the previous ones stay in use.*node.crt: .*cut short", node.log())
+        assert re.search("the previous ones stay in use.*node.crt: .*truncated", node.log())
         assert serial(port, tls) == second
         assert stays.call("PING") == b"PONG"
 

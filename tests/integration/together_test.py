@@ -43,9 +43,9 @@ def a_redis_stream_is_a_sink_but_no_sink_hides_one():
 def a_capture_and_a_sink_make_no_loop():
     with Node(FEW) as n:
         s = Sunk(n.start())
-        assert "without end" in refusal(s.admin, "cdc enable --match * --topic t")
+        assert "endless loop" in refusal(s.admin, "cdc enable --match * --topic t")
         s.admin("cdc enable --match * --topic all")
-        assert "without end" in refusal(s.admin, "keys sink all")
+        assert "endless loop" in refusal(s.admin, "keys sink all")
 
 
 def a_sink_waits_for_a_capture_that_takes_nothing():
@@ -53,7 +53,7 @@ def a_sink_waits_for_a_capture_that_takes_nothing():
         s = Sunk(n.start())
         s.admin("cdc enable --match a --exchange changes")
         s.admin("config set amqp.message_max_bytes 1KiB")
-        assert "takes no changes" in refusal(Resp(n.ports["resp"]).call, "SET", "a", "0")
+        assert "cannot accept changes" in refusal(Resp(n.ports["resp"]).call, "SET", "a", "0")
         s.produce(("a", "1", INCR))
         eventually(lambda: s.row()["error"].startswith("waits") and s.row()["lag"] == 1)
         assert s.redis("GET", "a") is None

@@ -54,7 +54,7 @@ bool console_admits(struct api_request *r, struct slice user)
     if (on && nopass && api_is_to_own_name(r) &&
         (console_is_local(r) || CONFIG_GET(r->server->config, security_allow_unauthenticated) != 0))
         return true;
-    return api_fail(r, 401, "not_authorized", "Log in to go on");
+    return api_fail(r, 401, "not_authorized", "Log in to continue");
 }
 
 static bool may_send_verbs(const struct api_request *r)

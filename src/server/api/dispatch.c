@@ -216,7 +216,7 @@ static bool admit(struct api_request *r, struct admitted *a)
         return false;
     r->route = a->route->path;
     if (__atomic_load_n(&r->server->state, __ATOMIC_ACQUIRE) != SERVER_READY)
-        return api_fail(r, 503, "service_unavailable", "the node does not serve yet, or no longer");
+        return api_fail(r, 503, "service_unavailable", "the node is starting or stopping");
     if (!let_in(r, a))
         return false;
     r->call->body_max = a->route->handler == api_definitions_post || a->route->handler == api_publish

@@ -16,8 +16,8 @@ static void verdict(struct api_request *r, const char *failure, json_t *more)
 static const char *why_not_serving(const struct api_request *r)
 {
     if (log_store_health(r->server->logs) != 0)
-        return "a sync of this node's disk failed: it takes no writes";
-    return server_has_majority(r->server) ? NULL : "this node hears no majority of the cluster";
+        return "an fsync of this node's disk failed: it accepts no writes";
+    return server_has_majority(r->server) ? NULL : "this node reaches no majority of the cluster";
 }
 
 void api_check_serves(struct api_request *r)

@@ -242,7 +242,7 @@ static bool may_be_made(struct api_request *r, const struct topo_user *u)
     return !is_nobody || !has_hash(u) || api_user_exists(r, u->name) ||
            api_bad(r,
                    "the user '%.*s' would have the rights of Redis or Kafka clients that do not log in: "
-                   "rename it, or make it first by gomsgctl user add",
+                   "rename it, or create it first with gomsgctl user add",
                    SHOWN(u->name));
 }
 
@@ -255,7 +255,7 @@ bool api_put_user(struct api_request *r, struct slice name, const json_t *defini
     bool good;
 
     if (name.len == 0 || name.len > 255 || memchr(name.data, 0, name.len) != NULL)
-        return api_bad(r, "a user's name has 1 to 255 bytes, none of them NUL");
+        return api_bad(r, "a user name must have 1 to 255 bytes, none of them NUL");
     good = read_tags(r, definition, &tags) && read_password(r, definition, &u, &hash, &password) &&
            may_be_made(r, &u);
     if (good) {

@@ -299,7 +299,7 @@ static bool has_no_room(struct capture_tap *t, const struct topology *v, const s
     bool routed = c->spec.exchange.len != 0;
 
     if (t->staged.len > STAGED_MAX)
-        buf_printf(why, "a script or pipeline has made %d MiB of records", STAGED_MAX >> 20);
+        buf_printf(why, "a script or pipeline has produced %d MiB of records", STAGED_MAX >> 20);
     else if (c->spec.topic.len != 0 && outbox_is_full(t->g, topo_topic_find(v, c->spec.topic)->id))
         buf_put_str(why, "its topic is too far behind (kv.outbox_max_bytes)");
     else if (routed && outbox_has_full_lane(t->g) && some_route(has_full_queue, t, v, c, key))
@@ -318,7 +318,7 @@ bool records_refused(struct capture_tap *t, const struct capture *c, struct slic
 
     topology_unpin(s->topology);
     if (refused)
-        buf_printf(why, "capture '%.*s' takes no changes now: %.*s", (int)c->spec.name.len,
+        buf_printf(why, "capture '%.*s' cannot accept changes now: %.*s", (int)c->spec.name.len,
                    (const char *)c->spec.name.data, (int)reason.len, (const char *)reason.data);
     buf_fini(&reason);
     return refused;

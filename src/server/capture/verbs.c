@@ -69,13 +69,13 @@ static bool is_plain(struct slice name)
 static bool check(const struct topo_capture *c, struct buf *why)
 {
     if (c->match.len == 0 || c->match.len > MATCH_MAX_BYTES)
-        return refuse(why, "--match PATTERN says which keys, as in KEYS; 1024 bytes at most");
+        return refuse(why, "--match PATTERN selects the keys, as in KEYS; 1024 bytes at most");
     if (c->topic.len == 0 && c->exchange.len == 0)
-        return refuse(why, "--topic NAME or --exchange NAME says where the changes go");
+        return refuse(why, "--topic NAME or --exchange NAME sets the target of the changes");
     if (c->topic.len != 0 && (!kafka_topic_name_ok(c->topic) || slice_begins_with(c->topic, SLICE_LIT("__"))))
-        return refuse(why, "no topic of users may have this name");
+        return refuse(why, "this is not a valid name for a user topic");
     if (!is_plain(c->name) || !is_plain(c->exchange) || !is_plain(c->vhost))
-        return refuse(why, "a name is text of 255 bytes at most, without quotes and control characters");
+        return refuse(why, "a name must be text of 255 bytes at most, without quotes and control characters");
     return true;
 }
 
@@ -99,9 +99,9 @@ static bool parse(struct words *w, struct topo_capture *c, struct buf *why)
         }
     }
     if (!read_number(database, KV_DATABASES - 1, &c->database))
-        return refuse(why, "--db is a number from 0 to 15");
+        return refuse(why, "--db must be a number from 0 to 15");
     if (!read_number(value_max, VALUE_MAX_NEW, &c->value_max))
-        return refuse(why, "--value-max is a number of bytes from 0 to 131072");
+        return refuse(why, "--value-max must be a number of bytes from 0 to 131072");
     if (c->name.len == 0)
         c->name = c->topic.len != 0 ? c->topic : c->exchange;
     return check(c, why);
@@ -143,11 +143,11 @@ static bool may_have_targets(const struct topology *v, const struct topo_capture
         kafka_topic_collision(v, c->topic) != NULL)
         return refuse(why, "the topic's name differs from another one's only by dots and underscores");
     if (c->topic.len != 0 && topic_is_sink(v, c->topic))
-        return refuse(why, "the topic is a sink of keys: its records would be changes again, without end");
+        return refuse(why, "the topic is a key sink: capturing to it would create an endless loop");
     if (c->exchange.len == 0)
         return true;
     if (x == NULL && slice_begins_with(c->exchange, SLICE_LIT("amq.")))
-        return refuse(why, "no exchange can be made whose name begins with amq.");
+        return refuse(why, "cannot create an exchange whose name begins with amq.");
     if (x != NULL && (x->type != TOPO_TOPIC || x->internal || x->auto_delete || !x->durable))
         return refuse(why, "the exchange has to be a durable topic exchange, not internal or auto-delete");
     return true;
@@ -184,7 +184,7 @@ static bool try_enabling(struct server *s, struct topo_capture *c, struct topolo
     if (others.namesake == OTHER)
         return refuse(why, "another capture has this name: disable it, or give this one --name");
     if (others.count >= CAPTURES_MAX)
-        return refuse(why, "a cluster has 32 captures at most");
+        return refuse(why, "a cluster may have 32 captures at most");
     if (!prepare_targets(s, c, why))
         return false;
     rand_secure(&c->id, sizeof(c->id));
@@ -274,7 +274,7 @@ bool captures_declare(struct server *s, bool enabling, struct buf *why)
         struct topo_capture c;
 
         if (w.argc > WORDS_MAX)
-            return refuse(why, "a capture has too many words");
+            return refuse(why, "a capture has too many arguments");
         if (w.argc != 0 && (!parse(&w, &c, why) || (enabling && !declare(s, &c, why))))
             return false;
     }
@@ -295,7 +295,7 @@ static const char *state_of(struct server *s, const struct capture *c, struct bu
         done = capture_snapshot_count(s->captures, c, &copies);
     if (done == copies)
         return "live";
-    buf_printf(notes, "%u of the %u partitions with a copy on this node are through", done, copies);
+    buf_printf(notes, "%u of the %u partitions with a replica on this node are done", done, copies);
     return "snapshot";
 }
 

@@ -18,7 +18,7 @@ static bool count_broker(const struct topo_node *n, void *arg)
 
 void monitor_put_kafka(struct server *s, struct buf *out)
 {
-    struct metrics_figure brokers = {"kafka_brokers", "Nodes that serve; told by the controller", 0};
+    struct metrics_figure brokers = {"kafka_brokers", "Active nodes; reported by the controller", 0};
     const struct metrics_figure figures[] = {
         {"kafka_server_brokertopicmetrics_messagesin_total", "Records produced to topics",
          (double)metrics_read(METRIC_STREAM_MESSAGES_IN)},
@@ -43,7 +43,7 @@ enum { CURRENT, OLDEST, LEADER, PREFERRED, REPLICAS, IN_SYNC, UNDER_REPLICATED, 
 
 static const struct metrics_column partition_columns[] = {
     [CURRENT] = {"kafka_topic_partition_current_offset", "The high watermark"},
-    [OLDEST] = {"kafka_topic_partition_oldest_offset", "The first offset that is kept"},
+    [OLDEST] = {"kafka_topic_partition_oldest_offset", "The log start offset"},
     [LEADER] = {"kafka_topic_partition_leader", "The id of the node that leads; -1: none"},
     [PREFERRED] = {"kafka_topic_partition_leader_is_preferred", "1 if the first replica leads"},
     [REPLICAS] = {"kafka_topic_partition_replicas", "Replicas"},
@@ -137,7 +137,7 @@ static void put_sums(const struct topics *all, struct buf *out)
          (double)all->held},
         {"kafka_server_replicamanager_leadercount", "Topic partitions led here", (double)all->led},
         {"kafka_server_replicamanager_underreplicatedpartitions",
-         "Topic partitions led here of which a replica is not in sync", (double)all->under_replicated},
+         "Under-replicated topic partitions led here", (double)all->under_replicated},
         {"kafka_controller_kafkacontroller_offlinepartitionscount",
          "On the controller: topic partitions without a leader", (double)all->offline},
     };

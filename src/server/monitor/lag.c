@@ -12,7 +12,8 @@ enum { COMMITTED, LAG, COLUMNS };
 static const struct metrics_column members_column = {"kafka_consumergroup_members", "Members of a group"};
 static const struct metrics_column offset_columns[] = {
     [COMMITTED] = {"kafka_consumergroup_current_offset", "The offset that a group has committed"},
-    [LAG] = {"kafka_consumergroup_lag", "Offsets from there to the high watermark"},
+    [LAG] = {"kafka_consumergroup_lag",
+             "Consumer lag: offsets from the committed offset to the high watermark"},
 };
 static const struct metrics_column sum_columns[] = {
     [COMMITTED] = {"kafka_consumergroup_current_offset_sum", "Committed offsets, summed over a topic"},

@@ -40,7 +40,8 @@ static void put_identity(struct server *s, struct buf *out)
     metrics_put_label(&labels, "rabbitmq_version", amqp_front_version(s->amqp));
     metrics_put_label(&labels, "product_name", SLICE_LIT("GoMsg"));
     metrics_put_label(&labels, "product_version", SLICE_LIT(PACKAGE_VERSION));
-    metrics_put_info(out, "rabbitmq_build_info", "The version that clients are told, and ours", &labels);
+    metrics_put_info(out, "rabbitmq_build_info", "The version reported to clients, and GoMsg's version",
+                     &labels);
     json_decref(node);
     json_decref(cluster);
 }
@@ -54,11 +55,11 @@ static void put_node(struct server *s, const struct log_store_stats *logs, struc
          (double)budget_used()},
         {"rabbitmq_resident_memory_limit_bytes", "Memory at which publishers are blocked",
          (double)budget_data_limit()},
-        {"rabbitmq_disk_space_available_bytes", "Free space where the data directory lies",
+        {"rabbitmq_disk_space_available_bytes", "Free space on the data directory's file system",
          (double)logs->disk_free},
         {"rabbitmq_disk_space_available_limit_bytes", "Free space at which publishers are blocked",
          (double)s->config->log_disk_reserve},
-        {"rabbitmq_alarms_memory_used_watermark", "1 while memory is short",
+        {"rabbitmq_alarms_memory_used_watermark", "1 while memory is low",
          engine_memory_is_short(ENGINE_QUEUES)},
         {"rabbitmq_alarms_free_disk_space_watermark", "1 while the disk is full",
          !log_store_engine_may_grow(s->logs, ENGINE_QUEUES)},
@@ -110,16 +111,17 @@ static void put_events(const uint64_t events[AMQP_EVENTS], struct buf *out)
     const struct metrics_figure figures[] = {
         {NAME("received"), "Messages published", OF(PUBLISH)},
         {NAME("confirmed"), "Messages confirmed to publishers", OF(CONFIRM)},
-        {NAME("unroutable_dropped"), "Messages without a queue that were dropped", OF(DROP)},
-        {NAME("unroutable_returned"), "Messages without a queue that were returned", OF(RETURN)},
-        {NAME("delivered"), "Messages given to clients in any way",
+        {NAME("unroutable_dropped"), "Unroutable messages that were dropped", OF(DROP)},
+        {NAME("unroutable_returned"), "Unroutable messages that were returned", OF(RETURN)},
+        {NAME("delivered"), "Messages delivered to clients in any way",
          OF(DELIVER) + OF(DELIVER_NO_ACK) + OF(GET) + OF(GET_NO_ACK)},
         {NAME("delivered_consume_manual_ack"), "Deliveries to consumers that acknowledge", OF(DELIVER)},
-        {NAME("delivered_consume_auto_ack"), "Deliveries to consumers that do not", OF(DELIVER_NO_ACK)},
+        {NAME("delivered_consume_auto_ack"), "Deliveries to consumers with automatic acknowledgement",
+         OF(DELIVER_NO_ACK)},
         {NAME("delivered_get_manual_ack"), "Messages of basic.get, to be acknowledged", OF(GET)},
         {NAME("delivered_get_auto_ack"), "Messages of basic.get with no-ack", OF(GET_NO_ACK)},
         {NAME("get_empty"), "Calls of basic.get that found no message", OF(GET_EMPTY)},
-        {NAME("redelivered"), "Deliveries that were not a message's first", OF(REDELIVER)},
+        {NAME("redelivered"), "Redelivered messages", OF(REDELIVER)},
         {NAME("acknowledged"), "Messages acknowledged", OF(ACK)},
     };
 #undef NAME

@@ -35,8 +35,8 @@ static void put_commands(struct buf *out)
 static void put_lapsed(struct server *s, struct buf *out)
 {
     struct metrics_figure figures[] = {
-        {"redis_expired_keys_total", "Keys removed because their time had come", 0},
-        {"redis_evicted_keys_total", "Keys removed to make room for others", 0},
+        {"redis_expired_keys_total", "Keys removed because they expired", 0},
+        {"redis_evicted_keys_total", "Keys evicted to free memory", 0},
     };
 
     for (uint32_t i = 0; i < partitions_count(s->partitions); i++) {
@@ -83,7 +83,7 @@ static void put_front(struct server *s, const struct resp_figures *front, struct
         {"redis_up", "1 when commands are served", monitor_is_serving(s) && server_has_majority(s)},
         {"redis_uptime_in_seconds", "Time since the process started",
          (double)(clock_mono_us() - s->started_us) / 1e6},
-        {"redis_connected_clients", "Connections of Redis' protocol", server_connections(s, "resp")},
+        {"redis_connected_clients", "Redis client connections", server_connections(s, "resp")},
         {"redis_blocked_clients", "Clients that wait in a blocking command", (double)front->blocked},
         {"redis_connections_received_total", "Connections accepted", (double)front->connections},
         {"redis_rejected_connections_total", "Connections refused because of a limit",
@@ -107,7 +107,7 @@ void monitor_put_redis(struct server *s, struct buf *out)
 
     metrics_put_label(&labels, "redis_version", SLICE_LIT(RESP_REDIS_VERSION));
     metrics_put_label(&labels, "role", SLICE_LIT("master"));
-    metrics_put_info(out, "redis_instance_info", "As INFO has it", &labels);
+    metrics_put_info(out, "redis_instance_info", "As reported by INFO", &labels);
     resp_front_figures(s->resp, &front);
     put_front(s, &front, out);
     put_memory(s, out);
@@ -133,7 +133,7 @@ void monitor_survey_redis(struct server *s, struct monitor_findings *f)
 {
     static const struct metrics_column columns[] = {
         [KEYS] = {"redis_db_keys", "Keys of a database, in the partitions that this node leads"},
-        [EXPIRING] = {"redis_db_keys_expiring", "Those of them that have a time to live"},
+        [EXPIRING] = {"redis_db_keys_expiring", "Keys with a TTL, in the partitions that this node leads"},
     };
     struct metrics_table table = {.columns = columns, .column_count = COLUMNS};
     int64_t counts[KV_DATABASES][COLUMNS] = {0};

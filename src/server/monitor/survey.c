@@ -112,7 +112,7 @@ static struct monitor *survey_new(struct server *s)
 void monitor_survey(struct server *s, struct buf *out)
 {
     struct metrics_figure age = {"gomsg_metrics_survey_age_seconds",
-                                 "Age of the figures of databases, queues, topics and groups", 0};
+                                 "Age of the statistics of databases, queues, topics and groups", 0};
     struct monitor *v = s->monitor != NULL ? s->monitor : survey_new(s);
     uint64_t age_us;
 

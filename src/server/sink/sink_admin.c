@@ -119,7 +119,7 @@ static void survey_add(struct survey *x, const struct sink_setting *setting, uin
     for (uint32_t i = 0; i < partitions; i++)
         json_array_append_new(k->partitions,
                               json_pack("{s:I, s:n, s:n, s:n, s:n, s:s}", "partition", (json_int_t)i, "next",
-                                        "end", "lag", "lost", "error", "waits: no leader has told"));
+                                        "end", "lag", "lost", "error", "waits: no leader has reported"));
 }
 
 static void read_pump(struct reader *r, const struct shown *k)
@@ -256,7 +256,7 @@ json_t *admin_keys_sinks(struct server *s, unsigned argc, const struct slice *ar
     return rows;
 }
 
-#define NO_SINK "this topic is no sink of keys; gomsgctl keys sinks lists those that are"
+#define NO_SINK "this topic is not a key sink; gomsgctl keys sinks lists the sinks"
 
 json_t *admin_keys_lag(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
@@ -329,11 +329,11 @@ json_t *admin_keys_sink(struct server *s, unsigned argc, const struct slice *arg
     if (setting.topic_id == 0)
         return NULL;
     if (gets_changes(s, setting.topic)) {
-        buf_put_str(why, "a capture writes to this topic: its records would be changes again, without end");
+        buf_put_str(why, "a capture writes to this topic: a sink would create an endless loop");
         return NULL;
     }
     if (setting.pattern.len == 0 || setting.pattern.len > SINK_PATTERN_MAX) {
-        buf_printf(why, "a pattern has 1 to %u bytes", SINK_PATTERN_MAX);
+        buf_printf(why, "a pattern must have 1 to %u bytes", SINK_PATTERN_MAX);
         return NULL;
     }
     sink_setting_put(&p.command, &setting);

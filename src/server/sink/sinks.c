@@ -251,10 +251,10 @@ static double read_figure(void *figure)
 
 static void register_metrics(struct sink_figures *f)
 {
-    metrics_gauge_register("gomsg_sink_lag_records", "Offsets that sinks have not passed, of topics led here",
-                           NULL, 0, read_figure, &f->lag);
-    metrics_gauge_register("gomsg_sink_waiting", "Topic partitions of sinks that an error holds up", NULL, 0,
-                           read_figure, &f->waiting);
+    metrics_gauge_register("gomsg_sink_lag_records", "Sink lag in offsets, for topics led here", NULL, 0,
+                           read_figure, &f->lag);
+    metrics_gauge_register("gomsg_sink_waiting", "Topic partitions of sinks that are blocked by an error",
+                           NULL, 0, read_figure, &f->waiting);
     metrics_gauge_register("gomsg_sink_applied_total", "Records that sinks have applied to keys", NULL, 1,
                            read_figure, &f->applied);
     metrics_gauge_register("gomsg_sink_skipped_total", "Records that sinks have skipped", NULL, 1,

@@ -498,7 +498,7 @@ static bool is_refused(unsigned node)
 {
     struct bus_peer_info i = {0};
 
-    return bus_peers(nodes[node].bus, &i, 1) == 1 && !i.control_up && !i.data_up && strstr(i.refused, "older than what the cluster knows") != NULL;
+    return bus_peers(nodes[node].bus, &i, 1) == 1 && !i.control_up && !i.data_up && strstr(i.refused, "older than the cluster's record") != NULL;
 }
 
 static bool is_up(unsigned node)

@@ -118,23 +118,23 @@ Test(config, mistakes_are_told_with_line_and_hint)
             "t.yaml:4: unknown option resp.num_partitions; did you mean kafka.num_partitions?");
     refused("node.threads: 3\n",
             "t.yaml:1: node.threads: in the file write the section, node:, and below it threads:");
-    refused("node:\n  threads: many\n", "t.yaml:2: node.threads is a whole number, not \"many\"");
+    refused("node:\n  threads: many\n", "t.yaml:2: node.threads must be a whole number, not \"many\"");
     refused("node:\n  threads: 257\n", "node.threads must be from 0 to 256");
     refused("node:\n  threads:\n", "node.threads has no value");
-    refused("node:\n  threads: 1\n  threads: 2\n", "t.yaml:3: node.threads stands in line 2 already");
+    refused("node:\n  threads: 1\n  threads: 2\n", "t.yaml:3: node.threads is already set in line 2");
     refused("node:\n  threads: [1]\n", "node.threads must be a plain value");
-    refused("node: 5\n", "section node must hold options");
-    refused("- a\n", "the file must hold sections");
-    refused("log:\n  fsync: sometimes\n", "log.fsync is one of: interval always never; not \"sometimes\"");
+    refused("node: 5\n", "section node must contain options");
+    refused("- a\n", "the file must contain sections");
+    refused("log:\n  fsync: sometimes\n", "log.fsync must be one of: interval always never; not \"sometimes\"");
     refused("log:\n  fsync_interval: 5\n", "needs a unit: ms, s, m, h or d, as in 250ms");
-    refused("log:\n  fsync_interval: 5 minutes\n", "unknown unit \"minutes\"; there are ms, s, m, h or d, as in 250ms, 10s or 5m");
-    refused("log:\n  segment_bytes: 5 megs\n", "unknown unit \"megs\"; there are B, KiB, MiB, GiB or TiB");
+    refused("log:\n  fsync_interval: 5 minutes\n", "unknown unit \"minutes\"; use ms, s, m, h or d, as in 250ms, 10s or 5m");
+    refused("log:\n  segment_bytes: 5 megs\n", "unknown unit \"megs\"; use B, KiB, MiB, GiB or TiB");
     refused("node:\n  data_dir: ~ada/data\n", "write the whole path");
     refused("log:\n  fsync_interval: 1ms\n", "must be from 10ms to 1h");
     refused("resp:\n  max_bulk_bytes: 9999999999999999TiB\n", "is too large");
-    refused("resp:\n  listen: 6379\n", "resp.listen is HOST:PORT, :PORT or unix:/path, not \"6379\"");
-    refused("resp:\n  advertise: 0.0.0.0:1\n", "no such address");
-    refused("resp:\n  advertise: ':1'\n", "no such address");
+    refused("resp:\n  listen: 6379\n", "resp.listen must be HOST:PORT, :PORT or unix:/path, not \"6379\"");
+    refused("resp:\n  advertise: 0.0.0.0:1\n", "that clients can connect to");
+    refused("resp:\n  advertise: ':1'\n", "that clients can connect to");
     refused("resp:\n  listen: [a:1\n", "t.yaml:");
     refused("a: &x b\nresp: *x\n", "unknown section a");
     refused("node:\n  name: &x y\n", "anchor");
@@ -146,24 +146,24 @@ Test(config, mistakes_are_told_with_line_and_hint)
                      "command line: unknown option --node.thread; did you mean --node.threads?");
     refused_argument("--node.threads", "not of the form --section.name=value");
     refused_argument("gomsg.yaml", "named with --config");
-    refused_argument("--node.threads=x", "command line: node.threads is a whole number");
+    refused_argument("--node.threads=x", "command line: node.threads must be a whole number");
 }
 
 Test(config, what_one_does_not_see_in_an_editor_is_named)
 {
     refused("node:\n  name: x\n\tthreads: 1\n", "t.yaml:3: the line is indented with a tab");
     refused("node:\n\tthreads: 1\n", "t.yaml:2: the line is indented with a tab");
-    refused("node:\n  threads:\xc2\xa0""1\n", "t.yaml:2: the line holds a no-break space");
-    refused("node:\n  threads:\xc2\xa0""1\n  name: x\n", "t.yaml:2: the line holds a no-break space");
-    refused("node:\n  threads\xef\xbc\x9a 1\n  name: x\n", "t.yaml:2: the line holds a full-width colon");
-    refused("```yaml\nnode:\n  threads: 1\n```\n", "t.yaml:1: the line is the fence of a Markdown page");
+    refused("node:\n  threads:\xc2\xa0""1\n", "t.yaml:2: the line contains a no-break space");
+    refused("node:\n  threads:\xc2\xa0""1\n  name: x\n", "t.yaml:2: the line contains a no-break space");
+    refused("node:\n  threads\xef\xbc\x9a 1\n  name: x\n", "t.yaml:2: the line contains a full-width colon");
+    refused("```yaml\nnode:\n  threads: 1\n```\n", "t.yaml:1: the line is a Markdown code fence");
 }
 
 Test(config, an_ipv6_address_without_quotes_is_named)
 {
-    refused("amqp:\n  listen: [::]:5672\n", "t.yaml:2: the line holds an IPv6 address without quotes");
-    refused("amqp:\n  listen:\n    - [fd00::1]:5672\n", "t.yaml:3: the line holds an IPv6 address");
-    refused("cluster:\n  seeds: [[::1]:9000, [::1]:9001]\n", "t.yaml:2: the line holds an IPv6 address");
+    refused("amqp:\n  listen: [::]:5672\n", "t.yaml:2: the line contains an IPv6 address without quotes");
+    refused("amqp:\n  listen:\n    - [fd00::1]:5672\n", "t.yaml:3: the line contains an IPv6 address");
+    refused("cluster:\n  seeds: [[::1]:9000, [::1]:9001]\n", "t.yaml:2: the line contains an IPv6 address");
     refused("amqp:\n  listen: \"[::]:5672\" # or [::1]:5672\n\tx: 1\n", "t.yaml:3: the line is indented");
 }
 
@@ -216,7 +216,7 @@ Test(config, only_an_open_bus_needs_a_secret_or_the_word_that_allows_it)
 
 Test(config, options_are_checked_against_each_other)
 {
-    refused("resp:\n  listen: 127.0.0.1:9092\n", "resp.listen and kafka.listen both want 127.0.0.1:9092");
+    refused("resp:\n  listen: 127.0.0.1:9092\n", "resp.listen and kafka.listen both use 127.0.0.1:9092");
     refused("cluster:\n  lease: 2s\n",
             "t.yaml:2: cluster.lease must be shorter than cluster.failure_timeout");
     refused("kv:\n  snapshot_log_bytes: 64\n", "t.yaml:2: kv.snapshot_log_bytes must be 0 or at least 1MiB");
@@ -233,7 +233,7 @@ Test(config, options_without_effect_are_allowed_and_noted)
 
     config_notes(cfg, &notes);
     buf_put_u8(&notes, 0);
-    cr_assert_str_eq((char *)notes.data, "t.yaml:2: cluster.lease has no effect on a node that runs alone\n");
+    cr_assert_str_eq((char *)notes.data, "t.yaml:2: cluster.lease has no effect on a standalone node\n");
     buf_fini(&notes);
     config_free(cfg);
 }

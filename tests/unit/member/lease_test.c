@@ -367,9 +367,9 @@ Test(events, what_happens_to_partitions_one_by_one_is_one_event, .init = control
     }
     n = member_events(m, all, ARRAY_LEN(all));
     for (unsigned i = 0; i < n; i++)
-        left += strstr(all[i].text, "left the in-sync set") != NULL;
+        left += strstr(all[i].text, "left the ISR") != NULL;
     cr_assert_eq(left, 2, "of node 2 and of node 3");
-    cr_assert_not_null(strstr(all[n - 1].text, "left the in-sync set"));
+    cr_assert_not_null(strstr(all[n - 1].text, "left the ISR"));
 }
 
 static bool is_slow_at(uint32_t age_ms)

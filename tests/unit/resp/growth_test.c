@@ -82,7 +82,7 @@ Test(growth, a_result_that_the_log_does_not_take_is_refused)
     r.po.batch_max = 2 * MIB;
     rig_start(&r);
     expect(&r, "SETRANGE k 3000000 x\r\n", ":3000001\r\n");
-    expect(&r, "BITOP NOT l k\r\n", "-ERR the command is larger than one write may be\r\n");
+    expect(&r, "BITOP NOT l k\r\n", "-ERR the command is larger than the limit for one write\r\n");
     expect(&r, "EXISTS l\r\n", ":0\r\n");
     rig_stop(&r);
 }

@@ -75,7 +75,7 @@ Test(form_plan, disagreement_is_named, .init = setup)
 {
     seeds[2].same_list = false;
     cr_assert_eq(decide(), FORM_WAIT);
-    cr_assert_not_null(strstr(text, "c:1 has another list"), "%s", text);
+    cr_assert_not_null(strstr(text, "c:1 has a different list"), "%s", text);
     setup();
     seeds[1].total_partitions = 16;
     cr_assert_eq(decide(), FORM_WAIT);

@@ -743,7 +743,7 @@ Test(group, a_first_node_that_lost_its_disk_begins_no_second_cluster, .init = se
     node_close(0);
     file_remove_tree(nodes[0].dir);
     node_open(0);
-    eventually(strstr(group(0).text, "a member of a cluster calls this node") != NULL); /* whose port is not ours */
+    eventually(strstr(group(0).text, "a member of a cluster connects to this node") != NULL); /* whose port is not ours */
     cr_assert_eq(group(0).phase, TOPOLOGY_FORMING);
     node_close(0);
     seed_count = 2;
@@ -866,7 +866,7 @@ Test(group, a_disk_from_before_the_founding_never_votes, .init = setup, .fini = 
     /* Who only just started has nothing applied, and yet has to know. */
     node_open(0);
     node_open(2);
-    eventually(strstr(group(2).text, "older than what the cluster knows") != NULL);
+    eventually(strstr(group(2).text, "older than the cluster's record") != NULL);
     cr_assert_eq(group(2).phase, TOPOLOGY_FORMING);
     cr_assert(!topology_is_leading(nodes[0].topology));
     node_open(1);
@@ -912,7 +912,7 @@ Test(group, a_disk_from_before_the_founding_waits_for_who_may_know_it, .init = s
     put_back_image(2);
     node_open(0);
     node_open(2);
-    eventually(strstr(group(2).text, "more of its founders have to say") != NULL);
+    eventually(strstr(group(2).text, "more initial members must confirm") != NULL);
     cr_assert_eq(group(2).phase, TOPOLOGY_FORMING);
     cr_assert(!topology_is_leading(nodes[0].topology));
     mem_free(members);
