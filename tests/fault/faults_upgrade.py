@@ -1,4 +1,4 @@
-"""Fault 27: the recipe of docs/operate/cluster.md, from a release to this build, with a way back in between.
+"""Fault 27: the recipe of docs/operate/upgrade.md, from a release to this build, with a way back in between.
 
 tests/released/upgrade looks at the formats that a mixed cluster writes; this is about what its clients notice.
 """
