@@ -1,294 +1,356 @@
 # gomsg.yaml: every option of gomsgd with its default. See gomsg.yaml(5).
 #
-# Each option can also be given as --section.name=value, which wins over the file. Sizes take KiB, MiB, GiB;
-# durations us, ms, s, m, h, d; lists are [a, b] here and a,b on the command line. Options marked Reloadable
-# follow a changed file on SIGHUP, and `gomsgctl config set` while the node runs; the others need a restart.
-# Those marked In a cluster have no effect on a node that runs alone.
-# `gomsgd --check-config --config FILE` says what is wrong with a file, `gomsgd --print-config` what is in force.
+# Each option can also be given as --section.name=value, which overrides the file. Sizes take KiB,
+# MiB, GiB; durations take us, ms, s, m, h, d; lists are [a, b] here and a,b on the command line.
+# "Reloadable" options can be changed at runtime, by editing this file and sending SIGHUP or with
+# `gomsgctl config set`; the others need a restart. "Cluster only" options have no effect on a
+# standalone node. `gomsgd --check-config --config FILE` validates a file, and `gomsgd
+# --print-config` prints the effective settings.
 
-# The node itself.
+# General node settings.
 node:
-  # Directory of everything durable
+  # Directory for all persistent data
   data_dir: ./data
-  # Name shown to clients and in metrics; empty: the host name
+  # Node name shown to clients and in metrics; empty: the host name
   name: ''
-  # Rack or zone of this node; copies of a partition are spread over racks. In a cluster
+  # Rack or zone of this node; the replicas of a partition are spread across racks. Cluster only
   rack: ''
-  # Worker threads; 0: one a core
+  # Number of worker threads; 0: one per core
   threads: 0
-  # Memory the node takes at most, for data, requests and output: then clients are refused; 0: what the machine or its cgroup has, less an eighth (2 GiB at most)
+  # Maximum memory for data, requests and output buffers, above which clients are refused; 0: the
+  # memory of the machine or its cgroup, minus one eighth or 2 GiB, whichever is smaller. Reloadable
   memory_limit: 0
-  # Percentage of memory and of disk space reserved for each of keys, queues and topics; 0: none; -1: 5, but 0 in a cluster created before feature level 8. Reloadable
+  # Percentage of memory and of disk space reserved for each engine (keys, queues, topics); 0: none;
+  # -1: automatic, 5 percent (for upgraded clusters see docs/operate/upgrade.md). Reloadable
   engine_reserve: -1
 
 # The Redis protocol (RESP2 and RESP3).
 resp:
-  # Addresses of the Redis protocol; empty: off
+  # Listen addresses for the Redis protocol; empty: disabled
   listen: ["127.0.0.1:6379"]
-  # Address told to clients; empty: the one they connected to. In a cluster
+  # Address advertised to clients; empty: the address that the client connected to. Cluster only
   advertise: ''
-  # Addresses of the Redis protocol over TLS, such as :6380
+  # Listen addresses for the Redis protocol over TLS, such as :6380
   tls_listen: []
-  # Address told to clients that came by TLS; empty: the host that others are told, with the TLS port. In a cluster
+  # Address advertised to TLS clients; empty: the host advertised to plaintext clients, with the TLS
+  # port. Cluster only
   tls_advertise: ''
-  # Connections at most; more are told so and closed
+  # Maximum number of Redis connections; further clients get an error and are disconnected
   max_connections: 10000
-  # Longest string a client may send. Reloadable, the same on all nodes
+  # Maximum size of a string that a client sends. Reloadable, the same on all nodes
   max_bulk_bytes: 512MiB
-  # Arguments of a command at most. Reloadable
+  # Maximum number of arguments per command. Reloadable
   max_arguments: 1048576
-  # Output that may wait for a client that does not read, before it is closed; a client that reads gets replies of any length
+  # Output buffer limit at which a client that has stopped reading is disconnected; a client that
+  # keeps reading can receive replies of any size
   output_max_bytes: 64MiB
-  # A client silent for so long is closed; 0: never. Reloadable
+  # Idle time after which a client is disconnected; 0: never. Reloadable
   idle_timeout: 0
-  # A script that ran so long makes others answer BUSY. Reloadable
+  # Script run time after which other clients get BUSY errors. Reloadable
   busy_reply_threshold: 5s
-  # A script that has written nothing is ended after so long; 0: never. Reloadable
+  # Run time after which a script is killed if it has not written anything; 0: never. Reloadable
   script_max_time: 1m
-  # Parameters of CONFIG SET that are no options, as in: notify-keyspace-events Ex; slowlog-max-len 1000
+  # CONFIG SET parameters that have no GoMsg option, for example: notify-keyspace-events Ex;
+  # slowlog-max-len 1000
   parameters: ''
-  # Databases that SELECT chooses from on nodes of a cluster; Redis Cluster has one
+  # Number of databases available to SELECT on cluster nodes; Redis Cluster has one. Reloadable, the
+  # same on all nodes
   cluster_databases: 1
-  # Who may use DEBUG: no, local, yes
+  # Allow the DEBUG command: no, local (local clients only), yes
   enable_debug_command: local
 
 # The Kafka protocol.
 kafka:
-  # Addresses of the Kafka protocol; empty: off
+  # Listen addresses for the Kafka protocol; empty: disabled
   listen: ["127.0.0.1:9092"]
-  # Address told to clients; empty: the one they connected to
+  # Address advertised to clients; empty: the address that the client connected to
   advertise: ''
-  # Addresses of the Kafka protocol over TLS, such as :9093
+  # Listen addresses for the Kafka protocol over TLS, such as :9093
   tls_listen: []
-  # Address told to clients that came by TLS; empty: the host that others are told, with the TLS port
+  # Address advertised to TLS clients; empty: the host advertised to plaintext clients, with the TLS
+  # port
   tls_advertise: ''
-  # Further addresses of the two lists, each with a name and an address to tell: NAME=LISTEN=ADVERTISE
+  # Names and advertised addresses for additional entries of kafka.listen and kafka.tls_listen, as
+  # NAME=LISTEN=ADVERTISE
   listeners: []
-  # Connections at most
+  # Maximum number of Kafka connections
   max_connections: 10000
-  # Memory for groups, offsets and producer state before new ones are refused; 0: all that node.engine_reserve leaves. Reloadable
+  # Memory limit for groups, offsets and producer state, above which new ones are refused; 0:
+  # limited only by node.engine_reserve. Reloadable
   memory_budget: 0
-  # Disk space for topics before writes to them are refused; 0: all that node.engine_reserve leaves. Reloadable
+  # Disk space limit for topics, above which writes to topics are refused; 0: limited only by
+  # node.engine_reserve. Reloadable
   disk_budget: 0
-  # Longest request
+  # Maximum request size
   max_request_bytes: 100MiB
-  # A client that is silent for so long, and waits for no answer, is closed; 0: never. Reloadable
+  # Idle time after which a client with no pending request is disconnected; 0: never. Reloadable
   idle_timeout: 10m
-  # A client that logged in by SASL has to do so again within this time; 0: only when its token expires. Reloadable
+  # Time within which a SASL client must re-authenticate; 0: only when its token expires. Reloadable
   max_reauth: 0
-  # The first rebalance of an empty classic group waits so long for more members
+  # Time that the first rebalance of an empty classic group waits for more members
   group_initial_rebalance_delay: 3s
-  # A member with group.protocol=consumer that is silent for so long is out
+  # Time without a heartbeat after which a member with group.protocol=consumer is removed from its
+  # group
   group_session_timeout: 45s
-  # How often such a member is to report; at most a third of the session
+  # Heartbeat interval for members with group.protocol=consumer; at most a third of the session
+  # timeout
   group_heartbeat_interval: 5s
-  # Committed offsets go when their group has been empty, or without their topic, so long
+  # Time for which committed offsets are kept once their group is empty or no longer subscribes to
+  # their topic
   offsets_retention: 7d
-  # Longest timeout that a producer may ask for its transactions. Reloadable, the same on all nodes
+  # Maximum transaction timeout that a producer may request. Reloadable, the same on all nodes
   transaction_max_timeout: 15m
-  # A transactional id without a transaction is forgotten after this time. Reloadable, the same on all nodes
+  # Time after which a transactional id with no transaction expires. Reloadable, the same on all
+  # nodes
   transactional_id_expiration: 168h
-  # Longest record batch of a topic that sets and inherits no max.message.bytes. Reloadable, the same on all nodes
+  # Maximum record batch size, unless the topic sets or inherits max.message.bytes. Reloadable, the
+  # same on all nodes
   message_max_bytes: 1048588
-  # Partitions of a topic created without a count. Reloadable, the same on all nodes
+  # Default number of partitions for a new topic. Reloadable, the same on all nodes
   num_partitions: 4
-  # Create a topic when a client asks for its metadata. Reloadable, the same on all nodes
+  # Create a missing topic when a client requests its metadata. Reloadable, the same on all nodes
   auto_create_topics: true
 
 # AMQP 0-9-1.
 amqp:
-  # Addresses of the AMQP 0-9-1 protocol; empty: off
+  # Listen addresses for AMQP 0-9-1; empty: disabled
   listen: ["127.0.0.1:5672"]
-  # Address told to clients; empty: the one they connected to. In a cluster
+  # Address advertised to clients; empty: the address that the client connected to. Cluster only
   advertise: ''
-  # Addresses of the AMQP 0-9-1 protocol over TLS, such as :5671
+  # Listen addresses for AMQP 0-9-1 over TLS, such as :5671
   tls_listen: []
-  # Connections at most
+  # Maximum number of AMQP connections
   max_connections: 10000
-  # Memory for queues before publishers are blocked; 0: all that node.engine_reserve leaves. Reloadable
+  # Memory limit for queues, above which publishers are blocked; 0: limited only by
+  # node.engine_reserve. Reloadable
   memory_budget: 0
-  # Disk space for queues before publishers are blocked; 0: all that node.engine_reserve leaves. Reloadable
+  # Disk space limit for queues, above which publishers are blocked; 0: limited only by
+  # node.engine_reserve. Reloadable
   disk_budget: 0
-  # Heartbeat offered to clients; 0: none. Reloadable
+  # Heartbeat timeout proposed to clients; 0: none. Reloadable
   heartbeat: 1m
-  # Largest frame offered to clients. Reloadable
+  # Maximum frame size proposed to clients. Reloadable
   frame_max_bytes: 128KiB
-  # Channels of a connection offered to clients. Reloadable
+  # Maximum number of channels per connection proposed to clients. Reloadable
   channel_max: 2047
-  # Longest message body; in a cluster at most 156MiB. Reloadable, the same on all nodes
+  # Maximum message body size; in a cluster at most 156MiB. Reloadable, the same on all nodes
   message_max_bytes: 128MiB
-  # A connection must be open within this time. Reloadable
+  # Time limit for the AMQP connection handshake. Reloadable
   handshake_timeout: 10s
-  # A channel that holds a delivery for longer is closed, unless its queue has a timeout of its own; 0: none. Reloadable
+  # Time a delivery may stay unacknowledged before its channel is closed, unless the queue sets its
+  # own timeout; 0: no limit. Reloadable
   consumer_timeout: 30m
-  # What a dead letter does at a full target when its durable queue names no strategy; auto: drop,
-  # but wait in a cluster formed below feature level 8. Reloadable
+  # Whether a dead-lettered message is dropped or waits when its target is full, for durable queues
+  # that set no dead-letter strategy; auto: drop (for upgraded clusters see
+  # docs/operate/upgrade.md). Reloadable
   dead_letter_overflow: auto
-  # No queue is declared through this node when the cluster has so many; 0: no limit. Reloadable
+  # Cluster-wide queue count at which this node refuses to declare new queues; 0: no limit.
+  # Reloadable
   max_queues: 0
-  # No exchange is declared through this node when the cluster has so many; 0: no limit. Reloadable
+  # Cluster-wide exchange count at which this node refuses to declare new exchanges; 0: no limit.
+  # Reloadable
   max_exchanges: 0
-  # Pause before reading again while publishes or acknowledgements stream in one at a time; 0: off
-  # It is four times as long at a client's full speed. The sync for a burst of publishes waits up
-  # to twenty times as long for the burst's end
+  # Delay between socket reads, to batch publishes or acknowledgements that arrive one at a time; 0:
+  # disabled. The delay is four times as long when a client sends at full speed. The fsync for a
+  # burst of publishes waits up to twenty times as long for the burst to end
   coalesce: 100us
 
-# /metrics for Prometheus, /healthz and /readyz. Open while the node recovers, too.
+# The console, management API, Prometheus metrics and probes. The port is also open during recovery.
 http:
-  # Address of the console, /metrics, /healthz, /readyz and the management API; empty: off
+  # Listen address for the console, /metrics, /healthz, /readyz and the management API; empty:
+  # disabled
   listen: ["127.0.0.1:15672"]
-  # Address told to others; empty: the listener's. In a cluster
+  # Advertised HTTP address; empty: the listen address. Cluster only
   advertise: ''
-  # /metrics names so many queues, topic partitions, consumer groups and offsets of theirs, of each at most; 0: none. Reloadable
+  # Maximum number of queues, topic partitions, consumer groups and group offsets (each) with their
+  # own series in /metrics; 0: none. Reloadable
   metrics_objects: 0
-  # Address of the same over TLS, such as :15671
+  # Listen address for HTTPS, such as :15671
   tls_listen: []
 
-# Certificates and settings of every listener with TLS; gomsgctl tls init makes the first.
+# Settings for all TLS listeners; `gomsgctl tls init` creates the initial certificates.
 tls:
-  # This node's certificate and its chain, in PEM; SIGHUP reads all files of this section again
+  # PEM file with this node's certificate and chain; SIGHUP reloads all files of this section
   certificate: ''
-  # Its private key, without a password; empty: in the certificate's file
+  # Unencrypted private key file; empty: the key is in the certificate file
   key: ''
-  # Certificates of the authorities that vouch for clients and for other nodes
+  # CA certificates used to verify clients and other nodes
   ca: ''
-  # Revocation lists, one for each of those authorities; empty: none is asked
+  # Certificate revocation lists, one for each CA in tls.ca; empty: no revocation check
   crl: ''
-  # Directory of further certificates, NAME.crt with NAME.key, for clients that ask for a host that one of them names
+  # Directory of additional certificates (NAME.crt and NAME.key), selected by the host name that the
+  # client sends (SNI)
   sni_dir: ''
-  # Whether clients show a certificate: none, optional, required
+  # Whether clients must present a certificate (mutual TLS): none, optional, required
   client_certificates: none
-  # Oldest version of TLS that clients may use: 1.2, 1.3
+  # Minimum TLS version for clients: 1.2, 1.3
   min_version: 1.2
-  # OpenSSL's names of ciphers with colons between them; empty: AES-GCM and ChaCha20 with forward secrecy
+  # Colon-separated OpenSSL cipher names; empty: AES-GCM and ChaCha20 with forward secrecy
   ciphers: ''
-  # A handshake must be done within this time
+  # Time limit for the TLS handshake
   handshake_timeout: 10s
-  # Let the kernel encrypt where it can (kTLS), so that files are sent without a copy
+  # Use kernel TLS (kTLS) where available, for zero-copy sending of files
   kernel: true
 
-# Keys and values.
+# Redis data.
 kv:
-  # When a write is answered: none, leader, quorum. Reloadable, the same on all nodes
+  # Ack level that a Redis write must reach before the reply is sent: none, leader, quorum.
+  # Reloadable, the same on all nodes
   ack: leader
-  # log: keys are kept on disk; none: cache mode, in which they are only in the memory of their replicas. Reloadable, the same on all nodes
+  # log: keys are persisted to disk; none: cache mode, which keeps keys only in the memory of their
+  # replicas. Reloadable, the same on all nodes
   persistence: log
-  # Memory that Redis data may use before keys are evicted or writes are refused; 0: no limit. Reloadable
+  # Memory limit for Redis data, above which keys are evicted or writes are refused; 0: no limit.
+  # Reloadable
   maxmemory: 0
-  # What goes when there is no room for more, as Redis' maxmemory-policy; noeviction: writes are refused. Reloadable, the same on all nodes
+  # Eviction policy at the memory limit, like maxmemory-policy in Redis; noeviction: writes are
+  # refused. Reloadable, the same on all nodes
   maxmemory_policy: noeviction
-  # Keys that count against kv.maxmemory; leader: those that the node leads, as in Redis Cluster; node: its replicas, too; auto: leader, but node in a cluster created before feature level 8. Reloadable
+  # Keys that count against kv.maxmemory; leader: keys of the partitions that this node leads, as in
+  # Redis Cluster; node: keys of all its replicas; auto: leader (for upgraded clusters see
+  # docs/operate/upgrade.md). Reloadable
   maxmemory_scope: auto
-  # Memory for keys, replicas included, before keys are evicted or writes are refused; 0: all that node.engine_reserve leaves. Reloadable
+  # Memory limit for keys, replicas included, above which keys are evicted or writes are refused; 0:
+  # limited only by node.engine_reserve. Reloadable
   memory_budget: 0
-  # Disk space for keys before Redis writes are refused; 0: all that node.engine_reserve leaves. Reloadable
+  # Disk space limit for keys, above which Redis writes are refused; 0: limited only by
+  # node.engine_reserve. Reloadable
   disk_budget: 0
-  # What may wait in a partition's outbox for one queue or topic partition: then more is refused. Reloadable
+  # Maximum backlog in a partition's outbox per target queue or topic partition; further messages
+  # are refused. Reloadable
   outbox_max_bytes: 16MiB
-  # Captures that this node enables where the cluster lacks them, as gomsgctl cdc enable does: --match user:* --topic users; --match cart:* --exchange carts
+  # Change data captures (CDC) that this node creates if they do not exist, given as gomsgctl cdc
+  # enable options, for example: --match user:* --topic users; --match cart:* --exchange carts
   captures: ''
-  # A partition writes a snapshot after so many bytes of log, and earlier when the disk has little left; 0: when its files reach 2.5 times the size of its keys. Unset in a cluster formed below feature level 8: 64MiB. Reloadable
+  # Log growth after which a partition writes a snapshot, or earlier if disk space is low; 0: when
+  # its files reach 2.5 times the size of its keys (for upgraded clusters see
+  # docs/operate/upgrade.md). Reloadable
   snapshot_log_bytes: 0
-  # Log that stays behind a snapshot, so that a replica that was away for a moment needs none; a node alone keeps none, nor does one whose disk has little left; 0: in proportion to the keys, and only while a replica is out of sync. Unset in a cluster formed below feature level 8: 256MiB
+  # Amount of older log retained after a snapshot, so that a briefly disconnected replica needs no
+  # full resync; none is retained on a standalone node or when disk space is low; 0: proportional to
+  # the size of the keys, and only while a replica is out of sync (for upgraded clusters see
+  # docs/operate/upgrade.md)
   snapshot_keep_bytes: 0
 
-# The log under everything: what is appended, when it reaches the disk, how long it stays.
+# The storage log of all three protocols: fsync, retention and compaction.
 log:
-  # When logs are synced to disk: interval, always (before every answer), never (twice a minute; on a node alone no answer waits for it, in a cluster level quorum has two copies or a sync behind it all the same). Reloadable, the same on all nodes
+  # When to fsync logs: interval, always (before every reply), never (only twice a minute; a
+  # standalone node never delays a reply for it, but in a cluster ack level quorum still requires
+  # two replicas or an fsync). Reloadable, the same on all nodes
   fsync: interval
-  # Time between syncs with log.fsync: interval. Reloadable
+  # Time between fsyncs when log.fsync is interval. Reloadable
   fsync_interval: 1s
-  # Size of a segment file
+  # Size of a log segment file
   segment_bytes: 64MiB
-  # Age at which records of a topic that sets and inherits no retention.ms go; -1: never. Reloadable, the same on all nodes
+  # Age at which records are deleted, unless the topic sets or inherits retention.ms; -1: never.
+  # Reloadable, the same on all nodes
   retention: 168h
-  # Size of a topic partition that sets and inherits no retention.bytes; -1: no limit. Reloadable, the same on all nodes
+  # Size retained per topic partition, unless the topic sets or inherits retention.bytes; -1: no
+  # limit. Reloadable, the same on all nodes
   retention_bytes: -1
-  # Free space kept for deletes, acknowledgements and trims: below it what grows data is refused
+  # Free disk space reserved for deletes, acknowledgements and trims; below it, writes that add data
+  # are refused
   disk_reserve: 64MiB
-  # Segments are read again and compared with their checksums once in this time; 0: never. Reloadable
+  # Interval at which all segments are read and their checksums verified (scrubbing); 0: never.
+  # Reloadable
   scrub_interval: 168h
-  # Bytes a second read for it at most. Reloadable
+  # Maximum bytes per second that scrubbing reads. Reloadable
   scrub_rate: 16MiB
-  # Compacted topics are looked at once in this time, and cleaned when that is due. Reloadable
+  # Interval at which the log cleaner checks whether compacted topics need compaction. Reloadable
   cleaner_interval: 15s
-  # Bytes a second read and written for it at most. Reloadable
+  # Maximum bytes per second that the log cleaner reads and writes. Reloadable
   cleaner_rate: 64MiB
-  # Memory for the keys of one pass, 48 bytes each; more keys take more passes. Reloadable
+  # Memory for the keys of one compaction pass, at 48 bytes per key; more keys need more passes.
+  # Reloadable
   cleaner_memory: 64MiB
-  # Logs kept mapped for fast small appends, at most
+  # Maximum number of logs kept memory-mapped for fast small appends
   hot_max: 256
 
-# Several nodes. Without seeds a node runs alone, and of these options only total_partitions has a
-# meaning: it is fixed by the first start.
+# Clustering. A node without seeds is standalone and uses only total_partitions, which is fixed at
+# the first start.
 cluster:
-  # Address of the other nodes' connections, open when cluster.seeds is set. In a cluster
+  # Listen address for inter-node connections, used when cluster.seeds is set. Cluster only
   listen: ["127.0.0.1:9000"]
-  # Address told to other nodes; empty: this node's entry in cluster.seeds. In a cluster
+  # Address advertised to other nodes; empty: this node's entry in cluster.seeds. Cluster only
   advertise: ''
-  # Addresses of the first nodes, the same list on each; empty: a node alone
+  # Addresses of the initial nodes, the same list on every node; empty: a standalone node
   seeds: []
-  # Shared secret by which nodes know each other. In a cluster
+  # Shared secret with which nodes authenticate each other. Cluster only
   secret: ''
-  # Secret that is taken, too, while cluster.secret is being changed on one node after the other. In a cluster
+  # Additional secret accepted during a rolling change of cluster.secret. Cluster only
   former_secret: ''
-  # TLS between nodes: off, optional (with the nodes that have it, while one after the other is changed), required. In a cluster
+  # TLS between nodes: off, optional (used with nodes that support it, for a rolling change),
+  # required. Cluster only
   tls: off
-  # Partitions of the cluster, fixed when it is formed
+  # Number of partitions across which keys, queues and topics are sharded; fixed when the cluster is
+  # formed
   total_partitions: 32
-  # Copies of each partition, at most one a node. In a cluster, the same on all nodes
+  # Number of replicas of each partition, at most one per node. Cluster only, the same on all nodes
   replication_factor: 3
-  # Copies that must have a write of level quorum, from three replicas on. In a cluster, the same on all nodes
-  # While this line stands, a partition with two replicas needs both; without it, one. A single replica is always enough
+  # Minimum number of in-sync replicas for a write at ack level quorum; the default applies to
+  # partitions with three or more replicas. Cluster only, the same on all nodes. If set explicitly,
+  # as here, a partition with two replicas needs both; if unset, it needs one. A partition with a
+  # single replica always needs only that one
   min_insync: 2
-  # Time between heartbeats. In a cluster
+  # Interval between node heartbeats. Cluster only
   health_check_interval: 100ms
-  # A leader serves so long after its last answered heartbeat was sent. In a cluster, the same on all nodes
+  # Time for which a leader may keep serving, counted from when it sent its last acknowledged
+  # heartbeat. Cluster only, the same on all nodes
   lease: 1s
-  # A node silent for so long is fenced. In a cluster, the same on all nodes
+  # Time without a heartbeat after which a node is fenced (considered down). Cluster only, the same
+  # on all nodes
   failure_timeout: 1500ms
-  # A node away for so long gets its copies replaced. In a cluster, the same on all nodes
+  # Downtime after which a node's replicas are re-created on other nodes. Cluster only, the same on
+  # all nodes
   replace_after: 30s
-  # A replica behind for longer leaves the in-sync set. In a cluster, the same on all nodes
+  # Replication lag after which a replica is removed from the in-sync replicas (ISR). Cluster only,
+  # the same on all nodes
   replica_lag_max: 2s
-  # Share by which a node's replicas may be off the mean before some move. In a cluster
+  # Fraction by which a node's replica count may differ from the mean before replicas are
+  # reassigned. Cluster only
   rebalance_threshold: 0.1
-  # Silence of the controller after which another is elected. In a cluster
+  # Time without a heartbeat from the controller after which a new one is elected. Cluster only
   raft_election_timeout: 300ms
-  # Time between the controller's heartbeats. In a cluster
+  # Interval between the controller's Raft heartbeats. Cluster only
   raft_heartbeat: 30ms
 
-# Clients of other machines log in, on every protocol, as users that gomsgctl user add made.
+# Remote clients must authenticate on every protocol. Create users with `gomsgctl user add`.
 security:
-  # Clients of other machines need not log in, and nodes need no cluster.secret: for a network on which everybody is trusted. Reloadable
+  # Accept remote clients without authentication and nodes without cluster.secret; for trusted
+  # networks only. Reloadable
   allow_unauthenticated: false
-  # Clients on this machine need not log in, and may be guest; false: they count as those of other machines. Reloadable
+  # Local clients need no authentication and may log in as guest; false: they are treated as remote
+  # clients. Reloadable
   trust_loopback: true
-  # A client that has to log in is closed when it has not within this time. Reloadable
+  # Time after which a client that must authenticate is disconnected if it has not done so.
+  # Reloadable
   login_timeout: 30s
-  # Connections from one address that have yet to log in, at most. Reloadable
+  # Maximum number of connections per client address that have yet to authenticate. Reloadable
   max_pending_logins: 1000
-  # Failed logins a second for one name from one address, and ten times as many for all names; further attempts wait; 0: no limit. Reloadable
+  # Failed logins allowed per second from one address for one user name, and ten times as many
+  # across all names; further attempts are delayed; 0: no limit. Reloadable
   login_failure_rate: 10
-  # Connections of one user to this node, over all protocols; 0: no limit. Reloadable
+  # Maximum number of connections per user to this node, across all protocols; 0: no limit.
+  # Reloadable
   max_user_connections: 0
-  # File of the public keys that sign bearer tokens, a JSON Web Key Set or PEM, read again on SIGHUP; empty: no tokens
+  # File with the public keys that verify bearer tokens (JSON Web Key Set or PEM), reloaded on
+  # SIGHUP; empty: tokens are disabled
   token_keys: ''
-  # The iss that a token must have; empty: any
+  # Required iss claim of a token; empty: any
   token_issuer: ''
-  # The aud that a token must have; empty: any
+  # Required aud claim of a token; empty: any
   token_audience: gomsg
-  # The claim of a token that names its user
+  # Token claim that contains the user name
   token_user_claim: sub
 
-# Logins, refusals, changes and admin verbs as lines of JSON: who, from where, what, verdict.
+# Logins, denials, changes and admin commands as JSON lines: user, address, action and result.
 audit:
-  # File for the lines of the audit stream, opened again on SIGHUP; empty: none
+  # Audit log file, reopened on SIGHUP; empty: none
   file: ""
-  # Write the audit stream to the topic __gomsg_audit
+  # Write the audit log to the topic __gomsg_audit
   topic: false
 
-# Diagnostics, one line an event on stderr.
+# The server log: one line per event on stderr.
 diag:
-  # Least level of diagnostics written to stderr. Reloadable
+  # Minimum severity of server log messages, which are written to stderr. Reloadable
   level: info

@@ -460,6 +460,8 @@ Test(config, the_shipped_file_documents_every_option_with_its_default)
     cr_assert_eq(err, 0, "%s", (char *)errors.data);
     cr_assert_eq(file_read(path, 1 << 20, &text), 0);
     buf_put_u8(&text, 0);
+    for (char *at = (char *)text.data; (at = strstr(at, "\n  #")) != NULL;) /* join wrapped comments */
+        memmove(at, at + 4, strlen(at + 4) + 1);
     for (unsigned i = 0; i < config_option_count(); i++) {
         struct buf a = {0}, b = {0}, source = {0};
         struct config_option o;
