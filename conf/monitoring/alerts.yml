@@ -7,36 +7,36 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Look at the service and its diagnostics, and at gomsgctl cluster nodes."
+          summary: "{{ $labels.instance }} is not responding"
+          description: "Check the service, the server log and gomsgctl cluster nodes."
       - alert: GomsgNotReady
         expr: gomsg_up == 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has not begun to serve"
-          description: "/readyz says what the node waits for."
+          summary: "{{ $labels.instance }} is not ready"
+          description: "/readyz shows what the node is waiting for."
       - alert: GomsgWithoutMajority
         expr: gomsg_cluster_lease == 0 and gomsg_up == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not hear from a majority"
+          summary: "{{ $labels.instance }} cannot reach a majority of nodes"
           description: "Check the other nodes and the network between them."
       - alert: GomsgNodesCutApart
         expr: gomsg_cluster_nodes_unreached > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not reach a node that counts as alive"
-          description: "gomsgctl doctor on that node names it. Check the network between them."
+          summary: "{{ $labels.instance }} cannot reach another active node"
+          description: "gomsgctl doctor on this node shows which. Check the network between them."
       - alert: GomsgPartitionsOffline
         expr: max by (job) (gomsg_cluster_partitions_offline > 0 and gomsg_cluster_lease == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Partitions without a leader: {{ $value }}"
-          description: "gomsgctl cluster partitions names them."
+          description: "gomsgctl cluster partitions lists them."
       - alert: GomsgWritesRefused
         expr: >-
           max by (job) (gomsg_cluster_partitions_below_min_insync > 0
@@ -44,8 +44,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Partitions with too few replicas for level quorum: {{ $value }}"
-          description: "Bring a node back; gomsgctl cluster partitions names them."
+          summary: "Partitions with too few in-sync replicas for quorum writes: {{ $value }}"
+          description: "Bring a node back; gomsgctl cluster partitions lists them."
       - alert: GomsgReplicasOutOfSync
         expr: gomsg_replicas_out_of_sync > 0
         for: 10m
@@ -60,14 +60,14 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has damaged data"
-          description: "gomsgctl doctor says what is damaged, and what to do."
+          summary: "{{ $labels.instance }} has corrupt data"
+          description: "gomsgctl doctor shows what is corrupt and how to repair it."
       - alert: GomsgQueuesFailed
         expr: gomsg_queues_failed > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Queues of {{ $labels.instance }} do not work"
+          summary: "Queues of {{ $labels.instance }} have failed"
           description: "gomsgctl queues shows their errors."
       - alert: GomsgDiskFull
         expr: rabbitmq_alarms_free_disk_space_watermark{job="gomsg"} == 1
@@ -75,7 +75,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
-          description: "Free space, shorten retention, or purge queues."
+          description: "Free up space, shorten retention, or purge queues."
       - alert: GomsgDiskFillsUp
         expr: >-
           predict_linear(gomsg_disk_free_bytes[1h], 4 * 3600)
@@ -85,7 +85,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full in four hours"
-          description: "Free space, shorten retention, or purge queues."
+          description: "Free up space, shorten retention, or purge queues."
       - alert: GomsgMemoryShort
         expr: rabbitmq_alarms_memory_used_watermark{job="gomsg"} == 1
         for: 1m
@@ -106,7 +106,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses new clients"
-          description: "gomsgctl why connections and the diagnostics name the limit."
+          description: "gomsgctl why connections and the server log show the limit."
       - alert: GomsgFewDescriptors
         expr: rabbitmq_process_open_fds{job="gomsg"} / rabbitmq_process_max_fds > 0.9
         for: 5m
@@ -121,22 +121,22 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes over a second to sync"
-          description: "Look at the device and at what else uses it."
+          summary: "The disk of {{ $labels.instance }} takes over a second to fsync"
+          description: "Check the device and other I/O load on it."
       - alert: GomsgDiskFailed
         expr: gomsg_log_sync_failed == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "A sync of the disk of {{ $labels.instance }} has failed"
-          description: "The node takes no writes. Replace the disk and restart it."
+          summary: "An fsync on {{ $labels.instance }} has failed"
+          description: "The node refuses writes. Replace the disk and restart the node."
       - alert: GomsgClockOff
         expr: gomsg_clock_off == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is off by more than 10 s"
-          description: "Set it; gomsgctl doctor says by how much."
+          description: "Synchronize the clock; gomsgctl doctor shows the skew."
       - alert: GomsgCertificateExpires
         expr: >-
           min by (job, instance) (gomsg_tls_certificate_expiry_timestamp_seconds)
@@ -152,7 +152,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot count its keys and queues"
-          description: "Look at its disk, and at gomsgctl doctor."
+          description: "Check its disk and run gomsgctl doctor."
       - alert: GomsgQueueWithoutConsumer
         expr: >-
           rabbitmq_queue_messages_ready{job="gomsg", queue!=""} > 1000
@@ -161,8 +161,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Queue {{ $labels.queue }} grows and has no consumer"
-          description: "Start its consumers, or give it a limit."
+          summary: "Queue {{ $labels.queue }} is growing and has no consumer"
+          description: "Start its consumers, or set a length limit."
       - alert: GomsgConsumerLagGrows
         expr: >-
           kafka_consumergroup_lag_sum{job="gomsg"} > 10000
@@ -170,5 +170,5 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Group {{ $labels.consumergroup }} falls behind in {{ $labels.topic }}"
+          summary: "Group {{ $labels.consumergroup }} has growing lag on {{ $labels.topic }}"
           description: "gomsgctl groups lag shows the partitions and their members."

@@ -1,4 +1,4 @@
-# Prometheus for one cluster of GoMsg (docs/operate/monitoring.md). The rules expect the job's name.
+# Prometheus for one GoMsg cluster (docs/operate/monitoring.md). The alerts need the job name gomsg.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -8,11 +8,11 @@ rule_files:
 
 scrape_configs:
   - job_name: gomsg
-    # From another machine: a user with the tag monitoring.
+    # Remote scraping needs a user with the monitoring tag.
     # basic_auth: {username: prometheus, password_file: /etc/prometheus/gomsg.password}
     static_configs:
       - targets: ["127.0.0.1:15672"] # every node
-    # kafka_exporter's dashboard shows one instance, which stands for a whole cluster there.
+    # kafka_exporter's dashboard expects a single instance label for the whole cluster.
     metric_relabel_configs:
       - source_labels: [__name__]
         regex: kafka_(brokers|topic_.*|consumergroup_.*)

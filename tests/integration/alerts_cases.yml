@@ -15,8 +15,8 @@ tests:
           - exp_labels:
               {job: gomsg, instance: a, severity: critical}
             exp_annotations:
-              summary: "a does not answer"
-              description: "Look at the service and its diagnostics, and at gomsgctl cluster nodes."
+              summary: "a is not responding"
+              description: "Check the service, the server log and gomsgctl cluster nodes."
   - interval: 1m
     input_series:
       - series: gomsg_up{job="gomsg", instance="a"}
@@ -30,8 +30,8 @@ tests:
           - exp_labels:
               {job: gomsg, instance: a, severity: warning}
             exp_annotations:
-              summary: "a has not begun to serve"
-              description: "/readyz says what the node waits for."
+              summary: "a is not ready"
+              description: "/readyz shows what the node is waiting for."
   - interval: 1m
     input_series:
       - series: gomsg_cluster_lease{job="gomsg", instance="a"}
@@ -49,7 +49,7 @@ tests:
           - exp_labels:
               {job: gomsg, instance: a, severity: critical}
             exp_annotations:
-              summary: "a does not hear from a majority"
+              summary: "a cannot reach a majority of nodes"
               description: "Check the other nodes and the network between them."
   - interval: 1m
     input_series:
@@ -64,8 +64,8 @@ tests:
           - exp_labels:
               {job: gomsg, instance: a, severity: warning}
             exp_annotations:
-              summary: "a does not reach a node that counts as alive"
-              description: "gomsgctl doctor on that node names it. Check the network between them."
+              summary: "a cannot reach another active node"
+              description: "gomsgctl doctor on this node shows which. Check the network between them."
   - interval: 1m
     input_series:
       - series: gomsg_cluster_partitions_offline{job="gomsg", instance="a"}
@@ -84,7 +84,7 @@ tests:
               {job: gomsg, severity: critical}
             exp_annotations:
               summary: "Partitions without a leader: 2"
-              description: "gomsgctl cluster partitions names them."
+              description: "gomsgctl cluster partitions lists them."
   - interval: 1m
     input_series:
       - series: gomsg_cluster_partitions_below_min_insync{job="gomsg", instance="a"}
@@ -102,8 +102,8 @@ tests:
           - exp_labels:
               {job: gomsg, severity: critical}
             exp_annotations:
-              summary: "Partitions with too few replicas for level quorum: 3"
-              description: "Bring a node back; gomsgctl cluster partitions names them."
+              summary: "Partitions with too few in-sync replicas for quorum writes: 3"
+              description: "Bring a node back; gomsgctl cluster partitions lists them."
   - interval: 1m
     input_series:
       - series: gomsg_replicas_out_of_sync{job="gomsg", instance="a"}
@@ -142,13 +142,13 @@ tests:
           - exp_labels:
               {job: gomsg, instance: c, severity: critical}
             exp_annotations:
-              summary: "c has damaged data"
-              description: "gomsgctl doctor says what is damaged, and what to do."
+              summary: "c has corrupt data"
+              description: "gomsgctl doctor shows what is corrupt and how to repair it."
           - exp_labels:
               {job: gomsg, instance: a, severity: critical}
             exp_annotations:
-              summary: "a has damaged data"
-              description: "gomsgctl doctor says what is damaged, and what to do."
+              summary: "a has corrupt data"
+              description: "gomsgctl doctor shows what is corrupt and how to repair it."
   - interval: 1m
     input_series:
       - series: gomsg_queues_failed{job="gomsg", instance="a"}
@@ -162,7 +162,7 @@ tests:
           - exp_labels:
               {job: gomsg, instance: a, severity: critical}
             exp_annotations:
-              summary: "Queues of a do not work"
+              summary: "Queues of a have failed"
               description: "gomsgctl queues shows their errors."
   - interval: 1m
     input_series:
@@ -178,7 +178,7 @@ tests:
               {job: gomsg, instance: a, severity: critical}
             exp_annotations:
               summary: "The disk of a is full"
-              description: "Free space, shorten retention, or purge queues."
+              description: "Free up space, shorten retention, or purge queues."
   - interval: 1m
     input_series:
       - series: gomsg_disk_free_bytes{job="gomsg", instance="a"}
@@ -201,7 +201,7 @@ tests:
               {job: gomsg, instance: a, severity: warning}
             exp_annotations:
               summary: "The disk of a will be full in four hours"
-              description: "Free space, shorten retention, or purge queues."
+              description: "Free up space, shorten retention, or purge queues."
   - interval: 1m
     input_series:
       - series: rabbitmq_alarms_memory_used_watermark{job="gomsg", instance="a"}
@@ -246,7 +246,7 @@ tests:
               {job: gomsg, instance: a, severity: warning}
             exp_annotations:
               summary: "a refuses new clients"
-              description: "gomsgctl why connections and the diagnostics name the limit."
+              description: "gomsgctl why connections and the server log show the limit."
   - interval: 1m
     input_series:
       - series: rabbitmq_process_open_fds{job="gomsg", instance="a"}
@@ -283,8 +283,8 @@ tests:
           - exp_labels:
               {job: gomsg, instance: a, severity: warning}
             exp_annotations:
-              summary: "The disk of a takes over a second to sync"
-              description: "Look at the device and at what else uses it."
+              summary: "The disk of a takes over a second to fsync"
+              description: "Check the device and other I/O load on it."
   - interval: 1m
     input_series:
       - series: gomsg_log_sync_failed{job="gomsg", instance="a"}
@@ -298,8 +298,8 @@ tests:
           - exp_labels:
               {job: gomsg, instance: a, severity: critical}
             exp_annotations:
-              summary: "A sync of the disk of a has failed"
-              description: "The node takes no writes. Replace the disk and restart it."
+              summary: "An fsync on a has failed"
+              description: "The node refuses writes. Replace the disk and restart the node."
   - interval: 1m
     input_series:
       - series: gomsg_clock_off{job="gomsg", instance="a"}
@@ -314,7 +314,7 @@ tests:
               {job: gomsg, instance: a, severity: warning}
             exp_annotations:
               summary: "The clock of a is off by more than 10 s"
-              description: "Set it; gomsgctl doctor says by how much."
+              description: "Synchronize the clock; gomsgctl doctor shows the skew."
   - interval: 1m
     input_series:
       - series: gomsg_tls_certificate_expiry_timestamp_seconds{job="gomsg", instance="a"}
@@ -344,7 +344,7 @@ tests:
               {job: gomsg, instance: a, severity: warning}
             exp_annotations:
               summary: "a cannot count its keys and queues"
-              description: "Look at its disk, and at gomsgctl doctor."
+              description: "Check its disk and run gomsgctl doctor."
   - interval: 1m
     input_series:
       - series: rabbitmq_queue_messages_ready{job="gomsg", instance="a", queue="jobs"}
@@ -362,8 +362,8 @@ tests:
           - exp_labels:
               {job: gomsg, instance: a, queue: jobs, severity: warning}
             exp_annotations:
-              summary: "Queue jobs grows and has no consumer"
-              description: "Start its consumers, or give it a limit."
+              summary: "Queue jobs is growing and has no consumer"
+              description: "Start its consumers, or set a length limit."
   - interval: 1m
     input_series:
       - series: kafka_consumergroup_lag_sum{job="gomsg", instance="a", consumergroup="billing", topic="orders"}
@@ -377,5 +377,5 @@ tests:
           - exp_labels:
               {job: gomsg, instance: a, consumergroup: billing, topic: orders, severity: warning}
             exp_annotations:
-              summary: "Group billing falls behind in orders"
+              summary: "Group billing has growing lag on orders"
               description: "gomsgctl groups lag shows the partitions and their members."
