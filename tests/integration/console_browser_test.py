@@ -186,17 +186,17 @@ def forms_change_what_they_say():
     with Node().start() as node, browser(node) as b:
         root = user(node, "root", "administrator")
         fill(node, 0, 60)
-        b.open("exchanges", "needs a login")
+        b.open("exchanges", "requires a login")
         b.use("Log in")
         b.sees("Password or token")
         b.press("root", Keys.TAB, "wrong", Keys.ENTER)
-        b.sees("is wrong")
-        b.use("Go on without a login")
+        b.sees("Incorrect user name or password")
+        b.use("Continue without logging in")
         b.use("Log in")
         b.log_in("root", "s3cret")
         b.use("New exchange")
         b.press(Keys.TAB, "a/b %", Keys.ENTER)
-        b.sees("Bindings from here")
+        b.sees("Outgoing bindings")
         assert root.get("/exchanges/%2F/a%2Fb%20%25")["type"] == "direct"
 
         b.open("queues", "60 queues")
@@ -208,7 +208,7 @@ def forms_change_what_they_say():
         b.press('"x-max-length": 7}', Keys.ENTER)
         b.sees("x-max-length", "Purge")
         root.publish("%2F", "amq.default", "contents", "m")
-        b.open("queue?vhost=/&name=.", "cannot ask for this name")  # its path would be that of "contents"
+        b.open("queue?vhost=/&name=.", "cannot request this name")  # its path would be that of "contents"
         b.use("Purge")
         b.use("Purge")
         b.press(Keys.ESCAPE)
@@ -224,16 +224,16 @@ def forms_change_what_they_say():
         b.open("users", "guest")
         b.use("New user")
         b.press(Keys.TAB, "bob", Keys.TAB, "s3cret", Keys.ENTER)
-        b.sees("It is let into none")
-        b.use("Let it into a virtual host")
+        b.sees("No access to any virtual host")
+        b.use("Grant access to a virtual host")
         b.use("Set")
         b.sees("Clear")
         assert root.get("/permissions/%2F/bob")["read"] == ".*"
         b.open("nodes", "Partitions")
         node.stop()
-        b.sees("The node does not answer", "Partitions")
+        b.sees("The node is not responding", "Partitions")
         node.start()
-        eventually(lambda: "does not answer" not in b.sees("Partitions"), 60)
+        eventually(lambda: "is not responding" not in b.sees("Partitions"), 60)
 
 
 def pages_with_a_million_keys_and_100000_queues():
@@ -242,7 +242,7 @@ def pages_with_a_million_keys_and_100000_queues():
         for page, text in (
             ("", "1,000,000"),
             ("keys", "1,000,000 keys"),
-            ("keys?prefix=user:", "Scan on"),
+            ("keys?prefix=user:", "Continue scan"),
             ("queues", "100,000 queues"),
             ("queues?name=q9999", "11 queues"),
         ):

@@ -5,7 +5,7 @@ const STORED = "gomsg.login";
 
 export class ApiError extends Error {
   constructor(status, body) {
-    super(body?.reason ?? (status ? `The node answers ${status}` : "The node does not answer"));
+    super(body?.reason ?? (status ? `The node returned HTTP ${status}` : "The node is not responding"));
     this.status = status;
     // RabbitMQ spells a refused login with z, and a refused request with s.
     this.needsLogin = body?.error === "not_authorized";
@@ -24,7 +24,7 @@ export const forget = () => sessionStorage.removeItem(STORED);
 // would ask for another object.
 export function path(parts, ...names) {
   if (names.some(name => name === "." || name === "..")) {
-    throw new ApiError(400, {reason: "A browser cannot ask for this name: use gomsgctl"});
+    throw new ApiError(400, {reason: "A browser cannot request this name: use gomsgctl"});
   }
   return String.raw(parts, ...names.map(encodeURIComponent));
 }

@@ -74,8 +74,8 @@ class Page {
   lacks(right, what) {
     if (session.may[right]) return null;
     const tag = {manage: "management", administer: "administrator", monitor: "monitoring"}[right];
-    return session.user ? card(null, h("p.empty", `${what} needs the tag ${tag}.`))
-      : loginHint(`${what} needs a login.`);
+    return session.user ? card(null, h("p.empty", `${what} requires the ${tag} tag.`))
+      : loginHint(`${what} requires a login.`);
   }
 }
 
@@ -116,20 +116,20 @@ function showLogin() {
       session = await get("console/session");
     } catch (error) {
       forget();
-      throw error.needsLogin ? new Error("The name or the password is wrong.") : error;
+      throw error.needsLogin ? new Error("Incorrect user name or password.") : error;
     }
     show();
   };
   leave();
   document.title = "Log in · GoMsg";
-  main.replaceChildren(h("div.login", title("Log in", subtitle("With a user of this cluster.")),
+  main.replaceChildren(h("div.login", title("Log in", subtitle("Use an account of this cluster.")),
     card(null, form([
       field("Name", "name", {autocomplete: "username"}),
       field("Password or token", "password", {type: "password", autocomplete: "current-password", required: true}),
     ], "Log in", logIn)),
-    note("On the server's machine, ", h("code", "gomsgctl user add NAME"), " makes a user, and ",
-      h("code", "gomsgctl user tags NAME administrator"), " lets it see everything."),
-    session ? button("Go on without a login", show) : note("For programs, this node has ",
+    note("On the server's machine, ", h("code", "gomsgctl user add NAME"), " creates a user, and ",
+      h("code", "gomsgctl user tags NAME administrator"), " grants full access."),
+    session ? button("Continue without logging in", show) : note("This node also serves ",
       ["readyz", "healthz", "metrics"].map((name, i) => [["", ", ", " and "][i], h("a", {href: name}, "/" + name)]),
       ".")));
   main.querySelector("input").focus();
@@ -152,7 +152,7 @@ function show() {
   leave();
   shown = new Page(name, Object.fromEntries(new URLSearchParams(search)));
   shown.focused = focused;
-  main.replaceChildren(h("div.stack", section ? section[1][name](shown) : title("There is no such page")));
+  main.replaceChildren(h("div.stack", section ? section[1][name](shown) : title("Page not found")));
   document.title = `${main.querySelector("h1").textContent} · GoMsg`;
   if (!isFirst) main.querySelector("h1").focus({preventScroll: true});
   scrollTo(0, 0);

@@ -42,7 +42,7 @@ export function chart({heading, tone, lines, format, base = 10}, samples) {
   const most = Math.max(0, ...lines.flatMap(({key}) => samples.map(s => s[key] ?? 0)));
   const top = ceiling(most, base);
   const span = duration(Math.round(spanOf(samples) / 5000) * 5000);
-  const label = `${heading}: at most ${format(most)} in the last ${span}`;
+  const label = `${heading}: peak of ${format(most)} in the last ${span}`;
   return h(`section.card.chart.${tone}`, h("h2", heading),
     h("div.readings", lines.map(({key, label: text}, i) =>
       h("div", h("strong", format(samples.at(-1)[key])), h("span", {class: i ? "second" : "first"}, text)))),

@@ -67,7 +67,7 @@ export const note = (...text) => h("p.note", text);
 export const badge = (text, tone = "plain") => h(`span.badge.${tone}`, text);
 export const code = text => h("span.name", text);
 export const problem = error =>
-  h("p.problem", {role: "alert"}, error.status === 404 ? "It does not exist, or no longer." : error.message);
+  h("p.problem", {role: "alert"}, error.status === 404 ? "Not found. It may have been deleted." : error.message);
 
 export const facts = pairs => h("dl.facts",
   pairs.filter(Boolean).map(([name, value]) => h("div", h("dt", name), h("dd", value))));
@@ -115,7 +115,7 @@ export const pairs = object => Object.entries(object ?? {}).map(([name, value]) 
 
 // ---- bytes, as {base64, size} ----
 
-const rest = (value, bytes) => value.size > bytes.length && h("span.more", ` … ${size(value.size)} in all`);
+const rest = (value, bytes) => value.size > bytes.length && h("span.more", ` … ${size(value.size)} in total`);
 
 export function inline(value) {
   if (value === null) return h("span.more", "null");
@@ -139,7 +139,7 @@ export function message(lead, value, details, open) {
   return h("details.message", {open},
     h("summary", lead, h("span.glimpse", inline(glimpse).firstChild), h("span.more", size(value?.size))),
     h("div.pairs", details), block(value),
-    value?.size > shown && note(`These are the first ${size(shown)}.`));
+    value?.size > shown && note(`Showing the first ${size(shown)}.`));
 }
 
 // ---- forms ----

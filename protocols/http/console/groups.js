@@ -27,12 +27,12 @@ async function loadGroups(page) {
       cell: g => code(g.topics.slice(0, 3).join(", ") + (g.topics.length > 3 ? ", …" : ""))},
     {head: "Members", kind: "number minor", cell: g => number(g.members)},
     {head: "Lag", sort: "lag", kind: "number", cell: g => lagCell(g.lag, most)},
-  ], list.items, part ? "No group has such a name." : "No groups yet. A Kafka consumer makes the first.", page),
+  ], list.items, part ? "No matching groups." : "No groups yet. Start a Kafka consumer to create one.", page),
   pager(page, list, "group"), errors(rows));
 }
 
 export const groups = page => [
-  title("Groups", subtitle("Kafka's consumers, and how many records they are behind.")),
+  title("Groups", subtitle("Kafka consumer groups and their lag.")),
   page.lacks("monitor", "This page") ?? [nameFilter(page), page.live(() => loadGroups(page), 5000)],
 ];
 
@@ -52,7 +52,7 @@ async function loadGroup(page) {
       {head: "Committed", kind: "number minor", cell: p => number(p.committed)},
       {head: "End", kind: "number minor", cell: p => number(p.end)},
       {head: "Lag", kind: "number", cell: p => lagCell(p.lag, most)},
-    ], list.items, "It has committed nothing."), pager(page, list, "partition"), errors(lags)),
+    ], list.items, "No committed offsets."), pager(page, list, "partition"), errors(lags)),
     card("Members", table([
       {head: "Client", kind: "label", cell: m => code(m.client)},
       {head: "Id", kind: "wide minor", cell: m => code(m.instance ?? m.id)},

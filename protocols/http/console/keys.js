@@ -58,7 +58,7 @@ class Scan {
 
 function nameCell(row, db) {
   if (row.count) return h("a.name.folder", {href: href("keys", {prefix: row.text, db})}, row.text);
-  if (row.cut) return [code(row.text), h("span.more", ` … a name of ${size(row.name.size)}`)];
+  if (row.cut) return [code(row.text), h("span.more", ` … name length ${size(row.name.size)}`)];
   return link("key", {name: row.text, db}, row.text || "(empty name)");
 }
 
@@ -79,11 +79,11 @@ function scanned(page, scan) {
       {head: "Size", kind: "number",
         cell: row => row.count ? (exact ? "" : "≥\u00a0") + counted(row.count, "key") : lengthOf(row)},
       {head: "Expires in", kind: "number minor", cell: row => row.type && ttlOf(row)},
-    ], rows, done ? "No key that you may see begins like this." : "None so far.")),
+    ], rows, done ? "No accessible keys have this prefix." : "None so far.")),
     h("div.pager",
       h("span", {role: "status"}, counted(total, "key"), done ? "" : ` so far, in ${share} % of the partitions`),
-      !done && button(scan.runs ? "Scanning…" : "Scan on", goOn)),
-    scan.missing.size > 0 && note(`Missing, since no leader answers: partitions ${[...scan.missing].join(", ")}.`));
+      !done && button(scan.runs ? "Scanning…" : "Continue scan", goOn)),
+    scan.missing.size > 0 && note(`Partitions skipped because no leader responds: ${[...scan.missing].join(", ")}.`));
 }
 
 function crumbs({prefix = "", db}) {
@@ -101,10 +101,10 @@ export function keys(page) {
     return scanned(page, scan);
   };
   const open = () => page.go(href("key", {name: document.getElementById("filter").value, db}));
-  const search = filter(page, [field("Begins with", "prefix", {type: "search", value: prefix}),
+  const search = filter(page, [field("Prefix", "prefix", {type: "search", value: prefix}),
     databases.length > 1 && choice("Database", "db", databases, db)], "Browse");
   search.firstChild.append(button("Open as a key", open));
-  return [title("Keys", subtitle("Folded at each colon. Write other bytes as \\xff.")), search,
+  return [title("Keys", subtitle("Grouped by colon-separated prefix. Escape binary bytes as \\xff.")), search,
     prefix && crumbs(page.params), page.live(load, 0)];
 }
 
@@ -113,7 +113,7 @@ export function keys(page) {
 const valueColumn = head => ({head, kind: "wide", cell: item => inline(item.value)});
 const entryFields = entry => [
   entry.fields.map(([name, value]) => h("span.pair", h("span", inline(name)), inline(value))),
-  entry.field_count > entry.fields.length && h("span.more", `… ${number(entry.field_count)} fields in all`),
+  entry.field_count > entry.fields.length && h("span.more", `… ${number(entry.field_count)} fields in total`),
 ];
 const COLUMNS = {
   list: [{head: "Index", cell: item => item.place}, valueColumn("Value")],
@@ -133,10 +133,10 @@ async function loadKey(page) {
   return [
     card(null, facts([["Type", k.type], ["Size", lengthOf(k)], ["Expires in", ttlOf(k)], ["Partition", k.partition]])),
     card("Value",
-      k.type === "string" ? block(items[0].value, first) : table(COLUMNS[k.type], items, "Nothing is here."),
-      k.cut && note(`These are the first ${number(items.length)}.`),
+      k.type === "string" ? block(items[0].value, first) : table(COLUMNS[k.type], items, "No elements."),
+      k.cut && note(`Showing the first ${number(items.length)}.`),
       (from || k.next) && h("div.pager",
-        h("span", k.type === "string" ? `From byte ${number(first)} on` : `${number(items.length)} shown`),
+        h("span", k.type === "string" ? `From byte ${number(first)}` : `${number(items.length)} shown`),
         h("div.steps", step("first", "First", from && page.with({from: null})),
           step("next", "Next", k.next && page.with({from: k.next}))))),
   ];

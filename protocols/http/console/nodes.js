@@ -15,9 +15,10 @@ function nodeCard(node, pulse) {
   return h("section.card.node",
     h("div.verdict", h("h2", node.name), badge(state, STATES[state] ?? "warn")),
     note([`node ${node.node}`, node.rack && `rack ${node.rack}`, node.notes].filter(Boolean).join(" · ")),
-    facts([["Leads", number(node.leads)], ["Replicas", number(node.replicas)], ["Keys led", number(pulse?.keys)],
+    facts([["Partitions led", number(node.leads)], ["Replicas", number(node.replicas)],
+      ["Keys led", number(pulse?.keys)],
       ["Memory", size(pulse?.memory_bytes)], ["Free disk", size(pulse?.disk_free_bytes)],
-      ["Up", duration(pulse?.uptime_ms)]]),
+      ["Uptime", duration(pulse?.uptime_ms)]]),
     h("div.pairs", addresses.map(([name, address]) => h("span.pair", h("span", name), address))));
 }
 
@@ -45,17 +46,17 @@ const progress = m => m.bytes !== undefined && h("span.lag",
 function movesCard(page, {jobs, moves, held}, named) {
   const list = pageOf(moves, page.params.moves, 16);
   const job = j => note(h("strong", `${j.job} ${named(j.node)}`), j.to && ` by ${named(j.to)}`,
-    `: it still leads ${number(j.leads)} and holds ${counted(j.replicas, "replica")}`);
-  return jobs.length + moves.length + held.length > 0 && card("Moves", jobs.map(job),
+    `: still leads ${counted(j.leads, "partition")} and holds ${counted(j.replicas, "replica")}`);
+  return jobs.length + moves.length + held.length > 0 && card("Reassignments", jobs.map(job),
     held.length > 0 && note(`Cancelled: ${counted(held.length, "partition")}. `,
-      h("code", "gomsgctl cluster rebalance"), " lets them move again."),
+      h("code", "gomsgctl cluster rebalance"), " resumes their reassignment."),
     moves.length > 0 && table([
       {head: "No.", cell: m => m.partition},
-      {head: "What", kind: "minor", cell: m => m.what},
-      {head: "Way", cell: m => code(`${named(m.from)} → ${named(m.to)}`)},
-      {head: "Why", kind: "minor", cell: m => m.why},
+      {head: "Type", kind: "minor", cell: m => m.what},
+      {head: "From → to", cell: m => code(`${named(m.from)} → ${named(m.to)}`)},
+      {head: "Reason", kind: "minor", cell: m => m.why},
       {head: "Phase", cell: m => badge(m.phase, m.phase === "planned" ? "plain" : "good")},
-      {head: "Left", kind: "number", cell: progress},
+      {head: "Remaining", kind: "number", cell: progress},
     ], list.items), pager(page, list, "move", "moves"));
 }
 
@@ -63,7 +64,7 @@ function partitions(page, rows, named) {
   const ailing = rows.filter(p => p.health !== "ok");
   const list = pageOf([...ailing, ...rows.filter(p => p.health === "ok")], page.params.page, 16);
   return card("Partitions",
-    rows.length <= MAP_MAX && h("div.map", {role: "img", "aria-label": `${ailing.length} are not well`},
+    rows.length <= MAP_MAX && h("div.map", {role: "img", "aria-label": `${ailing.length} unhealthy`},
       rows.map(p => h(`span.${toneOf(p)}`, {title: `${p.partition}: ${p.health}, led by ${named(p.leader)}`}))),
     table([
       {head: "No.", cell: p => p.partition},
@@ -72,9 +73,9 @@ function partitions(page, rows, named) {
       {head: "In sync", cell: p => code(named(p.insync))},
       {head: "Replicas", kind: "minor", cell: p => code(named(p.replicas))},
       {head: "Epoch", kind: "number minor", cell: p => p.epoch},
-      {head: "Keys here", kind: "number minor", cell: p => number(p.keys)},
-      {head: "Log here", kind: "number minor", cell: p => size(p.log_bytes)},
-    ], list.items, "The partitions are not placed yet."), pager(page, list, "partition"));
+      {head: "Local keys", kind: "number minor", cell: p => number(p.keys)},
+      {head: "Local log", kind: "number minor", cell: p => size(p.log_bytes)},
+    ], list.items, "The partitions are not assigned yet."), pager(page, list, "partition"));
 }
 
 async function load(page) {
@@ -82,7 +83,7 @@ async function load(page) {
   const here = await verbIfAllowed("partitions") ?? [], pulse = await get("console/pulse");
   const rows = placed.map(p => {
     const own = here[p.partition];
-    return {...own, ...p, health: own?.state === "failed" ? `failed here: ${own.error}` : p.health};
+    return {...own, ...p, health: own?.state === "failed" ? `failed on this node: ${own.error}` : p.health};
   });
   const names = new Map(all.map(n => [String(n.node), n.name]));
   const named = ids => String(ids).split(",").map(id => names.get(id) ?? "–").join(", ");
@@ -98,6 +99,6 @@ async function load(page) {
 }
 
 export const nodes = page => [
-  title("Nodes", subtitle("Who leads what, and which copies are in sync.")),
+  title("Nodes", subtitle("Node status, partition leaders and in-sync replicas.")),
   page.lacks("monitor", "This page") ?? page.live(() => load(page)),
 ];

@@ -11,7 +11,7 @@ const CHARTS = [
     lines: [{key: "bytes_in", label: "produced/s"}, {key: "bytes_out", label: "fetched/s"}]},
   {heading: "AMQP", tone: "amqp", format: brief,
     lines: [{key: "published", label: "published/s"}, {key: "delivered", label: "delivered/s"}]},
-  {heading: "Memory", tone: "memory", format: size, base: 2, lines: [{key: "memory", label: "of all nodes"}]},
+  {heading: "Memory", tone: "memory", format: size, base: 2, lines: [{key: "memory", label: "on all nodes"}]},
 ];
 
 const LEVELS = {bad: ["problem", "bad"], warn: ["warning", "warn"]};
@@ -56,8 +56,8 @@ async function pulse() {
     h("div.tiles", tile("Keys", number(sum(nodes, "keys")), "keys"), tile("Topics", number(topics), "topics"),
       tile("Queues", number(queues), "queues"), tile("Records/s", brief(samples.at(-1).records_in)),
       tile("Connections", number(sum(nodes, "connections"))),
-      tile("Least free disk", size(Math.min(...nodes.map(n => n.disk_free_bytes))), "nodes")),
-    !whole && note("A node does not answer: its share is missing from these numbers."),
+      tile("Lowest free disk", size(Math.min(...nodes.map(n => n.disk_free_bytes))), "nodes")),
+    !whole && note("A node is not responding, so these totals exclude it."),
     h("div.charts", CHARTS.map(options => chart(options, samples))),
   ];
 }
@@ -96,7 +96,7 @@ async function health() {
 export const eventTable = events => table([
   {head: "Time", kind: "time", cell: e => moment(e.time)},
   {head: "Event", kind: "wide", cell: e => e.event},
-], events.reverse().sort((a, b) => b.time.localeCompare(a.time)), "Nothing has happened since this node started.");
+], events.reverse().sort((a, b) => b.time.localeCompare(a.time)), "No events since this node started.");
 
 async function events() {
   const rows = await verbIfAllowed("cluster.events", 6);
@@ -104,7 +104,7 @@ async function events() {
 }
 
 export const overview = page => [
-  title("Overview", subtitle(page.session.clustered ? "The whole cluster, as it is now." : "This node, as it is now.")),
+  title("Overview", subtitle(page.session.clustered ? "Live status of the cluster." : "Live status of this node.")),
   page.lacks("monitor", "The overview") ??
     [page.live(health, 10000), page.live(pulse, 2000), page.session.clustered && page.live(events, 10000)],
 ];

@@ -34,7 +34,7 @@ async function loadQueues(page) {
     {head: "Consumers", sort: "consumers", kind: "number minor", cell: q => number(q.consumers)},
     full && {head: "In", kind: "number minor", cell: q => rate(q.message_stats?.publish_details)},
     full && {head: "Out", kind: "number minor", cell: q => rate(q.message_stats?.deliver_get_details)},
-  ], list.items, name ? "No queue has such a name." : "No queues yet.", page), pager(page, list, "queue"));
+  ], list.items, name ? "No matching queues." : "No queues yet.", page), pager(page, list, "queue"));
 }
 
 function declaring(page, kind, types, example, definition) {
@@ -46,8 +46,8 @@ function declaring(page, kind, types, example, definition) {
 }
 
 export const queues = page => [
-  title("Queues", subtitle(page.session.user ? "AMQP's queues in all your virtual hosts."
-    : "AMQP's queues. Log in to open one.")),
+  title("Queues", subtitle(page.session.user ? "AMQP queues in all your virtual hosts."
+    : "AMQP queues. Log in to open one.")),
   nameFilter(page), page.live(() => loadQueues(page)),
   page.session.may.manage && declaring(page, "queue", ["classic", "quorum", "stream"], '{"x-max-length": 1000}',
     (type, args) => ({durable: true, arguments: {"x-queue-type": type, ...args}})),
@@ -60,11 +60,11 @@ async function loadExchanges(page) {
     {head: "Kind", cell: traits},
     {head: "In", kind: "number", cell: x => rate(x.message_stats?.publish_in_details)},
     {head: "Out", kind: "number minor", cell: x => rate(x.message_stats?.publish_out_details)},
-  ], list.items, "No exchange has such a name."), pager(page, list, "exchange"));
+  ], list.items, "No matching exchanges."), pager(page, list, "exchange"));
 }
 
 export const exchanges = page => [
-  title("Exchanges", subtitle("They route what is published to queues.")),
+  title("Exchanges", subtitle("Exchanges route published messages to queues.")),
   page.lacks("manage", "This page") ?? [nameFilter(page), page.live(() => loadExchanges(page), 5000),
     declaring(page, "exchange", ["direct", "topic", "fanout", "headers"], '{"alternate-exchange": "rest"}',
       (type, args) => ({type, durable: true, arguments: args}))],
@@ -107,7 +107,7 @@ function binder(page, fields, ends) {
 function publisher(page, vhost, exchangeName, queueName) {
   const fields = [queueName === undefined && field("Routing key", "key"),
     field("Headers", "headers", {placeholder: '{"trace": "abc"}'}),
-    choice("Body is", "encoding", [["string", "text"], "base64"]),
+    choice("Encoding", "encoding", [["string", "text"], "base64"]),
     h("label.field.whole", h("span", "Body"), h("textarea", {name: "payload", rows: 4, spellcheck: "false"}))];
   return drawer("Publish", form(fields, "Publish", async ({key, headers, encoding, payload}) => {
     const {routed} = await send("POST", path`exchanges/${vhost}/${exchangeName}/publish`, {
@@ -115,7 +115,7 @@ function publisher(page, vhost, exchangeName, queueName) {
       properties: {delivery_mode: 2, headers: jsonField(headers, "Headers")},
     });
     page.refresh();
-    return routed ? "Published." : "Published, but no queue is bound for it: it was dropped.";
+    return routed ? "Published." : "Published, but dropped: no binding matches.";
   }));
 }
 
@@ -138,11 +138,11 @@ function gotten(m, i) {
 }
 
 function getter(page, vhost, name) {
-  const modes = [["ack_requeue_true", "put them back"], ["ack_requeue_false", "remove them for good"]];
-  const fields = [field("How many", "count", {type: "number", min: 1, max: 100, value: 5, required: true}),
+  const modes = [["ack_requeue_true", "requeue"], ["ack_requeue_false", "remove permanently"]];
+  const fields = [field("Count", "count", {type: "number", min: 1, max: 100, value: 5, required: true}),
     choice("Afterwards", "ackmode", modes)];
   return drawer("Get messages",
-    note("This is a delivery: messages that are put back count as redelivered, also towards a delivery limit."),
+    note("Requeued messages are marked as redelivered, and the delivery counts towards any delivery limit."),
     form(fields, "Get", async values => {
       const messages = await send("POST", path`queues/${vhost}/${name}/get`,
         {...values, encoding: "base64", truncate: BODY_SHOWN});
@@ -197,15 +197,15 @@ async function loadExchange(vhost, name) {
 export function exchange(page) {
   const {vhost = "/", name = ""} = page.params, lack = page.lacks("manage", "This page");
   const target = [choice("To", "destination_type", ["queue", "exchange"]),
-    field("Named", "destination", {required: true})];
+    field("Destination", "destination", {required: true})];
   return [
     back("exchanges", "Exchanges"),
     title(code(name), !lack && !name.startsWith("amq.") &&
       deleter(page, "exchange", `Delete the exchange ${name} with its bindings?`)),
     lack ?? [page.live(() => loadExchange(vhost, name)),
-      name === DEFAULT_EXCHANGE ? note("Every queue is bound here by its name.") : [
-        bindings(page, "Bindings from here", () => path`exchanges/${vhost}/${name}/bindings/source`, "to"),
-        bindings(page, "Bindings to here", () => path`exchanges/${vhost}/${name}/bindings/destination`, "from"),
+      name === DEFAULT_EXCHANGE ? note("Every queue is bound with its name as the routing key.") : [
+        bindings(page, "Outgoing bindings", () => path`exchanges/${vhost}/${name}/bindings/source`, "to"),
+        bindings(page, "Incoming bindings", () => path`exchanges/${vhost}/${name}/bindings/destination`, "from"),
         binder(page, target, {vhost, source: name})],
       publisher(page, vhost, name)],
   ];

@@ -14,12 +14,12 @@ async function loadTopics(page) {
     {head: "Partitions", kind: "number minor", cell: t => number(t.partitions)},
     {head: "Records", kind: "number", cell: t => number(t.records)},
     {head: "Size", kind: "number", cell: t => size(t.bytes)},
-  ], list.items, name ? "No topic has such a name." : "No topics yet. A Kafka client makes the first."),
+  ], list.items, name ? "No matching topics." : "No topics yet. Create one with a Kafka client."),
   pager(page, list, "topic"));
 }
 
 export const topics = page => [
-  title("Topics", subtitle("Kafka's topics, and stream queues.")), nameFilter(page),
+  title("Topics", subtitle("Kafka topics and stream queues.")), nameFilter(page),
   page.live(() => loadTopics(page), 5000),
 ];
 
@@ -39,8 +39,8 @@ async function loadMessages(page) {
     card(null, facts([["Partitions", number(read.partitions)],
       ["First offset", number(read.start)], ["End offset", number(read.end)]])),
     card(`Messages of partition ${partition || 0}`,
-      h("div", read.messages.length > 0 ? read.messages.map(record) : h("p.empty", "No messages are here.")),
-      h("div.pager", h("span", "Looking commits nothing."), h("div.steps",
+      h("div", read.messages.length > 0 ? read.messages.map(record) : h("p.empty", "No messages.")),
+      h("div.pager", h("span", "Browsing commits no offsets."), h("div.steps",
         step("oldest", "Oldest", read.first > read.start && page.with({offset: read.start})),
         step("older", "Older", read.first > read.start && page.with({offset: older})),
         step("newer", "Newer", read.next < read.end && page.with({offset: read.next})),

@@ -14,7 +14,7 @@ async function loadUsers(page) {
   return card(null, table([
     {head: "Name", kind: "wide", cell: u => link("user", {name: u.name}, u.name)},
     {head: "Tags", cell: tags},
-  ], list.items, "No user has such a name."), pager(page, list, "user"));
+  ], list.items, "No matching users."), pager(page, list, "user"));
 }
 
 // PUT would give a user that exists another password.
@@ -22,17 +22,17 @@ async function add(page, {name, password, tag}) {
   const known = await get(path`users/${name}?columns=name`).catch(error => {
     if (error.status !== 404) throw error;
   });
-  if (known) throw new Error("A user of this name exists.");
+  if (known) throw new Error("A user with this name already exists.");
   await send("PUT", path`users/${name}`, {password, tags: tag});
   page.go(href("user", {name}));
 }
 
 export const users = page => [
-  title("Users", subtitle("One set for Redis, Kafka, AMQP and this console.")),
+  title("Users", subtitle("Shared by Redis, Kafka, AMQP and this console.")),
   page.lacks("administer", "This page") ?? [nameFilter(page), page.live(() => loadUsers(page), 0),
     drawer("New user",
-      note("It begins with no rights. Its page gives it virtual hosts, ", h("code", "gomsgctl acl add"),
-        " keys and topics."),
+      note("A new user has no permissions. Grant virtual hosts on the user's page; use ", h("code", "gomsgctl acl add"),
+        " for keys and topics."),
       form([field("Name", "name", {required: true}),
         field("Password", "password", {type: "password", autocomplete: "new-password", required: true}),
         choice("Tag", "tag", TAGS)], "Add", values => add(page, values)))],
@@ -40,7 +40,7 @@ export const users = page => [
 
 async function loadUser(page, name) {
   const u = await get(path`users/${name}?columns=tags`), permissions = await get(path`users/${name}/permissions`);
-  const clear = p => danger("Clear", `Shut ${name} out of the virtual host ${p.vhost}?`, async () => {
+  const clear = p => danger("Clear", `Revoke the access of ${name} to virtual host ${p.vhost}?`, async () => {
     await send("DELETE", path`permissions/${p.vhost}/${name}`);
     page.refresh();
   });
@@ -48,8 +48,8 @@ async function loadUser(page, name) {
     {head: "Name", kind: "label", cell: p => code(p.vhost)},
     ...Object.entries(PATTERNS).map(([right, head]) => ({head, cell: p => code(p[right])})),
     {head: h("span.unseen", "Action"), kind: "number", cell: clear},
-  ], permissions, "It is let into none."),
-  note(h("code", "gomsgctl acl list"), " also shows its rules for keys, topics and verbs."))];
+  ], permissions, "No access to any virtual host."),
+  note(h("code", "gomsgctl acl list"), " also shows the user's rules for keys, topics and admin commands."))];
 }
 
 export function user(page) {
@@ -61,13 +61,13 @@ export function user(page) {
   const permit = async ({vhost, ...patterns}) => {
     await send("PUT", path`permissions/${vhost}/${name}`, patterns);
     page.refresh();
-    return "Set.";
+    return "Saved.";
   };
   return [
     back("users", "Users"),
-    title(code(name), !lack && danger("Delete", `Delete the user ${name} and end its connections?`, remove)),
+    title(code(name), !lack && danger("Delete", `Delete the user ${name} and close its connections?`, remove)),
     lack ?? [page.live(() => loadUser(page, name), 0),
-      drawer("Let it into a virtual host", form([field("Virtual host", "vhost", {value: "/", required: true}),
+      drawer("Grant access to a virtual host", form([field("Virtual host", "vhost", {value: "/", required: true}),
         Object.entries(PATTERNS).map(([right, label]) => field(label, right, {value: ".*"}))], "Set", permit))],
   ];
 }
