@@ -51,7 +51,7 @@ static bool next_frame(struct amqp_link *l, uint64_t until_us, struct amqp_frame
         uint64_t now_us;
 
         if (len < 0 || (len > 0 && ret->type == 0))
-            return amqp_link_fail(l, "the answer is no frame of AMQP 0-9-1");
+            return amqp_link_fail(l, "the answer is not an AMQP 0-9-1 frame");
         l->at += (size_t)len;
         if (len > 0 && ret->type != AMQP_FRAME_HEARTBEAT)
             return true;
@@ -104,7 +104,7 @@ bool amqp_link_hear(struct amqp_link *l, int ms, struct amqp_heard *ret)
         if (f.type == 0)
             return ms >= 0 || too_late(l);
         if (f.type != AMQP_FRAME_METHOD || f.payload.len < 4 || be32_get(f.payload.data) == 0)
-            return amqp_link_fail(l, "a frame came where a method should");
+            return amqp_link_fail(l, "expected a method frame");
         struct amqp_heard m = {be32_get(f.payload.data), slice_of(f.payload.data + 4, f.payload.len - 4)};
 
         if (m.id == AMQP_ID_connection_close || m.id == AMQP_ID_channel_close)
@@ -128,7 +128,7 @@ bool amqp_link_expect(struct amqp_link *l, uint32_t id, struct slice *ret)
         return false;
     if (ret != NULL)
         *ret = m.fields;
-    return m.id == id || amqp_link_fail(l, "method %u.%u came for %s", m.id >> 16, m.id & 0xffff,
+    return m.id == id || amqp_link_fail(l, "received method %u.%u, expected %s", m.id >> 16, m.id & 0xffff,
                                         amqp_method_find(id)->name);
 }
 
@@ -143,7 +143,7 @@ static bool content_frame(struct amqp_link *l, uint8_t type, struct slice *ret)
         return too_late(l);
     if (f.type == type && f.payload.len != 0)
         return true;
-    snprintf(l->wire.why, sizeof(l->wire.why), "a message broke off"); /* as when the server stops */
+    snprintf(l->wire.why, sizeof(l->wire.why), "a message is truncated"); /* as when the server stops */
     return l->open = false;
 }
 
@@ -156,13 +156,13 @@ bool amqp_link_content(struct amqp_link *l, struct buf *properties, struct buf *
     if (!content_frame(l, AMQP_FRAME_CONTENT_HEADER, &payload))
         return false;
     if (amqp_content_header_read(payload, &class, &left, &raw) != 0 || left > BODY_MAX)
-        return amqp_link_fail(l, "a message is malformed, or has more than 512 MiB");
+        return amqp_link_fail(l, "a message is malformed or larger than 512 MiB");
     buf_put_slice(properties, raw);
     for (; left > 0; left -= payload.len) {
         if (!content_frame(l, AMQP_FRAME_BODY, &payload))
             return false;
         if (payload.len > left)
-            return amqp_link_fail(l, "a message is longer than it was announced");
+            return amqp_link_fail(l, "a message is larger than its declared size");
         buf_put_slice(body, payload);
     }
     return true;

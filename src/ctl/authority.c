@@ -158,7 +158,7 @@ static bool list_hosts(int count, char *const *hosts, struct buf *out)
             inet_pton(AF_INET, hosts[i], &unused) == 1 || inet_pton(AF_INET6, hosts[i], &unused) == 1;
 
         if (!address && !is_host_name(hosts[i]))
-            return complain(hosts[i], "a host is a name or an address, without a port");
+            return complain(hosts[i], "a host must be a name or an address, without a port");
         buf_printf(out, ",%s:%s", address ? "IP" : "DNS", hosts[i]);
     }
     buf_put_u8(out, 0);
@@ -184,7 +184,7 @@ bool authority_init(const char *dir, int host_count, char *const *hosts)
     bool ok = ca.certificate == NULL && ca.key == NULL;
 
     if (!ok)
-        complain(dir, "it has a CA already; gomsgctl tls node and tls client add certificates");
+        complain(dir, "a CA already exists; add certificates with gomsgctl tls node or tls client");
     ok = ok && list_hosts(host_count, hosts, &names);
     if (ok && gethostname(own, sizeof(own) - 1) == 0 && is_host_name(own)) {
         names.len--;
@@ -216,11 +216,11 @@ static bool add(const char *dir, enum kind kind, const char *name, int count, ch
     bool ok;
 
     if (name[0] == '\0' || name[0] == '.' || strchr(name, '/') != NULL || strlen(name) > COMMON_NAME_MAX)
-        return complain(name, "a name has 1 to 64 bytes, no slash, and no dot in front");
+        return complain(name, "a name must have 1 to 64 bytes, no slash and no leading dot");
     ca = load(dir, "ca");
     former = load(dir, name);
     if (ca.certificate == NULL || ca.key == NULL)
-        ok = complain(dir, "ca.crt and ca.key cannot be read there; gomsgctl tls init makes them");
+        ok = complain(dir, "cannot read ca.crt and ca.key; create them with gomsgctl tls init");
     else if (former.certificate != NULL && kind_of(former.certificate) != kind)
         ok = complain(name, "a certificate of another kind has this name");
     else
@@ -246,9 +246,12 @@ int authority_main(int argc, char **argv)
         return EXIT_REFUSED;
     whole = realpath(dir, NULL);
     dir = whole != NULL ? whole : dir;
-    printf("# For gomsg.yaml. Clients get ca.crt, and client.crt with client.key if they are to\n"
-           "# show a certificate. No node needs ca.key: keep it elsewhere.\n"
-           "tls:\n  certificate: %s/node.crt\n  key: %s/node.key\n  ca: %s/ca.crt\n",
+    printf("# Add this to gomsg.yaml. Clients need ca.crt, and for mutual TLS also client.crt\n"
+           "# and client.key. No node needs ca.key: keep it elsewhere.\n"
+           "tls:\n"
+           "  certificate: %s/node.crt\n"
+           "  key: %s/node.key\n"
+           "  ca: %s/ca.crt\n",
            dir, dir, dir);
     free(whole);
     return EXIT_DONE;

@@ -198,7 +198,7 @@ static bool read_old(struct backup *b, const struct backup_log *l, const struct 
     int err = folder_read(b->folder, &b->cut, l, old, fn, b, &damage);
 
     if (damage.len != 0)
-        fprintf(stderr, "gomsgctl: %.*s; it is fetched again\n", (int)damage.len, (const char *)damage.data);
+        fprintf(stderr, "gomsgctl: %.*s; fetching it again\n", (int)damage.len, (const char *)damage.data);
     buf_fini(&damage);
     return err == 0;
 }
@@ -254,7 +254,7 @@ static int check_folder(struct backup *b)
     int err = folder_load(b->folder, &b->why, &last);
 
     if (err == 0 && memcmp(last.cluster_id, b->cut.cluster_id, sizeof(last.cluster_id)) != 0) {
-        buf_printf(&b->why, "%s holds the backup of another cluster; name a new folder", b->dir);
+        buf_printf(&b->why, "%s holds the backup of another cluster; use a new directory", b->dir);
         err = ERR_FOREIGN;
     } else if (err == ERR_NOT_FOUND || err == ERR_CORRUPT) {
         buf_clear(&b->why);
@@ -314,7 +314,7 @@ static int run_rounds(struct backup *b)
         if (err == 0 || err == ERR_ACCESS || b->folder_failed || broken == BROKEN_MAX ||
             damaged == DAMAGED_MAX)
             return err;
-        fprintf(stderr, "gomsgctl: %.*s; going on with a new cut\n", (int)b->why.len,
+        fprintf(stderr, "gomsgctl: %.*s; continuing with a new backup point\n", (int)b->why.len,
                 (const char *)b->why.data);
     }
 }
@@ -357,7 +357,7 @@ int backup_main(const struct ctl_options *o, int argc, char *const *argv)
 
     if (!read_arguments(&b, argc, argv)) {
         fprintf(stderr,
-                "usage: gomsgctl backup DIR [--rate MIB]    (MiB a second, from 0.01 on; 0: no bound)\n");
+                "usage: gomsgctl backup DIR [--rate MIB]    (MiB per second, at least 0.01; 0: unlimited)\n");
         return EXIT_USAGE;
     }
     signal(SIGPIPE, SIG_IGN);

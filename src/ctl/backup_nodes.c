@@ -64,13 +64,13 @@ static int take_refusal(const struct node *node, const char *error, struct buf *
     bool denied = strncmp(error, "NOPERM ", 7) == 0 || strncmp(error, "NOAUTH ", 7) == 0;
     bool first = why->len == 0;
     char *text = client_refusal(error);
-    bool final =
-        denied || strncmp(error, "WRONGPASS ", 10) == 0 || strstr(text, "does not know the verb") != NULL;
+    bool final = denied || strncmp(error, "WRONGPASS ", 10) == 0 ||
+                 strstr(text, "does not support the subcommand") != NULL;
     int err = final ? ERR_ACCESS : ERR_AGAIN;
 
     fail(node, err, text, why);
     if (denied && first && node->address != NULL)
-        buf_put_str(why, "\nA backup asks every node that leads, at its Redis port: it needs -u NAME");
+        buf_put_str(why, "\nA backup connects to the Redis port of every leader node, so it needs -u NAME");
     mem_free(text);
     return err;
 }
@@ -94,7 +94,7 @@ static int receive_bytes(struct node *node, size_t len, struct buf *why, struct 
 {
     int err = receive(node, why, ret);
 
-    return err == 0 && ret->len != len ? fail(node, ERR_MALFORMED, "its answer has another length", why)
+    return err == 0 && ret->len != len ? fail(node, ERR_MALFORMED, "its response has the wrong length", why)
                                        : err;
 }
 
@@ -107,7 +107,8 @@ static int connect_to(const struct backup_nodes *n, struct node *node, struct bu
 
     if (node->address != NULL) {
         if (address_parse(node->address, &parsed) != 0 || parsed.is_unix)
-            return fail(node, ERR_INVALID, "it has no Redis port of the kind by which the first was reached",
+            return fail(node, ERR_INVALID,
+                        "it has no Redis listener of the kind (TLS or plaintext) used for the first node",
                         why);
         o.server = node->address;
     }
@@ -166,7 +167,7 @@ static int receive_begin(struct backup_nodes *n, struct node *node, struct buf *
     partitions = reader_be32(&r);
     node->id = reader_be32(&r);
     if (r.bad || partitions == 0 || partitions > UINT16_MAX)
-        return fail(node, ERR_MALFORMED, "its answer cannot be read", why);
+        return fail(node, ERR_MALFORMED, "its response is malformed", why);
     node->begun = true;
     if (n->partitions == 0) {
         memcpy(n->cluster_id, cluster_id.data, cluster_id.len);
@@ -174,7 +175,7 @@ static int receive_begin(struct backup_nodes *n, struct node *node, struct buf *
         n->leader_of = mem_calloc(partitions, sizeof(*n->leader_of));
     }
     if (memcmp(n->cluster_id, cluster_id.data, cluster_id.len) != 0 || partitions != n->partitions)
-        return fail(node, ERR_FOREIGN, "a node of another cluster answers", why);
+        return fail(node, ERR_FOREIGN, "the node belongs to another cluster", why);
     if (node == n->nodes && reader_left(&r) != 0) {
         buf_clear(&n->leaders);
         buf_put(&n->leaders, r.p, reader_left(&r));
@@ -284,7 +285,7 @@ static int fetch_share(struct node *node, uint64_t size, struct buf *why, struct
     }
     if (err == 0 && (err = manifest_decode(buf_slice(&bytes), true, ret)) != 0)
         err = err == ERR_LEVEL ? fail(node, ERR_ACCESS, "the cluster is newer than this gomsgctl", why)
-                               : fail(node, err, "the logs that it lists do not hang together", why);
+                               : fail(node, err, "its list of logs is inconsistent", why);
     buf_fini(&bytes);
     return err;
 }
@@ -318,7 +319,7 @@ static int gather(struct backup_nodes *n, struct buf *why, struct manifest *all)
 
         err = fetch_share(&n->nodes[i], be64_get(finished + 8), why, &share);
         if (err == 0 && share.partitions != n->partitions)
-            err = fail(&n->nodes[i], ERR_MALFORMED, "its answer cannot be read", why);
+            err = fail(&n->nodes[i], ERR_MALFORMED, "its response is malformed", why);
         if (err == 0)
             add_share(n, i, &share, all);
         if (err == 0 && index >= newest) {
@@ -333,7 +334,7 @@ static int gather(struct backup_nodes *n, struct buf *why, struct manifest *all)
     manifest_sort(all);
     if (err != 0 || manifest_is_whole(all))
         return err;
-    buf_put_str(why, "not every partition has a leader; gomsgctl cluster health tells more");
+    buf_put_str(why, "not every partition has a leader; see gomsgctl cluster health");
     return ERR_NO_LEADER;
 }
 
@@ -413,10 +414,10 @@ void backup_nodes_check(struct backup_nodes *n, const struct backup_log *l, cons
 
     redisAppendCommand(node->c, "GOMSG backup check %llu %llu", node->handle, (unsigned long long)p->file);
     if (receive_bytes(node, 1, why, &answer) == 0 && answer.data[0] != 0)
-        buf_printf(why, "; node %u finds it damaged too: see %s there", node->id,
-                   p->role == PIECE_STATE ? "the diagnostics" : "gomsgctl doctor");
+        buf_printf(why, "; node %u confirms the corruption: see %s on that node", node->id,
+                   p->role == PIECE_STATE ? "the server log" : "gomsgctl doctor");
     else
-        buf_printf(why, "; that is node %u", node->id);
+        buf_printf(why, "; the source is node %u", node->id);
 }
 
 /* A node that has gone matters only if something is still to be read from it. */

@@ -54,7 +54,8 @@ static bool ask_node(struct run *r)
     json_decref(status);
     mem_free(text);
     return b->code == EXIT_DONE &&
-           (b->address != NULL || bench_fail(b, "the node has no listener for %s; --address names one", key));
+           (b->address != NULL ||
+            bench_fail(b, "the node has no listener for %s; specify one with --address", key));
 }
 
 /* ---- the run ---- */
@@ -148,13 +149,13 @@ static double run(struct run *r)
         if (is_idle(b))
             r->heard_ns = now_ns;
         if (now_ns > r->heard_ns + (interrupted ? 1000 : (uint64_t)b->options.timeout_ms) * 1000000)
-            (void)bench_fail(b, "requests stay without an answer; gomsgctl why may tell the reason");
+            (void)bench_fail(b, "requests timed out; see gomsgctl why");
         exchange(r, send_due(r, now_ns));
         progress_look(&progress, now_ns - r->began_ns, 0);
     }
     progress_end(&progress);
     if (r->sent >= r->most)
-        fprintf(stderr, "gomsgctl: ended early, as a quarter of the node's free disk is written\n");
+        fprintf(stderr, "gomsgctl: stopped early after writing a quarter of the node's free disk space\n");
     return (double)(now_ns - r->began_ns) / 1e9;
 }
 
@@ -204,11 +205,10 @@ static bool read_line(const struct ctl_line *l, const struct verb *v, struct run
     if (b->depth == 0)
         b->depth = MIN_OF(r->protocol->depth, MAX_OF(1, UNDER_WAY_BYTES / 16 / b->clients / b->size));
     if (strlen(b->vhost) > UINT8_MAX)
-        fprintf(stderr, "gomsgctl: a virtual host's name has at most 255 bytes\n");
+        fprintf(stderr, "gomsgctl: a virtual host name must be at most 255 bytes\n");
     else if ((int64_t)b->size * b->batch * b->depth * b->clients > UNDER_WAY_BYTES)
-        fprintf(
-            stderr,
-            "gomsgctl: that would have more than 256 MiB under way: lower --size, --depth or --clients\n");
+        fprintf(stderr,
+                "gomsgctl: more than 256 MiB would be in flight: lower --size, --depth or --clients\n");
     else
         return true;
     return false;
@@ -248,7 +248,7 @@ static int finish(struct run *r)
         wire_close(link_at(b, i));
     b->code = EXIT_DONE;
     if (b->made && !r->protocol->close(b)) {
-        fprintf(stderr, "gomsgctl: what is called %s* could not be deleted\n", b->name);
+        fprintf(stderr, "gomsgctl: cannot delete the benchmark data %s*\n", b->name);
         code = EXIT_REFUSED;
     }
     for (unsigned i = 0; i < BENCH_LANES_MAX; i++) {

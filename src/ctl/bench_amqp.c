@@ -27,7 +27,7 @@ static bool next_frame(struct bench *b, const struct buf *bytes, size_t *at, str
 
     *ret = (struct method){0};
     if (len <= 0)
-        return len != 0 && bench_fail(b, "the answer is no frame of AMQP 0-9-1");
+        return len != 0 && bench_fail(b, "the answer is not an AMQP 0-9-1 frame");
     *at += (size_t)len;
     if (f.type == AMQP_FRAME_METHOD && f.payload.len >= 4)
         *ret = (struct method){be32_get(f.payload.data), slice_of(f.payload.data + 4, f.payload.len - 4)};
@@ -35,7 +35,7 @@ static bool next_frame(struct bench *b, const struct buf *bytes, size_t *at, str
         return true;
     if (amqp_get_channel_close(ret->fields, &why) != 0)
         why.reply_text = SLICE_LIT("");
-    return bench_fail(b, "the server says: %.*s", (int)why.reply_text.len, (const char *)why.reply_text.data);
+    return bench_fail(b, "server error: %.*s", (int)why.reply_text.len, (const char *)why.reply_text.data);
 }
 
 /* Waits for the method. Its fields hold until the link is used again, if nothing came behind it. */
@@ -161,7 +161,7 @@ static void take_method(struct bench *b, struct bench_lane *lane, const struct m
         if (lane->received < lane->sent)
             bench_note(b, 1, lane->due_ns[lane->received++ % (uint64_t)b->depth], 1);
     } else if (m->id == AMQP_ID_basic_nack) {
-        bench_note_error(b, 0, SLICE_LIT("basic.nack; gomsgctl why may tell the reason"));
+        bench_note_error(b, 0, SLICE_LIT("basic.nack; see gomsgctl why"));
     } else if (m->id == AMQP_ID_connection_blocked && amqp_get_connection_blocked(m->fields, &blocked) == 0) {
         bench_note_error(b, 0, blocked.reason);
     }

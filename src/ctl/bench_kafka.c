@@ -53,7 +53,7 @@ static bool make_topic(struct bench *b, struct wire *link)
         return false;
     code = link_code(r.api, &in);
     b->made = code == 0 || code == KAFKA_ERR_REQUEST_TIMED_OUT;
-    return is_fine(b, code, "no topic was made");
+    return is_fine(b, code, "cannot create the topic");
 }
 
 struct broker {
@@ -127,7 +127,7 @@ static bool delete_topic(struct bench *b)
         kout_list_end(o);
         kout_i32(o, "TimeoutMs", b->options.timeout_ms);
         if (ask(b, &link, &r, &in))
-            (void)is_fine(b, link_code(&erase, &in), "the topic stays");
+            (void)is_fine(b, link_code(&erase, &in), "cannot delete the topic");
     }
     wire_close(&link);
     return b->code == EXIT_DONE;
@@ -182,8 +182,7 @@ static bool open_lanes(struct bench *b)
     bool fine = enter(b, b->address, &link) && make_topic(b, &link);
 
     while (fine && (fine = find_leaders(b, &link)) && b->lane_count < (unsigned)b->clients) {
-        fine =
-            clock_mono_us() < until_us || bench_fail(b, "a partition has no leader; gomsgctl why tells more");
+        fine = clock_mono_us() < until_us || bench_fail(b, "a partition has no leader; see gomsgctl why");
         usleep(AGAIN_US);
     }
     wire_close(&link);

@@ -39,9 +39,10 @@ bool bench_broke(struct bench *b, const struct wire *link)
     bool closed = strstr(link->why, "closed") != NULL, silent = strstr(link->why, "no answer") != NULL;
 
     return bench_fail(b, "%s%s", link->why,
-                      silent                                          ? "; gomsgctl why may tell the reason"
-                      : closed && !b->made && b->options.user == NULL ? "; does it want a login (-u NAME)?"
-                                                                      : "");
+                      silent ? "; see gomsgctl why"
+                      : closed && !b->made && b->options.user == NULL
+                          ? "; does it require authentication (-u NAME)?"
+                          : "");
 }
 
 bool bench_transfer(struct bench *b, struct wire *link, bool readable)

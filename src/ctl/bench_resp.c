@@ -39,10 +39,10 @@ static bool has_room(struct bench *b, redisContext *c)
     bool room = most == 0 || info_number(r->str, "\nused_memory:") + needed < most;
 
     if (!told)
-        (void)bench_fail(b, "INFO does not tell whether there is room: %s",
+        (void)bench_fail(b, "cannot read memory usage from INFO: %s",
                          r == NULL                      ? c->errstr
                          : r->type == REDIS_REPLY_ERROR ? r->str
-                                                        : "no text");
+                                                        : "the reply is not a string");
     else if (!room)
         (void)bench_fail(b,
                          "a node is within %lld MiB of kv.maxmemory: other keys could be evicted or refused",
@@ -65,7 +65,7 @@ static bool add_lanes(void *arg, const struct ctl_options *leader)
         struct bench_lane *lane = &b->lanes[b->lane_count];
 
         if (b->lane_count == BENCH_LANES_MAX)
-            return bench_fail(b, "these are more than %d clients in all: lower --clients", BENCH_LANES_MAX);
+            return bench_fail(b, "more than %d clients in total: lower --clients", BENCH_LANES_MAX);
         lane->writer.c = client_connect(leader, false, &b->code);
         if (lane->writer.c == NULL || (i == 0 && !has_room(b, lane->writer.c)))
             return false;
@@ -87,7 +87,7 @@ static bool choose_keys(struct opening *o, struct nodes *nodes)
             if (nodes_leader_of(nodes, key_of(b, number, text)) == o->leaders[lane->index])
                 buf_put_be32(&lane->keys, number);
         if (lane->keys.len == 0)
-            return bench_fail(b, "a node leads no keys any more");
+            return bench_fail(b, "a node no longer serves any slots");
     }
     return true;
 }
@@ -108,7 +108,7 @@ static bool open_lanes(struct bench *b)
         return false;
     b->made = nodes_each_leader(nodes, add_lanes, &o) && b->lane_count != 0 && choose_keys(&o, nodes);
     nodes_free(nodes);
-    return b->made || bench_fail(b, "no node leads keys");
+    return b->made || bench_fail(b, "no node serves any slots");
 }
 
 static void send_command(struct bench *b, struct bench_lane *lane)
@@ -143,7 +143,7 @@ static size_t take_replies(struct bench *b, struct bench_lane *lane, struct wire
             bench_note(b, measure, bench_answered(b, lane), 1);
         else
             bench_note_error(b, measure,
-                             *at == '-' ? line : SLICE_LIT("a key has not the value that was set"));
+                             *at == '-' ? line : SLICE_LIT("GET did not return the value that was set"));
         at += whole;
         if (b->first_error != NULL)
             break;

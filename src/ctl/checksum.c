@@ -219,7 +219,7 @@ static bool take(struct checksum *s, struct reading *g)
                : g->step == STRING                 ? take_bytes(g, r)
                : g->step == SET || g->step == HASH ? take_scan(g, r)
                                                    : take_range(g, r)))
-        ok = fail(s, g, "an answer that was not expected");
+        ok = fail(s, g, "unexpected reply");
     freeReplyObject(r);
     freeReplyObject(ttl);
     return ok;
@@ -320,7 +320,7 @@ static bool read_keys(struct checksum *s, redisContext *redis, uint32_t db, cons
         if (!intake_find(s->intake, db, s->failed->key))
             break;
     }
-    fprintf(stderr, "gomsgctl: the values of %s cannot be read for their checksums: %s\n",
+    fprintf(stderr, "gomsgctl: cannot read the values of %s to compute checksums: %s\n",
             s->failed->c == redis ? s->address : s->target, s->why);
     return false;
 }

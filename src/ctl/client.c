@@ -53,14 +53,14 @@ static redisContext *try_socket(struct search *s, const char *dir)
     }
     if (access(path, F_OK) < 0) {
         s->denied |= errno == EACCES;
-        note(s, path, errno == ENOENT ? "no node runs here" : strerror(errno));
+        note(s, path, errno == ENOENT ? "no node is running here" : strerror(errno));
     } else {
         c = redisConnectUnixWithTimeout(shorter != NULL ? shorter : path, time_of(ms));
         if (c == NULL || c->err != 0) {
             s->denied |= errno == EACCES;
             note(s, path,
                  c == NULL               ? "out of memory"
-                 : errno == ECONNREFUSED ? "the node does not run"
+                 : errno == ECONNREFUSED ? "the node is not running"
                                          : c->errstr);
             redisFree(c);
             c = NULL;
@@ -82,7 +82,7 @@ static redisContext *try_address(struct search *s)
     redisContext *c;
 
     if (address_parse(text, &a) < 0 && address_parse(full, &a) < 0) {
-        fprintf(stderr, "gomsgctl: %s is HOST, HOST:PORT or [::1]:PORT, not \"%s\"\n",
+        fprintf(stderr, "gomsgctl: %s must be HOST, HOST:PORT or [::1]:PORT, not \"%s\"\n",
                 s->options->is_peer ? "the address" : "-s", text);
         exit(EXIT_USAGE);
     }
@@ -150,11 +150,10 @@ static redisContext *reach(const struct ctl_options *o, bool quiet)
         fprintf(stderr, "gomsgctl: cannot reach a server:\n%.*s", (int)s.tried.len,
                 (const char *)s.tried.data);
         if (s.denied)
-            fprintf(stderr,
-                    "A control socket is for root and the user that the server runs as (sudo); others log "
-                    "in: -s HOST:PORT -u NAME\n");
+            fprintf(stderr, "Only root and the server's user can use the control socket: use sudo, or log in "
+                            "with -s HOST:PORT -u NAME\n");
         else if (o->server == NULL)
-            fprintf(stderr, "Name another with -d DATA_DIR or -s HOST:PORT\n");
+            fprintf(stderr, "Specify a node with -d DATA_DIR or -s HOST:PORT\n");
     }
     buf_fini(&s.tried);
     return c;
@@ -252,7 +251,7 @@ char *client_new_password(const char *user)
         return once;
     }
     once = ask_password("New password for", user, &terminal);
-    again = once == NULL ? NULL : ask_password("Again for", user, &terminal);
+    again = once == NULL ? NULL : ask_password("Retype password for", user, &terminal);
     same = again != NULL && strcmp(once, again) == 0;
     mem_free(again);
     if (same)
@@ -277,17 +276,17 @@ const char *client_password(const struct ctl_options *o)
         password = first_line(f);
         if (password == NULL)
             fprintf(stderr, "gomsgctl: %s: %s\n", o->password_file,
-                    f == NULL ? strerror(errno) : "its first line holds no password");
+                    f == NULL ? strerror(errno) : "no password on the first line");
         if (f != NULL && !in)
             fclose(f);
     } else if (getenv("GOMSG_PASSWORD") != NULL) {
         password = mem_strdup(getenv("GOMSG_PASSWORD"));
     } else {
-        password = ask_password("Password of", o->user, &terminal);
+        password = ask_password("Password for", o->user, &terminal);
     }
     if (password == NULL && !terminal) {
-        fprintf(stderr, "gomsgctl: --user wants a password: in --password-file, $GOMSG_PASSWORD or typed on "
-                        "a terminal\n");
+        fprintf(stderr, "gomsgctl: --user requires a password: use --password-file or $GOMSG_PASSWORD, or "
+                        "type it on a terminal\n");
     }
     if (password == NULL)
         exit(EXIT_USAGE);
@@ -308,7 +307,7 @@ char *client_refusal(const char *error)
 {
     /* The first release sends its user to a help that lists the verb. */
     if (strstr(error, "ERR unknown GOMSG verb;") == error)
-        error = "this server does not know the verb: it is older than gomsgctl";
+        error = "this server does not support the subcommand: it is older than gomsgctl";
     return render_name(slice_str(words_of(error))); /* it may hold a name that somebody else chose */
 }
 
@@ -323,10 +322,10 @@ static void say_refusal(const char *error)
 static int said_error(const redisContext *c, const redisReply *r, int ms)
 {
     if (r == NULL && (errno == EAGAIN || errno == ETIMEDOUT))
-        fprintf(stderr, "gomsgctl: no answer within %g s; --timeout waits longer\n", ms / 1000.0);
+        fprintf(stderr, "gomsgctl: no answer within %g s; use --timeout to wait longer\n", ms / 1000.0);
     else if (r == NULL)
         fprintf(stderr, "gomsgctl: %s%s\n", c->errstr,
-                c->connection_type == REDIS_CONN_TCP ? "; -s names a node's Redis port (resp.listen)" : "");
+                c->connection_type == REDIS_CONN_TCP ? "; -s must be a node's Redis port (resp.listen)" : "");
     else if (r->type == REDIS_REPLY_ERROR && strstr(r->str, "nknown command") == NULL)
         say_refusal(r->str);
     else
@@ -357,7 +356,7 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
     redisReply *r;
 
     if (o->tls && o->server == NULL) {
-        fprintf(stderr, "gomsgctl: TLS is for -s HOST:PORT; a control socket has none\n");
+        fprintf(stderr, "gomsgctl: TLS requires -s HOST:PORT; the control socket does not use TLS\n");
         exit(EXIT_USAGE);
     }
     c = reach(o, quiet);

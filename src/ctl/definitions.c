@@ -59,7 +59,7 @@ static int export_to(const struct ctl_options *o, int argc, char **argv)
     if (definitions != NULL) {
         code = write_file(argv[2], definitions);
     } else if (text != NULL) {
-        fprintf(stderr, "gomsgctl: the server's answer holds no definitions\n");
+        fprintf(stderr, "gomsgctl: the server's response contains no definitions\n");
         code = EXIT_REFUSED;
     }
     json_decref(answer);
@@ -103,8 +103,8 @@ static int import_from(const struct ctl_options *o, int argc, char **argv)
     }
     /* curl saves a refusal of the management API like any other answer. */
     if (json_is_array(definitions) || json_is_string(json_object_get(definitions, "error"))) {
-        fprintf(stderr, "gomsgctl: %s holds no definitions, but %s\n", argv[2],
-                json_is_array(definitions) ? "a list" : "a server's error");
+        fprintf(stderr, "gomsgctl: %s contains %s instead of definitions\n", argv[2],
+                json_is_array(definitions) ? "a list" : "an error response");
         json_decref(definitions);
         return EXIT_REFUSED;
     }

@@ -286,7 +286,7 @@ static int start_node(const struct dev *d, unsigned node)
 
     mem_free(data);
     if (err < 0) {
-        fprintf(stderr, "gomsgctl: the directory of node %u cannot be made: %s\n", node, err_text(err));
+        fprintf(stderr, "gomsgctl: cannot create the directory of node %u: %s\n", node, err_text(err));
         return 1;
     }
     if (node_state(d, node, &pid) != DEV_STOPPED)
@@ -342,12 +342,12 @@ static int wait_ready(const struct dev *d, unsigned first, unsigned last)
 
             /* It takes its lock within the first moments. */
             if (clock_mono_us() - begun > 2000000 && node_state(d, node, &pid) == DEV_STOPPED) {
-                fprintf(stderr, "gomsgctl: node %u has ended\n", node);
+                fprintf(stderr, "gomsgctl: node %u has exited\n", node);
                 show_end_of_log(d, node);
                 return 1;
             }
             if (clock_mono_us() > until) {
-                fprintf(stderr, "gomsgctl: node %u does not serve after %d s\n", node, START_TIMEOUT_MS / 1000);
+                fprintf(stderr, "gomsgctl: node %u is not ready after %d s\n", node, START_TIMEOUT_MS / 1000);
                 show_end_of_log(d, node);
                 return 1;
             }
@@ -378,7 +378,8 @@ static int wait_healthy(const struct dev *d)
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
         ;
     if (!WIFEXITED(status) || WEXITSTATUS(status) != 0) {
-        fprintf(stderr, "gomsgctl: the nodes run, but not every partition has its leader and replicas; gomsgctl cluster partitions tells more\n");
+        fprintf(stderr, "gomsgctl: the nodes are running, but some partitions lack a leader or replicas; "
+                        "see gomsgctl cluster partitions\n");
         return 1;
     }
     return 0;
@@ -389,7 +390,7 @@ static int signal_node(const struct dev *d, unsigned node, int number)
     pid_t pid;
 
     if (node_state(d, node, &pid) == DEV_STOPPED) {
-        fprintf(stderr, "gomsgctl: node %u does not run\n", node);
+        fprintf(stderr, "gomsgctl: node %u is not running\n", node);
         return 1;
     }
     return kill(pid, number) < 0 ? fail("cannot signal", "gomsgd") : 0;
@@ -461,7 +462,8 @@ static int up(struct dev *d, unsigned wanted, unsigned base_port, bool choose, b
         if (taken != 0) {
             char *holder = port_holder((uint16_t)taken);
 
-            fprintf(stderr, "gomsgctl: port %u is taken%s%s%s; dev up --base-port PORT (or auto) uses others\n", taken, holder == NULL ? "" : " (", holder == NULL ? "" : holder,
+            fprintf(stderr, "gomsgctl: port %u is in use%s%s%s; choose other ports with dev up --base-port "
+                            "PORT (or auto)\n", taken, holder == NULL ? "" : " (", holder == NULL ? "" : holder,
                     holder == NULL ? "" : ")");
             mem_free(holder);
             return 1;
@@ -469,7 +471,7 @@ static int up(struct dev *d, unsigned wanted, unsigned base_port, bool choose, b
         /* Not before: other verbs take the folder for a cluster, and look no further. */
         err = file_make_dirs(d->dir);
         if (err < 0) {
-            fprintf(stderr, "gomsgctl: %s cannot be made: %s\n", d->dir, err_text(err));
+            fprintf(stderr, "gomsgctl: cannot create %s: %s\n", d->dir, err_text(err));
             return 1;
         }
         code = write_config(d);
@@ -668,7 +670,7 @@ static int act(struct dev *d, const struct verb *verb, char **words, const struc
     if (strcmp(words[1], "up") == 0)
         return up(d, wish->nodes, wish->base_port, wish->choose, wish->tls);
     if (d->nodes == 0) {
-        fprintf(stderr, "gomsgctl: there is no cluster in %s; gomsgctl dev up makes one\n", d->dir);
+        fprintf(stderr, "gomsgctl: there is no cluster in %s; create one with gomsgctl dev up\n", d->dir);
         return 1;
     }
     if (strcmp(words[1], "status") == 0)
@@ -676,7 +678,7 @@ static int act(struct dev *d, const struct verb *verb, char **words, const struc
     if (strcmp(words[1], "down") == 0)
         return down(d, wish->delete);
     if (!number(words[2], 1, d->nodes, &node)) {
-        fprintf(stderr, "gomsgctl: nodes are 1 to %u, not \"%s\"\n", d->nodes, words[2]);
+        fprintf(stderr, "gomsgctl: the node must be 1 to %u, not \"%s\"\n", d->nodes, words[2]);
         return help_usage(verb);
     }
     return one_node(d, words[1], node);
@@ -698,13 +700,13 @@ int dev_main(int argc, char **argv, bool json, bool tls, struct render_style sty
             d.dir = value;
         } else if ((value = value_of("-n", argc, argv, &i)) != NULL) {
             if (!number(value, 1, DEV_NODES_MAX, &wish.nodes)) {
-                fprintf(stderr, "gomsgctl: -n is a number of nodes from 1 to %d, not \"%s\"\n", DEV_NODES_MAX, value);
+                fprintf(stderr, "gomsgctl: -n must be a number of nodes from 1 to %d, not \"%s\"\n", DEV_NODES_MAX, value);
                 return 2;
             }
         } else if ((value = value_of("--base-port", argc, argv, &i)) != NULL) {
             wish.choose = strcmp(value, "auto") == 0;
             if (!wish.choose && !number(value, 1024, port_max, &wish.base_port)) {
-                fprintf(stderr, "gomsgctl: --base-port is a port from 1024 to %u or auto, not \"%s\"\n", port_max, value);
+                fprintf(stderr, "gomsgctl: --base-port must be a port from 1024 to %u or auto, not \"%s\"\n", port_max, value);
                 return 2;
             }
         } else if (strcmp(argv[i], "--delete") == 0) {
@@ -720,9 +722,9 @@ int dev_main(int argc, char **argv, bool json, bool tls, struct render_style sty
         return help_unknown(MIN_OF(n, 2), words);
     if (odd != NULL) {
         if (verb_has_option(verb, odd) || strcmp(odd, "--dir") == 0)
-            fprintf(stderr, "gomsgctl: %s wants a value\n", odd);
+            fprintf(stderr, "gomsgctl: %s requires a value\n", odd);
         else
-            fprintf(stderr, "gomsgctl: %s takes no \"%s\"\n", verb->words, odd);
+            fprintf(stderr, "gomsgctl: %s does not accept \"%s\"\n", verb->words, odd);
         return help_usage(verb);
     }
     if (n - 2 != verb->min)

@@ -42,15 +42,15 @@ static bool take_file(struct writer *w, int socket)
     char line[256];
 
     if (!fetch_line(socket, line, sizeof(line)))
-        return said("SYNC", "the connection broke");
+        return said("SYNC", "connection lost");
     len = line[0] == '$' ? strtoull(line + 1, NULL, 10) : 0;
     if (len < HEAD + END)
-        return said("SYNC", line[0] == '-' ? line + 1 : "an answer that was not expected");
+        return said("SYNC", line[0] == '-' ? line + 1 : "unexpected reply");
     errno = 0;
     if (!fetch_bytes(socket, -1, skip, "exporting") ||
         !fetch_bytes(socket, w->fd, len - skip - END, "exporting") ||
         !fetch_bytes(socket, -1, END, "exporting"))
-        return said("the file", errno != 0 ? strerror(errno) : "the connection broke");
+        return said("the file", errno != 0 ? strerror(errno) : "connection lost");
     w->bytes += len - skip - END;
     return true;
 }
@@ -101,7 +101,7 @@ static bool end_file(struct writer *w)
     rdb_put_end(&end, crc64(0, all.data, all.len));
     munmap(p, w->bytes);
     ok = ok ? write(w->fd, end.data, end.len) == (ssize_t)end.len || said("the file", strerror(errno))
-            : said("the file", "it came damaged");
+            : said("the file", "the received data is corrupt");
     w->bytes += end.len;
     buf_fini(&end);
     return ok;
@@ -141,7 +141,7 @@ static bool take_all(struct writer *w, const struct ctl_options *o, struct nodes
     ok = after != NULL;
     if (ok && strcmp(before, after) != 0) {
         fprintf(stderr,
-                "gomsgctl: partitions changed their leaders meanwhile, and keys may be missing: try again\n");
+                "gomsgctl: partition leaders changed during the export, so keys may be missing: try again\n");
         ok = false;
     }
     mem_free(before);

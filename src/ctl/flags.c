@@ -38,11 +38,11 @@ static bool take(const struct flag *f, const char *text)
         return true;
     }
     if (f->kind == FLAG_TIME)
-        fprintf(stderr, "gomsgctl: %s is a time from %dms to %ds, not \"%s\"\n", f->name, f->least,
+        fprintf(stderr, "gomsgctl: %s must be a time from %dms to %ds, not \"%s\"\n", f->name, f->least,
                 f->most / 1000, text);
     else
-        fprintf(stderr, "gomsgctl: %s is a number from %d to %d, not \"%s\"\n", f->name, f->least, f->most,
-                text);
+        fprintf(stderr, "gomsgctl: %s must be a number from %d to %d, not \"%s\"\n", f->name, f->least,
+                f->most, text);
     return false;
 }
 
@@ -62,7 +62,7 @@ static bool read_option(const struct ctl_line *l, const struct verb *v, const st
     else if (f->kind == FLAG_SWITCH)
         return *(bool *)f->value = true;
     else if (word[len] != '=' && ++*at == l->argc)
-        fprintf(stderr, "gomsgctl: %s wants a value\n", f->name);
+        fprintf(stderr, "gomsgctl: %s requires a value\n", f->name);
     else
         return take(f, word[len] == '=' ? word + len + 1 : l->argv[*at]);
     return false;

@@ -84,7 +84,7 @@ static bool said(const struct source *s, const redisReply *r)
     fprintf(stderr, "\ngomsgctl: %s: %s\n", replica_name(s->options),
             r == NULL        ? s->redis->errstr
             : r->str != NULL ? r->str
-                             : "an answer that was not expected");
+                             : "unexpected reply");
     return false;
 }
 
@@ -112,7 +112,7 @@ static bool place(struct source *s, uint32_t db, struct slice key, int64_t time,
         if (rdb_value_skip(&ahead, item.type, &item.value_bytes) == 0)
             return intake_key(&s->follow->intake, &item);
     }
-    intake_leave_out(&s->follow->intake, db, key, "its value has a form that is not known");
+    intake_leave_out(&s->follow->intake, db, key, "unknown value encoding");
     return true;
 }
 
@@ -347,7 +347,7 @@ static bool count_keys(struct families *s, redisContext *c, const char *whose)
                 fprintf(stderr, "gomsgctl: the keys of %s cannot be counted: %s\n", whose,
                         r == NULL        ? c->errstr
                         : r->str != NULL ? r->str
-                                         : "an answer that was not expected");
+                                         : "unexpected reply");
             ok = ok && count_page(s, c, db, r->element[1]);
             mem_free(cursor);
             cursor = mem_strdup(ok ? r->element[0]->str : "0");
@@ -539,7 +539,7 @@ static bool delete_gone(struct follow *f)
     for (size_t i = 0; i < f->count && f->sent.n != 0; i++)
         add_keys(&now, f->sources[i].file.bytes);
     if (now.n == 0 && f->sent.n != 0) {
-        fprintf(stderr, "gomsgctl: %s came back without keys; %s keeps what it has\n", source_name(f),
+        fprintf(stderr, "gomsgctl: %s is empty after reconnecting; %s keeps its keys\n", source_name(f),
                 target_name(f));
         f->hopeless = true;
         return false;
@@ -581,10 +581,10 @@ static bool begin_again(struct follow *f)
         clock_mono_us() + (uint64_t)(f->options->timeout_ms != 0 ? f->options->timeout_ms : ANSWER_MS) * 1000;
 
     if (f->intake.fatal != NULL)
-        fprintf(stderr, "gomsgctl: %s takes no more: %s\n", target_name(f), f->intake.fatal);
+        fprintf(stderr, "gomsgctl: %s refuses further writes: %s\n", target_name(f), f->intake.fatal);
     if (f->hopeless || f->intake.fatal != NULL || !nodes_finish(f->intake.nodes))
         return false;
-    fprintf(stderr, "gomsgctl: beginning again with all keys of %s\n", source_name(f));
+    fprintf(stderr, "gomsgctl: starting a full resync from %s\n", source_name(f));
     for (int ms = AGAIN_MS; clock_mono_us() < until_us; ms += ms / 2) {
         close_sources(f);
         (void)poll(NULL, 0, ms);
@@ -600,8 +600,8 @@ static void say_following(const struct follow *f)
 {
     if (!f->transfer.once && !transfer_is_stopping())
         fprintf(stderr,
-                "gomsgctl: the keys of %s are %s, and so is what changes from now on; when the "
-                "applications have stopped writing %s: Ctrl-C, or kill -INT %d\n",
+                "gomsgctl: initial sync done, the keys of %s are %s; replicating changes. When the "
+                "applications have stopped writing %s, press Ctrl-C or run kill -INT %d\n",
                 source_name(f), f->exporting ? "there" : "here", f->exporting ? "here" : "there",
                 (int)getpid());
 }
@@ -618,14 +618,15 @@ static bool move(struct follow *f)
         if (!begin_again(f))
             return false;
     transfer_release_stop();
-    fprintf(stderr, "gomsgctl: all is %s, with %llu changes: %s\n", where, (unsigned long long)f->copied,
+    fprintf(stderr, "gomsgctl: all data is %s, including %llu changes: %s\n", where,
+            (unsigned long long)f->copied,
             f->no_checksum
-                ? "the applications may go on; counting the keys of both"
-                : "comparing the values of both; a key that is written before that ends will differ");
+                ? "the applications may resume; counting keys on both sides"
+                : "comparing values on both sides; keys written during the comparison will differ");
     for (size_t i = 0; i < f->count; i++)
         news |= replica_has_news(f->sources[i].replica);
     if (news)
-        fprintf(stderr, "gomsgctl: functions have changed in %s meanwhile: load them %s, too\n",
+        fprintf(stderr, "gomsgctl: functions changed in %s during the migration: load them %s, too\n",
                 source_name(f), where);
     return compare(f, f->options);
 }
@@ -638,7 +639,7 @@ static char *find_port(const struct ctl_options *o, int *ret_code)
     char *address = client_listener(status, "resp", o);
 
     if (text != NULL && address == NULL) {
-        fprintf(stderr, "gomsgctl: the node has no resp.listen; -s names a port with TLS\n");
+        fprintf(stderr, "gomsgctl: the node has no resp.listen; specify a TLS port with -s\n");
         *ret_code = EXIT_REFUSED;
     }
     json_decref(status);

@@ -91,7 +91,7 @@ static char *reason_of(const struct haul *h, const struct haul_vhost *v, enum ha
 {
     const struct amqp_link *l = &v->links[side];
     const char *hint = l->code == AMQP_RESOURCE_LOCKED && strstr(l->wire.why, HAUL_PREFIX) != NULL
-                           ? "; another move is connected, or both sides are one server"
+                           ? "; another migration is running, or source and target are the same server"
                        : strstr(l->wire.why, "user_id property") != NULL
                            ? "; the user at the target needs the tag impersonator"
                            : "";
@@ -117,7 +117,7 @@ static bool recover(struct haul *h, struct haul_vhost *v, enum haul_side side, s
         p->since_us = clock_mono_us();
     h->given_up |= may && clock_mono_us() - p->since_us > (uint64_t)ms * 1000;
     if (may && (first || h->given_up))
-        fprintf(stderr, "gomsgctl: %s; %s\n", shown, h->given_up ? "given up" : "trying again");
+        fprintf(stderr, "gomsgctl: %s; %s\n", shown, h->given_up ? "giving up" : "trying again");
     mem_free(shown);
     if (!may || h->given_up) {
         *ret_why = why;
@@ -144,7 +144,7 @@ static bool reach_for(struct haul *h, struct haul_queue *q, enum haul_side side)
 {
     if (reach(h, q->vhost, side))
         return true;
-    stick(q, q->vhost->refusal != NULL ? q->vhost->refusal : "the move was given up");
+    stick(q, q->vhost->refusal != NULL ? q->vhost->refusal : "the migration was aborted");
     return false;
 }
 
@@ -587,13 +587,13 @@ static bool hear_confirms(struct flight *f, const size_t *sent, size_t n)
         if (!amqp_link_hear(l, -1, &m))
             return false;
         if (m.id == AMQP_ID_basic_return) /* its confirm would follow */
-            return amqp_link_fail(l, "the queue was deleted there, or its binding");
+            return amqp_link_fail(l, "the target queue or its binding was deleted");
         r = reader_of(m.fields);
         tag = reader_be64(&r);
         multiple = reader_u8(&r) & 1;
         if ((m.id != AMQP_ID_basic_ack && m.id != AMQP_ID_basic_nack) || r.bad || tag < first ||
             tag - first >= n)
-            return amqp_link_fail(l, "an answer came that is no confirm of what was published");
+            return amqp_link_fail(l, "the answer is not a confirm of a published message");
         for (size_t k = multiple ? 0 : tag - first; k <= tag - first; k++) {
             if (answered[k])
                 continue;
@@ -700,7 +700,8 @@ static void watch_for_drops(struct flight *f, uint64_t expected)
     if (q->limits.bytes >= 0 && !q->stuck && q->consumers[HAUL_TARGET] == 0 &&
         haul_look(f->haul, q, HAUL_TARGET) && q->consumers[HAUL_TARGET] == 0 &&
         q->depth[HAUL_TARGET] < expected)
-        stick(q, "messages have gone from the target without a consumer: it may drop them for its limit");
+        stick(q, "messages disappeared from the target queue, which has no consumer: its length limit may be "
+                 "dropping them");
 }
 
 /* Phases 2 to 5. False: the source's link has failed. */
@@ -798,7 +799,7 @@ static size_t plan(struct haul *h, struct haul_queue *q, struct journal_page *pa
         return 0;
     room = room_of(q, page);
     if (room == 0) {
-        haul_set_note(q, "it is full at the target");
+        haul_set_note(q, "the target queue is full");
         return 0;
     }
     ready = MIN_OF(ready, room);
@@ -828,7 +829,7 @@ static bool is_in_order(const struct flight *f)
         if (m->partitioned || m->offset < least)
             return amqp_link_fail(link_of(f->queue, HAUL_SOURCE),
                                   m->partitioned ? "its topic has several partitions: see export kafka"
-                                                 : "the offsets of the stream go back");
+                                                 : "the stream's offsets went backwards");
         least = m->offset + 1;
     }
     return true;
@@ -875,7 +876,7 @@ size_t haul_turn(struct haul *h, struct haul_queue *q, uint64_t most, bool last)
     size_t count;
 
     if (q->trickles >= TRICKLES_MAX)
-        stick(q, "messages still come to the source");
+        stick(q, "messages are still arriving at the source");
     while (!q->stuck && !h->given_up && (count = plan(h, q, page, most, last)) != 0) {
         struct flight f = {.haul = h, .queue = q, .page = page};
         bool ok = take_and_fly(&f, count, last);

@@ -20,7 +20,7 @@
 
 static void file_shrank(int number)
 {
-    static const char text[] = "\ngomsgctl: the file became shorter while it was read\n";
+    static const char text[] = "\ngomsgctl: the file was truncated while being read\n";
 
     (void)number;
     if (write(STDERR_FILENO, text, sizeof(text) - 1) < 0)
@@ -37,7 +37,8 @@ bool import_map(int fd, const char *name, struct import_file *ret)
     if (fd < 0 || fstat(fd, &st) < 0) {
         fprintf(stderr, "gomsgctl: %s: %s\n", name, strerror(errno));
     } else if (!S_ISREG(st.st_mode) || st.st_size == 0) {
-        fprintf(stderr, "gomsgctl: %s: %s\n", name, S_ISREG(st.st_mode) ? "it is empty" : "it is no file");
+        fprintf(stderr, "gomsgctl: %s: %s\n", name,
+                S_ISREG(st.st_mode) ? "it is empty" : "not a regular file");
     } else {
         p = mmap(NULL, (size_t)st.st_size, PROT_READ, MAP_PRIVATE, fd, 0);
         if (p == MAP_FAILED)
@@ -67,10 +68,10 @@ bool import_check(const struct import_file *s)
         if (err == ERR_LEVEL)
             fprintf(stderr,
                     "gomsgctl: %s has version %d of the RDB format; versions %d to %d and Valkey's %d are "
-                    "known\n",
+                    "supported\n",
                     s->name, f.version, RDB_VERSION_MIN, RDB_VERSION_MAX, RDB_VERSION_VALKEY);
         else
-            fprintf(stderr, "gomsgctl: %s is no RDB file of Redis\n", s->name);
+            fprintf(stderr, "gomsgctl: %s is not a Redis RDB file\n", s->name);
         return false;
     }
     memcpy(&stored, s->bytes.data + s->bytes.len - MIN_OF(s->bytes.len, sizeof(stored)), sizeof(stored));
@@ -81,7 +82,7 @@ bool import_check(const struct import_file *s)
     }
     progress_end(&progress);
     if (crc != 0)
-        fprintf(stderr, "gomsgctl: %s is damaged or cut short: its checksum is wrong; nothing was changed\n",
+        fprintf(stderr, "gomsgctl: %s is corrupt or truncated: checksum mismatch; nothing was changed\n",
                 s->name);
     return crc == 0;
 }
@@ -90,7 +91,7 @@ static void say_unknown(const struct import_file *s, const struct rdb_item *item
 {
     char *name = render_name(item->key);
 
-    fprintf(stderr, "gomsgctl: %s cannot be read beyond the key %s, whose type %u is not known\n", s->name,
+    fprintf(stderr, "gomsgctl: %s cannot be read beyond the key %s, which has the unknown type %u\n", s->name,
             name, item->type);
     mem_free(name);
 }
@@ -111,17 +112,17 @@ bool import_send(struct intake *m, const struct import_file *s)
         else if (item.what == RDB_FUNCTION)
             ok = intake_library(m, item.value);
         else
-            intake_leave_out(m, 0, SLICE_NONE, "data of a module");
+            intake_leave_out(m, 0, SLICE_NONE, "module data");
         progress_look(&progress, (uint64_t)(f.r.p - s->bytes.data), tally_keys(&m->taken));
     }
     ok = ok && nodes_finish(m->nodes);
     progress_end(&progress);
     if (m->fatal != NULL)
-        fprintf(stderr, "gomsgctl: the server takes no more: %s\n", m->fatal);
+        fprintf(stderr, "gomsgctl: the server refuses further writes: %s\n", m->fatal);
     if (err == ERR_UNSUPPORTED)
         say_unknown(s, &item);
     else if (err != 0)
-        fprintf(stderr, "gomsgctl: %s is damaged\n", s->name);
+        fprintf(stderr, "gomsgctl: %s is corrupt\n", s->name);
     rdb_file_close(&f);
     return ok && err == 0 && m->fatal == NULL;
 }

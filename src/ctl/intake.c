@@ -75,8 +75,8 @@ static void judge_trial(struct intake *m, const struct nodes_answer *a)
     } else if (strstr(a->error, "DUMP payload version") != NULL ||
                strstr(a->error, "Bad data format") != NULL) {
         m->times = INTAKE_TIMES_DROPPED;
-        fprintf(stderr, "\ngomsgctl: the Redis refuses times to live of hash fields, which need 7.4: "
-                        "hashes go without them\n");
+        fprintf(stderr, "\ngomsgctl: the target refuses hash field TTLs, which need Redis 7.4: copying "
+                        "hashes without them\n");
     } else {
         intake_leave_out(m, a->db, a->key, words_of(a->error));
     }
@@ -207,7 +207,7 @@ bool intake_key(struct intake *m, const struct rdb_item *item)
     }
     CHECK(rdb_kind_of(item->type, &kind) == 0);
     if (item->annotated)
-        intake_leave_out(m, 0, SLICE_NONE, "data of a module");
+        intake_leave_out(m, 0, SLICE_NONE, "module data");
     if (m->pace != NULL)
         transfer_pace(m->pace, item->key.len + item->value.len);
     if (m->times == INTAKE_TIMES_SENT || !rdb_has_field_times(item->type))
@@ -246,8 +246,7 @@ static void tell_untimed(const struct names *hashes)
 {
     struct reader r = reader_of(buf_slice(&hashes->all));
 
-    fprintf(stderr,
-            "gomsgctl: hashes whose fields will not expire there: %llu:", (unsigned long long)hashes->n);
+    fprintf(stderr, "gomsgctl: hashes copied without their field TTLs: %llu:", (unsigned long long)hashes->n);
     for (int i = 0; i < NAMES_MAX && reader_left(&r) > 0; i++) {
         struct slice key;
         uint32_t db;
@@ -270,7 +269,7 @@ void intake_tell_left_out(const struct intake *m)
         const json_t *name;
         size_t k;
 
-        fprintf(stderr, "gomsgctl: left out: %llu (%s):", (unsigned long long)r->keys, r->text);
+        fprintf(stderr, "gomsgctl: skipped: %llu (%s):", (unsigned long long)r->keys, r->text);
         json_array_foreach (r->names, k, name)
             fprintf(stderr, " %s", json_string_value(name));
         fprintf(stderr, r->keys > json_array_size(r->names) ? " ...\n" : "\n");

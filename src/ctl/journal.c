@@ -170,13 +170,14 @@ static bool read_records(struct journal *j, struct slice bytes)
     if (bytes.len == 0)
         return true;
     if (!next_record(&file, &name, &page))
-        return said(j, "it is none, or damaged");
+        return said(j, "it is corrupt or not a journal");
     if (!slice_eq(name, slice_str(j->whose)))
-        return said(j, "it is of a move between other servers; --journal names another file");
+        return said(j,
+                    "it belongs to a migration between other servers; specify another file with --journal");
     while (ok && next_record(&file, &name, &page)) {
         char *text = mem_strdup_slice(name);
 
-        ok = read_page(&page, journal_page(j, text)) || said(j, "it is damaged");
+        ok = read_page(&page, journal_page(j, text)) || said(j, "it is corrupt");
         mem_free(text);
     }
     return ok;

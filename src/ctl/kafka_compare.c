@@ -226,10 +226,10 @@ static bool compare_topic(struct scan *c, const struct move_topic *t, json_t *ro
     for (size_t i = 0; i < n; i++)
         same &= trail_keeps_offsets(&t->lanes[i]->trail);
     if (fine && c->expired != 0)
-        side_warn(&c->m->target, "topic %s: retention has taken %llu records there that %s still has",
+        side_warn(&c->m->target, "topic %s: retention has deleted %llu records that %s still has",
                   t->from->name, (unsigned long long)c->expired, c->m->source.options.server);
     if (fine && c->keyless != 0)
-        side_warn(&c->m->source, "topic %s is compacted, so its %llu records without a key are left out",
+        side_warn(&c->m->source, "topic %s is compacted, so its %llu records without a key are skipped",
                   t->from->name, (unsigned long long)c->keyless);
     if (fine)
         json_array_append_new(rows, move_row(c->m, "topic", slice_str(t->from->name), source, target, same));
@@ -255,7 +255,7 @@ static bool note_latecomers(struct move *m, json_t *rows)
             written |= t->from->parts[k]->offset > t->lanes[k]->from.next;
         if (!written)
             continue;
-        side_warn(&m->source, "topic %s was written after the copy had ended; the next run brings the rest",
+        side_warn(&m->source, "topic %s received records after the copy ended; run again to copy them",
                   t->from->name);
         if (!m->transfer.once) {
             json_object_set_new(row, "state", json_string("BEHIND"));

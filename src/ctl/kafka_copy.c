@@ -16,21 +16,20 @@ static bool refuse(struct move *m, const struct lane *lane, int64_t end)
     const char *topic = lane->to->topic->name;
 
     if (end < lane->trail.target)
-        return side_fail(
-            &m->target,
-            "topic %s, partition %d: it ends at offset %lld, but %lld were copied to it; delete the "
-            "topic there to begin again",
-            topic, lane->to->index, (long long)end, (long long)lane->trail.target);
+        return side_fail(&m->target,
+                         "topic %s, partition %d: it ends at offset %lld, but %lld were copied to it; delete "
+                         "the target topic to start over",
+                         topic, lane->to->index, (long long)end, (long long)lane->trail.target);
     if (lane->returns)
         return side_fail(
             &m->target,
-            "topic %s, partition %d was written after it had been copied to %s (it ends at offset "
-            "%lld, not %lld); finish that move first, or leave the topic out with --topics",
+            "topic %s, partition %d received records after it was copied to %s (it ends at offset %lld, not "
+            "%lld); finish that migration first, or exclude the topic with --topics",
             topic, lane->to->index, m->source.options.server, (long long)end, (long long)lane->trail.target);
     return side_fail(&m->target,
                      "topic %s, partition %d holds records that are not from %s (it ends at offset %lld, not "
-                     "%lld); leave it out with --topics, or, if nobody needs them and no second run is at "
-                     "work, delete the topic there",
+                     "%lld); exclude it with --topics, or delete the target topic if the records are not "
+                     "needed and no other migration is running",
                      topic, lane->to->index, m->source.options.server, (long long)end,
                      (long long)lane->trail.target);
 }
@@ -114,7 +113,7 @@ static bool pack(struct move *m, struct lane *lane, enum batch_codec codec)
     }
     CHECK(batch_header_read(plain.data, plain.len, &h) == 0);
     return batch_recode(plain.data, &h, codec, BATCH_LEVEL_DEFAULT, plain.len, &lane->batch) == 0 ||
-           side_fail(&m->source, "topic %s, partition %d: a record in front of offset %lld is damaged",
+           side_fail(&m->source, "topic %s, partition %d: a record before offset %lld is corrupt",
                      lane->to->topic->name, lane->to->index, (long long)lane->from.next);
 }
 

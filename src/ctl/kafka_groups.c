@@ -151,8 +151,9 @@ static bool write_offsets(struct move *m, struct group *g)
     code = side_ask_coordinator(s, g->name, &r, &in);
     /* The other groups go on; the table shows this one as different. */
     if (code != 0 && code != SIDE_FAILED)
-        side_warn(s, "group %.*s takes no offsets: %s (%s)", (int)g->name.len, (const char *)g->name.data,
-                  code == KAFKA_ERR_UNKNOWN_MEMBER_ID ? "it has members there" : kafka_error_text(code),
+        side_warn(s, "cannot commit offsets for group %.*s: %s (%s)", (int)g->name.len,
+                  (const char *)g->name.data,
+                  code == KAFKA_ERR_UNKNOWN_MEMBER_ID ? "it has active members" : kafka_error_text(code),
                   kafka_error_name(code));
     return code != SIDE_FAILED && read_offsets(m, s, g);
 }
@@ -180,8 +181,8 @@ static json_t *row_of(struct move *m, const struct group *g)
         further += x->theirs > x->wanted;
     }
     if (further != 0)
-        side_warn(&m->target, "group %.*s is further there in %zu partitions, and stays so", (int)g->name.len,
-                  (const char *)g->name.data, further);
+        side_warn(&m->target, "group %.*s is ahead of the source in %zu partitions; keeping those offsets",
+                  (int)g->name.len, (const char *)g->name.data, further);
     return move_row(m, "group", g->name, source, target, g->same);
 }
 
@@ -264,7 +265,7 @@ bool move_groups(struct move *m, json_t *rows)
 
     for (void *at = json_object_iter(names); fine && at != NULL; at = json_object_iter_next(names, at)) {
         if (json_is_true(json_object_iter_value(at)))
-            side_warn(&m->source, "share group %s is left out", json_object_iter_key(at));
+            side_warn(&m->source, "share group %s is skipped", json_object_iter_key(at));
         else
             fine = move_group(m, slice_of(json_object_iter_key(at), json_object_iter_key_len(at)), rows);
     }

@@ -52,7 +52,7 @@ static void replay_entry(void *arg, size_t which, const struct record *r)
     put_key(&p->key, p->m, lane, reverse);
     if (slice_eq(r->key, buf_slice(&p->key)) &&
         !trail_note(reverse ? &lane->reverse : &lane->trail, r->value))
-        (void)side_fail(p->side, "topic " MOVE_JOURNAL " is damaged at offset %lld", (long long)r->offset);
+        (void)side_fail(p->side, "topic " MOVE_JOURNAL " is corrupt at offset %lld", (long long)r->offset);
 }
 
 static bool replay(struct move *m, struct side *s)

@@ -52,7 +52,7 @@ int link_answer(struct wire *w, size_t *at, const struct link_api *api, struct k
         kafka_skip_tags(&r);
     body = slice_of(r.p, reader_left(&r));
     if (r.bad || kafka_check(api->response, api->version, body) != 0) {
-        snprintf(w->why, sizeof(w->why), "the answer is no %s", api->response->name);
+        snprintf(w->why, sizeof(w->why), "the answer is not a valid %s", api->response->name);
         return ERR_MALFORMED;
     }
     kin_init(ret, api->response, api->version, body);
@@ -113,8 +113,8 @@ static int offer(struct wire *w, enum sasl_mechanism mechanism)
     code = kin_i16(&in, "ErrorCode", 0);
     if (code == 0)
         return 0;
-    snprintf(w->why, sizeof(w->why), "no login by %s: %s (%s)", sasl_name(mechanism), kafka_error_text(code),
-             kafka_error_name(code));
+    snprintf(w->why, sizeof(w->why), "cannot authenticate with %s: %s (%s)", sasl_name(mechanism),
+             kafka_error_text(code), kafka_error_name(code));
     return ERR_INVALID;
 }
 
@@ -148,11 +148,11 @@ static int prove(struct wire *w, const struct link_login *login)
     scram_client_first(&x, slice_str(login->user), buf_slice(&nonce), &message);
     err = say(w, &message, &answer);
     if (err == 0 && !scram_client_final(&x, answer, slice_str(login->password), &message))
-        err = refused(w, "no login", "the server's challenge is not valid");
+        err = refused(w, "authentication failed", "the server's challenge is not valid");
     if (err == 0)
         err = say(w, &message, &answer);
     if (err == 0 && !scram_client_trusts(&x, answer))
-        err = refused(w, "no login", "the server does not know the password");
+        err = refused(w, "authentication failed", "the server's SCRAM signature is not valid");
     scram_exchange_fini(&x);
     buf_fini(&nonce);
     return err;

@@ -105,8 +105,8 @@ static bool follow(struct move *m)
 
     transfer_catch_stop();
     fprintf(stderr,
-            "gomsgctl: the records of %s are in %s, and so is what comes from now on; when producers and "
-            "consumers have stopped there: Ctrl-C, or kill -INT %d\n",
+            "gomsgctl: initial sync done, the records of %s are in %s; replicating new records. When the "
+            "source's producers and consumers have stopped, press Ctrl-C or run kill -INT %d\n",
             m->source.options.server, m->target.options.server, (int)getpid());
     for (size_t i = 0; i < m->count; i++)
         m->cursors[i]->end = SIDE_OFFSET_MAX;
@@ -129,7 +129,8 @@ static bool finish(struct move *m, const struct ctl_options *o, const struct ver
     bool fine = move_write_positions(m, false) && move_groups(m, groups) && move_finish_topics(m);
 
     if (fine)
-        fprintf(stderr, "gomsgctl: all is in %s, %llu records by this run; comparing both\n",
+        fprintf(stderr,
+                "gomsgctl: all data is in %s, %llu records copied in this run; comparing both sides\n",
                 m->target.options.server, (unsigned long long)m->copied);
     fine = fine && move_compare(m, rows);
     json_array_extend(rows, groups);
@@ -178,7 +179,7 @@ static bool read_line(struct move *m, const struct ctl_line *l, const struct ver
     *ret_mechanism = sasl_find(slice_str(mechanism));
     if (*ret_mechanism <= SASL_SCRAM_SHA_512)
         return true;
-    fprintf(stderr, "gomsgctl: --peer-mechanism is PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, not \"%s\"\n",
+    fprintf(stderr, "gomsgctl: --peer-mechanism must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, not \"%s\"\n",
             mechanism);
     return false;
 }
@@ -192,7 +193,7 @@ static char *own_address(const struct ctl_options *o, int *ret_code)
     char *address = client_listener(status, listener, o);
 
     if (text != NULL && address == NULL) {
-        fprintf(stderr, "gomsgctl: the node has no listener for %s; --address names one\n", listener);
+        fprintf(stderr, "gomsgctl: the node has no listener for %s; specify one with --address\n", listener);
         *ret_code = EXIT_REFUSED;
     }
     json_decref(status);

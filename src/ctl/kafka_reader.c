@@ -133,8 +133,8 @@ const struct record *cursor_look(struct side *s, struct cursor *c)
     if (err != 0 && err != ERR_MORE)
         (void)side_fail(s, "topic %s, partition %d, at offset %lld: %s", c->part->topic->name, c->part->index,
                         (long long)c->next,
-                        err == ERR_UNSUPPORTED ? "the records have a format of before Kafka 0.11"
-                                               : "a batch is damaged");
+                        err == ERR_UNSUPPORTED ? "the record format is older than Kafka 0.11"
+                                               : "a batch is corrupt");
     cursor_seek(c, c->next);
     return NULL;
 }
@@ -247,6 +247,6 @@ bool cursors_read(struct side *s, struct cursor *const *cursors, size_t count, i
 bool cursor_note_stuck(struct side *s, const struct cursor *c)
 {
     return side_trouble(
-        s, "topic %s, partition %d: nothing comes from offset %lld on; is a transaction open there?",
+        s, "topic %s, partition %d: fetches return nothing from offset %lld; is a transaction open?",
         c->part->topic->name, c->part->index, (long long)c->next);
 }

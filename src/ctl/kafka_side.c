@@ -270,7 +270,7 @@ static bool read_topic(struct side *s, struct kin *in)
     if (t == NULL && (t = add_topic(s, name)) == NULL)
         return false;
     if (id != NULL && t->used && memcmp(id, t->id, sizeof(t->id)) != 0)
-        return side_fail(s, "topic %s was deleted and made again meanwhile", t->name);
+        return side_fail(s, "topic %s was deleted and re-created during the migration", t->name);
     if (id != NULL)
         memcpy(t->id, id, sizeof(t->id));
     t->internal = internal;
@@ -288,7 +288,7 @@ static bool read_metadata(struct side *s, struct kin *in)
     if (s->cluster_id == NULL)
         s->cluster_id = mem_strdup_slice(id);
     if (!slice_eq(id, slice_str(s->cluster_id)))
-        return side_fail(s, "another cluster answers there now");
+        return side_fail(s, "a different cluster now answers at this address");
     s->controller = kin_i32(in, "ControllerId", -1);
     for (size_t i = 0; i < s->topic_count; i++)
         s->topics[i]->listed = false;
@@ -296,7 +296,7 @@ static bool read_metadata(struct side *s, struct kin *in)
     while (kin_item(in))
         if (!read_topic(s, in))
             return false;
-    return s->broker_count != 0 || side_trouble(s, "it names no broker");
+    return s->broker_count != 0 || side_trouble(s, "its metadata lists no broker");
 }
 
 /* On `seed`, whose answer stays while the list of brokers changes. After a trouble the brokers take turns at
@@ -343,7 +343,7 @@ static bool agree_on_versions(struct side *s)
         if (key == metadata_with_ids.key && most >= metadata_with_ids.version)
             s->metadata = &metadata_with_ids;
     }
-    return recent || side_fail(s, "it is no broker of Kafka 2.4 or later");
+    return recent || side_fail(s, "not a broker of Kafka 2.4 or later");
 }
 
 bool side_open(struct side *s)
@@ -356,7 +356,7 @@ bool side_open(struct side *s)
         return false;
     (void)give_up(s, EXIT_UNREACHABLE);
     if (strstr(s->why, "closed the connection") != NULL || strstr(s->why, "answer") != NULL)
-        fprintf(stderr, "Is that a port of Kafka's protocol? Does it want TLS or a login (%s)?\n",
+        fprintf(stderr, "Is that a Kafka port? Does it require TLS or authentication (%s)?\n",
                 s->options.is_peer ? "--peer-tls, --peer-user" : "--tls, -u");
     return false;
 }
@@ -394,7 +394,7 @@ bool side_ask_once(struct side *s, int32_t broker, const struct link_request *r,
     if (b == NULL && broker == SIDE_CONTROLLER && s->broker_count != 0)
         b = &s->brokers[s->turn % s->broker_count];
     if (b == NULL)
-        return side_trouble(s, "broker %d is not there", broker);
+        return side_trouble(s, "broker %d is not available", broker);
     if (!converse(s, &b->wire, address_of(s, b), r, ret))
         return false;
     *ret_code = link_code(r->api, ret);
@@ -555,7 +555,7 @@ static void put_offsets_tail(struct kout *o)
 static bool is_offset(struct side *s, const struct side_part *p)
 {
     return (p->offset >= 0 && p->offset <= SIDE_OFFSET_MAX) ||
-           side_fail(s, "topic %s, partition %d: it names an offset that cannot be", p->topic->name,
+           side_fail(s, "topic %s, partition %d: the broker returned an invalid offset", p->topic->name,
                      p->index);
 }
 

@@ -114,7 +114,7 @@ static json_t *settings_of(struct side *s, const char *topic, bool all)
     kout_array_end(o);
     kout_bool(o, "IncludeSynonyms", false);
     kout_bool(o, "IncludeDocumentation", false);
-    if (!side_is_fine(s, side_ask(s, SIDE_CONTROLLER, &r, &in), "no settings of topic ", topic))
+    if (!side_is_fine(s, side_ask(s, SIDE_CONTROLLER, &r, &in), "cannot read the settings of topic ", topic))
         return NULL;
     settings = json_object();
     (void)kin_array(&in, "Results");
@@ -172,11 +172,11 @@ static bool set(struct side *s, const char *topic, const char *name, const char 
         is_among(slice_str(name), vital, ARRAY_LEN(vital))) {
         char what[200];
 
-        snprintf(what, sizeof(what), "the setting %s=%s is not taken there", name, value);
+        snprintf(what, sizeof(what), "the setting %s=%s was rejected", name, value);
         return is_taken(s, code, &alter, &in, what, topic);
     }
     if (!quiet)
-        side_warn(s, "topic %s: the setting %s=%s is not taken there, and is left out", topic, name, value);
+        side_warn(s, "topic %s: the setting %s=%s was rejected and is skipped", topic, name, value);
     return true;
 }
 
@@ -238,7 +238,7 @@ static bool await_partitions(struct side *s, const char *topic, int32_t count)
     if (partitions_at(s, topic) < count)
         (void)side_refresh(s);
     while (partitions_at(s, topic) < count) {
-        (void)side_trouble(s, "topic %s does not get its %d partitions", topic, count);
+        (void)side_trouble(s, "topic %s still does not have %d partitions", topic, count);
         if (!side_retry(s))
             return false;
     }
@@ -260,7 +260,7 @@ static bool create(struct side *s, const char *topic, int32_t partitions, const 
                     s->options.timeout_ms / 2);
     code = side_ask(s, SIDE_CONTROLLER, &r, &in);
     return code == KAFKA_ERR_TOPIC_ALREADY_EXISTS ||
-           is_taken(s, code, &link_create_topics, &in, "it cannot be made", topic);
+           is_taken(s, code, &link_create_topics, &in, "cannot create it", topic);
 }
 
 /* With the settings that must be in force before the first record comes. */
@@ -305,7 +305,7 @@ static bool add_partitions(struct side *s, const char *topic, int32_t count)
     code = side_ask(s, SIDE_CONTROLLER, &r, &in);
     /* It has them already if the request was sent twice. */
     return (code == KAFKA_ERR_INVALID_PARTITIONS ||
-            is_taken(s, code, &grow, &in, "it gets no more partitions", topic)) &&
+            is_taken(s, code, &grow, &in, "cannot add partitions", topic)) &&
            await_partitions(s, topic, count);
 }
 
@@ -404,11 +404,10 @@ static bool join_topics(struct move *m)
         if (there == 0)
             continue;
         if (there > t->from->count)
-            return side_fail(
-                &m->target,
-                "topic %s has %d partitions, not %d as in %s; delete the topic there, or leave it "
-                "out with --topics",
-                t->from->name, there, t->from->count, m->source.options.server);
+            return side_fail(&m->target,
+                             "topic %s has %d partitions, not %d as in %s; delete the target topic, or "
+                             "exclude it with --topics",
+                             t->from->name, there, t->from->count, m->source.options.server);
         t->to = side_topic(&m->target, slice_str(t->from->name));
         t->to->used = true;
         add_lanes(m, t);

@@ -32,20 +32,20 @@ static const struct known {
     const char *value; /* NULL: takes none */
     const char *help;
 } known[] = {
-    [SERVER] = {"server", 's', "HOST[:PORT]", "a node's Redis address, not a control socket"},
-    [DATA_DIR] = {"data-dir", 'd', "DIR", "the data directory whose ctl.sock to use"},
-    [USER] = {"user", 'u', "NAME", "log in; the password: $GOMSG_PASSWORD or typed"},
-    [PASSWORD_FILE] = {"password-file", 0, "FILE", "or in this file's first line; -: standard input"},
-    [TLS] = {"tls", 0, NULL, "connect with TLS; the next three say so, too"},
-    [CACERT] = {"cacert", 0, "FILE", "the CA of the node; else those of the system"},
-    [CERT] = {"cert", 0, "FILE", "a certificate to show"},
-    [KEY] = {"key", 0, "FILE", "its key, unless that is in the same file"},
+    [SERVER] = {"server", 's', "HOST[:PORT]", "connect to a node's Redis address"},
+    [DATA_DIR] = {"data-dir", 'd', "DIR", "connect to ctl.sock in this data directory"},
+    [USER] = {"user", 'u', "NAME", "log in; password: $GOMSG_PASSWORD or prompt"},
+    [PASSWORD_FILE] = {"password-file", 0, "FILE", "read the password from FILE; -: standard input"},
+    [TLS] = {"tls", 0, NULL, "use TLS; implied by the next three options"},
+    [CACERT] = {"cacert", 0, "FILE", "CA certificate (default: the system's CAs)"},
+    [CERT] = {"cert", 0, "FILE", "client certificate"},
+    [KEY] = {"key", 0, "FILE", "client key, if not in the certificate file"},
     [TIMEOUT] = {"timeout", 0, "TIME", "how long to wait: 30, 500ms, 2m"},
-    [JSON] = {"json", 0, NULL, "JSON; --json=" SCHEMA_VERSION " insists on that schema"},
-    [NO_HEADER] = {"no-header", 0, NULL, "tables without their first line"},
-    [WIDE] = {"wide", 0, NULL, "all columns, also on a narrow terminal"},
-    [HELP] = {"help", 'h', NULL, "help, also for one verb"},
-    [SHOW_VERSION] = {"version", 0, NULL, "this program's version"},
+    [JSON] = {"json", 0, NULL, "print JSON; --json=" SCHEMA_VERSION " pins the schema version"},
+    [NO_HEADER] = {"no-header", 0, NULL, "omit table headers"},
+    [WIDE] = {"wide", 0, NULL, "print all columns, even on a narrow terminal"},
+    [HELP] = {"help", 'h', NULL, "show help for one or all subcommands"},
+    [SHOW_VERSION] = {"version", 0, NULL, "print the gomsgctl version"},
 };
 
 void line_print_options(FILE *out)
@@ -113,13 +113,14 @@ static bool take(struct ctl_options *o, enum what what, const char *value)
         break;
     case TIMEOUT:
         if (!line_read_time(value, &o->timeout_ms)) {
-            fprintf(stderr, "gomsgctl: --timeout is a time such as 30, 500ms or 2m, not \"%s\"\n", value);
+            fprintf(stderr, "gomsgctl: --timeout must be a time such as 30, 500ms or 2m, not \"%s\"\n",
+                    value);
             return false;
         }
         break;
     case JSON:
         if (value != NULL && strcmp(value, SCHEMA_VERSION) != 0) {
-            fprintf(stderr, "gomsgctl: this program writes JSON of schema " SCHEMA_VERSION ", not \"%s\"\n",
+            fprintf(stderr, "gomsgctl: the supported JSON schema version is " SCHEMA_VERSION ", not \"%s\"\n",
                     value);
             return false;
         }
@@ -214,7 +215,8 @@ bool line_read(int argc, char **argv, struct ctl_line *ret)
         }
         if (known[which].value != NULL && value == NULL) {
             if (++i == argc) {
-                fprintf(stderr, "gomsgctl: --%s wants a value: %s\n", known[which].name, known[which].value);
+                fprintf(stderr, "gomsgctl: --%s requires a value: %s\n", known[which].name,
+                        known[which].value);
                 return false;
             }
             value = argv[i];

@@ -27,7 +27,7 @@ static int print_events(redisContext *c)
         if (fflush(stdout) != 0)
             return EXIT_REFUSED;
     }
-    fprintf(stderr, "gomsgctl: the node is gone: %s\n", c->errstr);
+    fprintf(stderr, "gomsgctl: lost the connection to the node: %s\n", c->errstr);
     return EXIT_UNREACHABLE;
 }
 
@@ -52,7 +52,7 @@ int listen_main(const struct ctl_options *o)
     if (c == NULL)
         return code;
     if (is_too_old(c)) {
-        fprintf(stderr, "gomsgctl: this server pushes no events: it is older than gomsgctl\n");
+        fprintf(stderr, "gomsgctl: this server does not publish events: it is older than gomsgctl\n");
         redisFree(c);
         return EXIT_REFUSED;
     }

@@ -89,7 +89,7 @@ static int show(const struct call *c, const char *text)
     }
     answer = json_loads(text, JSON_DECODE_ANY | JSON_ALLOW_NUL, &error);
     if (answer == NULL) {
-        fprintf(stderr, "gomsgctl: the server's answer is not JSON: %s\n", error.text);
+        fprintf(stderr, "gomsgctl: the server's response is not JSON: %s\n", error.text);
         return EXIT_REFUSED;
     }
     if (c->verb->shape == OBJECT)
@@ -209,7 +209,7 @@ static bool arrange(struct call *c)
         if (i >= l->literal || strncmp(word, "--", 2) != 0 || strstr(c->verb->arguments, "[OPTION ...]") != NULL) {
             c->argv[n++] = word;
         } else if (!verb_has_option(c->verb, word)) {
-            fprintf(stderr, "gomsgctl: %s has no option %s (an argument that begins so stands behind --)\n", c->verb->words, word);
+            fprintf(stderr, "gomsgctl: %s has no option %s (to pass it as an argument, put it after --)\n", c->verb->words, word);
             help_usage(c->verb);
             mem_free(found);
             return false;

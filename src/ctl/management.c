@@ -50,8 +50,8 @@ static void say_status(const struct amqp_door *door, int status, const json_t *a
     char *text = render_name(reason == NULL ? SLICE_LIT("no reason is given")
                                             : slice_of(reason, strnlen(reason, REASON_MAX)));
 
-    fprintf(stderr, "gomsgctl: the management API at %s answers %d: %s%s\n", door->address, status, text,
-            status == 401 ? "; --peer-user names an administrator" : "");
+    fprintf(stderr, "gomsgctl: the management API at %s returned %d: %s%s\n", door->address, status, text,
+            status == 401 ? "; specify an administrator with --peer-user" : "");
     mem_free(text);
 }
 
@@ -68,7 +68,7 @@ static int request(const struct amqp_door *door, const char *body, json_t **ret_
     }
     status = read_answer(&w.in, ret_answer);
     if (status == 0)
-        fprintf(stderr, "gomsgctl: the management API at %s: %s; --management names its address\n",
+        fprintf(stderr, "gomsgctl: the management API at %s: %s; specify its address with --management\n",
                 door->address, w.in.len == 0 ? w.why : "the answer is not HTTP");
     else if (status / 100 != 2)
         say_status(door, status, *ret_answer);
@@ -101,7 +101,7 @@ json_t *management_get(const struct amqp_door *door, int *ret_code)
     if (*ret_code == EXIT_DONE && json_is_array(json_object_get(definitions, "queues")))
         return definitions;
     if (*ret_code == EXIT_DONE) {
-        fprintf(stderr, "gomsgctl: the answer of %s holds no definitions, or not all\n",
+        fprintf(stderr, "gomsgctl: %s returned missing or incomplete definitions\n",
                 door->address == NULL ? "the node" : door->address);
         *ret_code = EXIT_UNREACHABLE;
     }

@@ -38,7 +38,7 @@ static json_t *ask(const struct ctl_options *o, int argc, char *const *argv, boo
 
     if (text != NULL && answer == NULL) {
         if (!quiet)
-            fprintf(stderr, "gomsgctl: the server's answer is not JSON\n");
+            fprintf(stderr, "gomsgctl: the server's response is not JSON\n");
         *ret_code = EXIT_REFUSED;
     }
     mem_free(text);
@@ -73,16 +73,16 @@ static void show_notes(const json_t *answer)
     const json_t *away = json_object_get(answer, "away");
 
     if (number_of(answer, "throttle") != 0)
-        printf("Each node sends new replicas at most %.3g MiB a second.\n",
+        printf("Each node sends at most %.3g MiB per second to new replicas.\n",
                (double)number_of(answer, "throttle") / (1 << 20));
     if (held != 0)
-        printf("Balance leaves %zu of %lld partitions alone until gomsgctl cluster rebalance.\n", held,
+        printf("Rebalancing is paused for %zu of %lld partitions until gomsgctl cluster rebalance.\n", held,
                (long long)number_of(answer, "partitions"));
     for (size_t i = 0; i < json_array_size(away); i++)
-        printf("Balance waits for node %lld, which is away.\n",
+        printf("Rebalancing is waiting for node %lld, which is down.\n",
                (long long)json_integer_value(json_array_get(away, i)));
     if (json_is_false(json_object_get(answer, "complete")))
-        printf("More moves follow these.\n");
+        printf("More reassignments follow these.\n");
 }
 
 static void show_moves(const struct ctl_options *o, const json_t *answer)
@@ -100,7 +100,7 @@ static void show_moves(const struct ctl_options *o, const json_t *answer)
     if (json_array_size(moves) != 0)
         render_table(moves, MOVE_COLUMNS, o->style);
     else
-        fprintf(stderr, "gomsgctl: no moves\n");
+        fprintf(stderr, "gomsgctl: no reassignments\n");
     if (!o->style.bare)
         show_notes(answer);
 }
@@ -224,17 +224,16 @@ static int wait_for(struct watch *w, const char *what)
     if (outcome == CANCELLED)
         fprintf(stderr, "gomsgctl: the %s was cancelled\n", what);
     else if (outcome == BLOCKED)
-        fprintf(stderr, "gomsgctl: balance waits for a node that is away; start it, or take it out with "
-                        "gomsgctl cluster forget\n");
+        fprintf(stderr, "gomsgctl: rebalancing is waiting for a node that is down; start it, or remove it "
+                        "with gomsgctl cluster forget\n");
     else if (w->goal == BALANCED)
         fprintf(stderr,
-                "gomsgctl: nothing moves any more; gomsgctl cluster moves and cluster health tell more\n");
+                "gomsgctl: reassignment has stalled; see gomsgctl cluster moves and cluster health\n");
     else
-        fprintf(
-            stderr,
-            "gomsgctl: node %lld still leads %lld partitions and has %lld replicas, and nothing moves any "
-            "more; gomsgctl cluster moves and cluster health tell more\n",
-            (long long)w->node, (long long)w->leads, (long long)w->replicas);
+        fprintf(stderr,
+                "gomsgctl: node %lld still leads %lld partitions and has %lld replicas, and reassignment has "
+                "stalled; see gomsgctl cluster moves and cluster health\n",
+                (long long)w->node, (long long)w->leads, (long long)w->replicas);
     return EXIT_REFUSED;
 }
 

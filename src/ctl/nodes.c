@@ -200,8 +200,8 @@ static void say_no_map(const redisReply *map)
         const redisReply *node = map->element[i]->elements < 3 ? NULL : map->element[i]->element[2];
 
         if (node != NULL && node->elements != 0 && node->element[0]->type == REDIS_REPLY_NIL) {
-            fprintf(stderr, "gomsgctl: a node has no Redis port of this kind; -d and -s go by resp.listen, "
-                            "-s with --tls by resp.tls_listen\n");
+            fprintf(stderr, "gomsgctl: a node has no matching Redis listener; -d and -s use resp.listen, -s "
+                            "with --tls uses resp.tls_listen\n");
             return;
         }
     }
@@ -218,7 +218,8 @@ static bool lets_in(void *unused, const struct ctl_options *o)
 
     (void)unused;
     if (refused)
-        fprintf(stderr, "gomsgctl: the node at %s asks for a login: name a user with -u NAME\n", o->server);
+        fprintf(stderr, "gomsgctl: the node at %s requires authentication: specify a user with -u NAME\n",
+                o->server);
     freeReplyObject(r);
     redisFree(c);
     return !refused;
@@ -446,7 +447,7 @@ static bool send_again(struct nodes *n)
     if (n->stuck_since_us == 0)
         n->stuck_since_us = now;
     if (now - n->stuck_since_us > GIVE_UP_MS * 1000ull) {
-        fprintf(stderr, "gomsgctl: nothing was taken for a minute: %s\n", n->why);
+        fprintf(stderr, "gomsgctl: no command was accepted for a minute: %s\n", n->why);
         return false;
     }
     look_again(n);

@@ -166,7 +166,7 @@ static bool read_one(struct parcel *m, struct amqp_link *l, const struct amqp_he
     if (!read_content(m, l, of_stream))
         return false;
     return !of_stream || (m->offset >= 0 && m->offset != INT64_MAX) ||
-           amqp_link_fail(l, "a message of a stream has no offset");
+           amqp_link_fail(l, "a stream message has no offset");
 }
 
 /* RabbitMQ sends a stream in whole chunks, whatever the prefetch. What is dropped here is read again. */
@@ -177,7 +177,7 @@ static bool take_one(struct parcels *p, struct amqp_link *l, const struct amqp_h
     bool ok;
 
     if (m == &surplus && (wish->offset < 0 || p->dropped++ == SURPLUS_MAX))
-        return amqp_link_fail(l, "more messages came than were asked for");
+        return amqp_link_fail(l, "received more messages than requested");
     ok = read_one(m, l, h, wish->offset >= 0);
     p->last_tag = m->tag;
     parcel_fini(&surplus);
@@ -186,13 +186,14 @@ static bool take_one(struct parcels *p, struct amqp_link *l, const struct amqp_h
     p->bytes += parcel_bytes(m);
     if (p->bytes <= HELD_MAX)
         return true;
-    snprintf(l->wire.why, sizeof(l->wire.why), "more than 1 GiB came at once"); /* fewer are asked for next */
+    snprintf(l->wire.why, sizeof(l->wire.why),
+             "received more than 1 GiB at once"); /* fewer are asked for next */
     return false;
 }
 
 static bool unexpected(struct amqp_link *l, const struct amqp_heard *h)
 {
-    return amqp_link_fail(l, "method %u.%u came for a message", h->id >> 16, h->id & 0xffff);
+    return amqp_link_fail(l, "received method %u.%u, expected a message", h->id >> 16, h->id & 0xffff);
 }
 
 static bool take_by_get(struct parcels *p, struct amqp_link *l, const struct parcels_wish *wish)

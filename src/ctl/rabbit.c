@@ -282,8 +282,8 @@ static void follow(struct rabbit *r)
     catch_up(r, false);
     if (goes_on(r, false))
         fprintf(stderr,
-                "gomsgctl: the backlog has moved, and so does what comes from now on; when the applications "
-                "have left the source: Ctrl-C, or kill -INT %d\n",
+                "gomsgctl: the backlog is migrated; forwarding new messages. When the applications have "
+                "disconnected from the source, press Ctrl-C or run kill -INT %d\n",
                 (int)getpid());
     for (int nap_ms = 1; goes_on(r, false);) {
         uint64_t began_us = clock_mono_us();
@@ -324,17 +324,17 @@ static json_t *examine(struct rabbit *r, struct row *row, bool *well)
     if (page->moved != 0 && !haul_look(&r->haul, q, HAUL_TARGET)) {
         seen &= q->moved == 0; /* else it took them with it */
     } else if (!q->stream && !q->stuck && !q->consumed && q->depth[HAUL_TARGET] < q->moved) {
-        haul_set_note(q, "fewer are at the target than were moved, and no consumer was seen: they expired, "
-                         "were dropped or fetched, or went in a restart");
+        haul_set_note(q, "the target has fewer messages than were migrated, and no consumer was seen: they "
+                         "expired, were dropped or fetched, or were lost in a restart");
         seen = false;
     } else if (page->moved != 0 && (q->stream || (r->verify && !q->scrambles))) {
         read = haul_read_back(&r->haul, q, &sum);
         seen &= read;
     }
     if (read && sum != page->sum)
-        haul_set_note(q, "the target has other messages than were moved");
+        haul_set_note(q, "the messages at the target differ from those migrated");
     else if (left != 0 && q->note == NULL)
-        haul_set_note(q, "messages still come to the source, or it has not told of all");
+        haul_set_note(q, "messages are still arriving at the source, or it did not report all of them");
     if (!seen || q->stuck || in_use || left != 0 || (read && sum != page->sum)) {
         say_of(q, q->note != NULL ? q->note : "it cannot be read");
         *well = false;
@@ -396,7 +396,7 @@ static bool move(struct rabbit *r)
     catch_up(r, true);
     transfer_release_stop();
     if (r->haul.given_up) {
-        fprintf(stderr, "gomsgctl: nothing is lost: the same command goes on from here\n");
+        fprintf(stderr, "gomsgctl: nothing is lost: run the same command again to resume\n");
         r->code = EXIT_UNREACHABLE;
         return false;
     }
@@ -421,7 +421,7 @@ static bool ask_node(struct rabbit *r)
     r->own_address =
         r->address != NULL ? mem_strdup(r->address) : client_listener(status, listener, r->options);
     if (text != NULL && r->own_address == NULL) {
-        fprintf(stderr, "gomsgctl: the node has no listener for %s; --address names one\n", listener);
+        fprintf(stderr, "gomsgctl: the node has no listener for %s; specify one with --address\n", listener);
         r->code = EXIT_REFUSED;
     }
     json_decref(status);

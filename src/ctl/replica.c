@@ -151,10 +151,10 @@ static bool ask_for_field_times(int fd, const char *address)
     char line[1024];
 
     if (!ask_to_sync(fd, "REPLCONF capa field-times\r\n", line, sizeof(line)))
-        return said(address, "the connection broke");
+        return said(address, "connection lost");
     if (line[0] == '-')
-        fprintf(stderr, "gomsgctl: %s: times to live of hash fields may be missing or out of date: %s\n",
-                address, line + 1);
+        fprintf(stderr, "gomsgctl: %s: hash field TTLs may be missing or out of date: %s\n", address,
+                line + 1);
     return true;
 }
 
@@ -167,16 +167,16 @@ static bool receive(struct replica *r, const char *address, int file)
     if (!redis && !ask_for_field_times(fd, address))
         return false;
     if (!ask_to_sync(fd, redis ? "PSYNC ? -1\r\n" : "SYNC\r\n", redis ? line : NULL, sizeof(line)))
-        return said(address, "the connection broke");
+        return said(address, "connection lost");
     if (redis && sscanf(line, "+FULLRESYNC %40s %" SCNd64, r->id, &r->offset) != 2)
-        return said(address, line[0] == '-' ? line + 1 : "it does not know PSYNC");
-    fprintf(stderr, "gomsgctl: %s writes its file\n", address);
+        return said(address, line[0] == '-' ? line + 1 : "it does not support PSYNC");
+    fprintf(stderr, "gomsgctl: waiting for %s to write its RDB file\n", address);
     if (!fetch_line(fd, line, sizeof(line)))
-        return said(address, "the connection broke");
+        return said(address, "connection lost");
     if (line[0] != '$' || !isdigit((unsigned char)line[1]))
-        return said(address, line[0] == '-' ? line + 1 : "it sends no file");
+        return said(address, line[0] == '-' ? line + 1 : "it sent no RDB file");
     if (!fetch_bytes(fd, file, strtoull(line + 1, NULL, 10), "receiving"))
-        return said(address, errno != 0 ? strerror(errno) : "the connection broke");
+        return said(address, errno != 0 ? strerror(errno) : "connection lost");
     return true;
 }
 
@@ -263,7 +263,7 @@ static void hear(struct replica *r, const redisReply *c)
     int last;
 
     if (c->type != REDIS_REPLY_ARRAY || wanted.name == NULL) {
-        give_up(r, "the stream holds no command where one should begin");
+        give_up(r, "expected a command in the replication stream");
         return;
     }
     if (strcasecmp(wanted.name, "select") == 0 && c->elements == 2) {
@@ -287,7 +287,7 @@ static void hear(struct replica *r, const redisReply *c)
     }
     if (is_one_of(wanted.name, "flushall flushdb swapdb")) {
         __atomic_store_n(&r->emptied, true, __ATOMIC_RELAXED);
-        give_up(r, "its databases were emptied or swapped meanwhile: begin again");
+        give_up(r, "its databases were flushed or swapped during the migration: start over");
         return;
     }
     row = bsearch(&wanted, r->commands, r->commands_count, sizeof(wanted), by_name);
@@ -338,8 +338,7 @@ static bool resume(struct replica *r)
     snprintf(ask, sizeof(ask), "PSYNC %s %lld\r\n", r->id, (long long)r->offset + 1);
     if (!ask_to_sync(c->fd, ask, line, sizeof(line)) || strncmp(line, "+CONTINUE", 9) != 0)
         return false;
-    fprintf(stderr, "gomsgctl: %s: the connection broke; it goes on where it was\n",
-            replica_name(r->options));
+    fprintf(stderr, "gomsgctl: %s: connection lost; resuming at the same offset\n", replica_name(r->options));
     return true;
 }
 
@@ -365,7 +364,7 @@ static void *run(void *arg)
             continue;
         }
         if (n <= 0) {
-            give_up(r, "the connection broke");
+            give_up(r, "connection lost");
             break;
         }
         redisReaderFeed(reader, piece, (size_t)n);
@@ -387,7 +386,7 @@ static void *run(void *arg)
 bool replica_follow(struct replica *r)
 {
     if (pipe2(r->end, O_CLOEXEC) < 0 || pthread_create(&r->thread, NULL, run, r) != 0)
-        return said("a thread that follows", strerror(errno));
+        return said("cannot start the replication thread", strerror(errno));
     r->runs = true;
     return true;
 }
@@ -398,7 +397,8 @@ static bool mark_offset(struct replica *r, redisContext *c)
     const char *at = info == NULL || info->str == NULL ? NULL : strstr(info->str, "master_repl_offset:");
 
     if (at == NULL)
-        said(replica_name(r->options), info == NULL ? c->errstr : "INFO does not tell its offset");
+        said(replica_name(r->options),
+             info == NULL ? c->errstr : "INFO does not report the replication offset");
     pthread_mutex_lock(&r->lock);
     r->marked = at != NULL;
     r->mark_offset = at == NULL ? 0 : strtoll(strchr(at, ':') + 1, NULL, 10);

@@ -36,8 +36,8 @@ static bool has_word(const char *list, bool tag)
 static void look_at_password(const char *password)
 {
     if (has_word(password, true) && !has_word(password, false))
-        fputs("gomsgctl: warning: the word after the name is now the user's password, not a tag;\n"
-              "  gomsgctl user password NAME changes it, gomsgctl user tags NAME TAGS gives tags\n",
+        fputs("gomsgctl: warning: the argument after the name was set as the user's password, not a tag;\n"
+              "  gomsgctl user password NAME changes it, gomsgctl user tags NAME TAGS sets tags\n",
               stderr);
 }
 
@@ -46,7 +46,7 @@ static void look_at_tags(const char *list)
 {
     if (!has_word(list, false))
         return;
-    fputs("gomsgctl: warning: an unknown tag is kept, but gives no rights; these do:\n ", stderr);
+    fputs("gomsgctl: warning: an unknown tag is stored, but grants no permissions; known tags:\n ", stderr);
     for (size_t i = 0; i < ARRAY_LEN(tags); i++)
         fprintf(stderr, " %s%c", tags[i], i + 1 < ARRAY_LEN(tags) ? ',' : '\n');
 }

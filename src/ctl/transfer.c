@@ -34,7 +34,7 @@ bool transfer_read(struct transfer *t, const struct ctl_line *l, const struct ve
     t->password = getenv(TRANSFER_PASSWORD);
     if (p->user == NULL || t->password != NULL)
         return true;
-    fprintf(stderr, "gomsgctl: --peer-user wants a password in $" TRANSFER_PASSWORD "\n");
+    fprintf(stderr, "gomsgctl: --peer-user requires a password in $" TRANSFER_PASSWORD "\n");
     return false;
 }
 

@@ -188,11 +188,11 @@ static char *shake_hands(struct tunnel *t, const char *host, int timeout_ms, boo
         uint64_t now = clock_mono_us();
 
         if (verdict != X509_V_OK)
-            return mem_printf("its certificate is not trusted: %s; --%scacert names the CA",
+            return mem_printf("its certificate is not trusted: %s; specify the CA with --%scacert",
                               X509_verify_cert_error_string(verdict), is_peer ? "peer-" : "");
         if (p.events == 0)
             return mem_printf("TLS: %s; %s", last_reason(),
-                              is_peer ? "is that a port with TLS?" : "-s names a port of resp.tls_listen");
+                              is_peer ? "is that a TLS port?" : "-s must be a port of resp.tls_listen");
         if (now >= until || poll(&p, 1, (int)((until - now) / 1000) + 1) == 0)
             return mem_strdup("no answer to the TLS handshake");
     }

@@ -105,13 +105,13 @@ static void print_verb(FILE *out, const struct verb *v)
 
 void help_all(FILE *out)
 {
-    fprintf(out, "usage: gomsgctl [OPTIONS] VERB [ARGUMENTS]\n\n");
+    fprintf(out, "usage: gomsgctl [OPTIONS] SUBCOMMAND [ARGUMENTS]\n\n");
     for (size_t i = 0; i < ARRAY_LEN(verbs); i++)
         print_verb(out, &verbs[i]);
-    fprintf(out, "\nOptions, anywhere on the line:\n");
+    fprintf(out, "\nOptions, anywhere on the command line:\n");
     line_print_options(out);
-    fprintf(out, "\nWithout -s and -d the node is looked for in $GOMSG_DATA_DIR or else ./data,\n"
-                 "the cluster of gomsgctl dev, and /var/lib/gomsg.\n");
+    fprintf(out, "\nWithout -s or -d, gomsgctl uses $GOMSG_DATA_DIR if set, or else tries ./data,\n"
+                 "the gomsgctl dev cluster and /var/lib/gomsg.\n");
 }
 
 static char *join(int argc, char *const *argv)
@@ -194,7 +194,7 @@ int help_about(int argc, char *const *argv)
     }
     if (exact == NULL && shown == 0)
         return help_unknown(argc, argv);
-    printf("\ngomsgctl(1) says more; gomsgctl --help lists the options.\n");
+    printf("\nSee gomsgctl(1) for details and gomsgctl --help for the options.\n");
     return EXIT_DONE;
 }
 
@@ -219,12 +219,13 @@ int help_unknown(int argc, char *const *argv)
     if (near == NULL && !group)
         near = meant = nearest_group(argv[0]);
     if (near != NULL)
-        fprintf(stderr, "gomsgctl: unknown verb \"%s\"; did you mean %s?\n", typed, near);
+        fprintf(stderr, "gomsgctl: unknown subcommand \"%s\"; did you mean %s?\n", typed, near);
     else if (!group)
-        fprintf(stderr, "gomsgctl: unknown verb \"%s\"; gomsgctl --help lists them\n", typed);
+        fprintf(stderr, "gomsgctl: unknown subcommand \"%s\"; gomsgctl --help lists them\n", typed);
     else
         fprintf(stderr,
-                argc == 1 ? "gomsgctl: %s what? There are:\n" : "gomsgctl: unknown verb \"%s\"; there are:\n",
+                argc == 1 ? "gomsgctl: %s requires a subcommand:\n"
+                          : "gomsgctl: unknown subcommand \"%s\"; available:\n",
                 typed);
     for (size_t i = 0; i < ARRAY_LEN(verbs) && near == NULL; i++) {
         if (verb_is_of(&verbs[i], argv[0]))

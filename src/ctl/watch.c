@@ -152,7 +152,7 @@ static void draw(const struct watch *w)
     if (w->trouble != NULL)
         fprintf(out, "\1OUT OF DATE: %s\n", w->trouble);
     else
-        fputs("q quits; alone: 1 nodes, 2 protocols, 3 topics, 4 queues, 5 groups; 0 all\n", out);
+        fputs("q quits; show: 1 nodes, 2 protocols, 3 topics, 4 queues, 5 groups, 0 all\n", out);
     print_tables(w, out);
     fclose(out);
     screen_show(text);

@@ -81,7 +81,7 @@ bool wire_receive(struct wire *w)
     ssize_t n;
 
     if (w->in.len > WIRE_IN_MAX)
-        return fail(w, "an answer has no end; is that a port of this protocol?");
+        return fail(w, "the answer is too long; is that the right port for this protocol?");
     n = recv(wire_fd(w), buf_reserve(&w->in, READ_BYTES), READ_BYTES, MSG_DONTWAIT);
     if (n > 0)
         buf_advance(&w->in, (size_t)n);

@@ -425,7 +425,7 @@ def damage_on_the_node_is_not_taken_for_a_backup():
             f.seek(50000)
             f.write(b"not what was written")
         said = back_up(node, folder, code=1)
-        assert "a batch is damaged" in said and "node 1 finds it damaged too" in said, said
+        assert "a batch is damaged" in said and "node 1 confirms the corruption" in said, said
         assert any("differs from its checksum" in f["finding"] for f in json.loads(r.call("GOMSG", "doctor")))
         assert ctl("backup", "verify", folder)["total_bytes"] == 0
 
@@ -612,7 +612,7 @@ def back_up_and_kill(nodes, folder, anywhere):
     finally:
         slow.kill()
     assert slow.returncode == 0, said
-    return victim, "new cut" in said
+    return victim, "new backup point" in said
 
 
 def a_cluster_under_load_loses_a_node():

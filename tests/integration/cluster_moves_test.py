@@ -206,7 +206,7 @@ def lost_nodes_are_replaced_or_forgotten():
             number = ids(asked)[lost.name]
             lost.kill()
             eventually(lambda number=number: asked.ctl("cluster", "moves")["away"] == [number], 30)
-            assert "away" in refusal(asked, "cluster", "rebalance", "--wait")
+            assert "is down" in refusal(asked, "cluster", "rebalance", "--wait")
             more = [join(c)[1], "--wait"] if verb == "replace" else []
             asked.ctl("cluster", verb, number, *more, timeout=120)
             asked.ctl("cluster", "health", "--wait", timeout=120)

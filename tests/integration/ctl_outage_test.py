@@ -105,7 +105,7 @@ def an_export_without_room_leaves_the_one_before():
 def a_saved_refusal_is_not_imported():
     with Node().start() as node:
         for text in ('{"error": "not_authorized", "reason": "Not_Authorized"}', '[{"name": "q"}]'):
-            assert "holds no definitions" in ctl(node, "definitions", "import", "-", stdin=text, code=1)
+            assert "instead of definitions" in ctl(node, "definitions", "import", "-", stdin=text, code=1)
         said = subprocess.run([GOMSGCTL, "-d", node.data, "policy", "list"], capture_output=True, check=True)
         assert said.stderr == b"gomsgctl: no policies\n"
 

@@ -37,7 +37,7 @@ def every_verb_has_help():
 
 
 def the_manual_has_these_verbs_and_no_others():
-    page = Path(TOP, "man/gomsgctl.1").read_text().partition(".Ss Verbs")[2]
+    page = Path(TOP, "man/gomsgctl.1").read_text().partition(".Ss Subcommands")[2]
     section = re.split(r"\n\.S[hs] ", page)[0]
     items = re.findall(r"\n\.It Cm ([a-z-]+(?: [a-z][a-z-]*)*)", section)
     assert sorted(items) == sorted(words for words, _ in VERBS), set(items) ^ {words for words, _ in VERBS}
@@ -123,7 +123,7 @@ def json_is_as_its_schema_says():
         ctl(node, "policy", "set", "/", "p", "q", '{"max-length":5}')
         ctl(node, "limit", "set", "vhost", "/", "max-queues", "99")
         assert ctl(node, "--json=1", "topics") == ctl(node, "--json", "topics")
-        assert "schema 1" in ctl(node, "--json=2", "topics", code=2)
+        assert "schema version is 1" in ctl(node, "--json=2", "topics", code=2)
         calls = (
             "status,partitions,partitions hash,topics,queues,connections,consumers,groups,groups lag,cluster status,"
             "cluster nodes,cluster partitions,cluster health,doctor,why,check ready,config get,vhost list,user list,"

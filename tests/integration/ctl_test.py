@@ -214,13 +214,13 @@ def names_of_any_kind_are_shown():
 
 
 def help_is_at_hand():
-    assert "what they hold" in ctl(None, "topic", "--help") == ctl(None, "help", "topic")
+    assert "list topics" in ctl(None, "topic", "--help") == ctl(None, "help", "topic")
     assert "did you mean queues?" in ctl(None, "queus", code=2)
     assert "did you mean cluster health?" in ctl(None, "cluster", "helth", code=2)
     assert "did you mean cluster?" in ctl(None, "clster", code=2)
     assert "did you mean cluster health?" in ctl(None, "clster", "health", code=2)
-    assert "-n wants a value" in ctl(None, "dev", "up", "-n", code=2)
-    assert "dev down takes no" in ctl(None, "dev", "down", "--detele", code=2)
+    assert "-n requires a value" in ctl(None, "dev", "up", "-n", code=2)
+    assert "dev down does not accept" in ctl(None, "dev", "down", "--detele", code=2)
     assert "did you mean --json?" in ctl(None, "--jsn", "status", code=2)
     assert "cluster drain NODE" in ctl(None, "cluster", code=2)
     assert "no option --wiat" in ctl(None, "cluster", "health", "--wiat", code=2)
@@ -304,7 +304,7 @@ def a_node_is_found():
         # A node that was stopped here is the one that is meant.
         os.mkdir(os.path.join(here, "data"))
         open(os.path.join(here, "data", "gomsgd.pid"), "w").close()
-        assert "./data/ctl.sock: no node runs here" in ctl(None, "status", code=3, cwd=here, env=env)
+        assert "./data/ctl.sock: no node is running here" in ctl(None, "status", code=3, cwd=here, env=env)
 
 
 def exit_codes():

@@ -101,7 +101,7 @@ def queues_of_others_are_not_counted(dev, rows):
 
 def a_cluster_comes_up_is_broken_and_mended():
     with Dev() as dev:
-        assert "dev up makes one" in dev.run("status", code=1)
+        assert "create one with gomsgctl dev up" in dev.run("status", code=1)
         rows = json.loads(dev.run("up", "-n", 3, "--base-port", "auto"))
         assert [r["node"] for r in rows] == [1, 2, 3] and all(r["state"] == "running" for r in rows), rows
         eventually(dev.healthy, timeout=20)
@@ -135,7 +135,7 @@ def a_cluster_comes_up_is_broken_and_mended():
         eventually(lambda: dev.states() == ["running", "running", "paused"])
         dev.run("resume", 3)
         eventually(lambda: dev.states() == ["running"] * 3)
-        assert "nodes are 1 to 3" in dev.run("kill", 9, code=2)
+        assert "must be 1 to 3" in dev.run("kill", 9, code=2)
         assert "has a cluster of 3 nodes" in dev.run("up", "-n", 2, code=1)
         dev.run("down")
         assert dev.states() == ["stopped"] * 3
@@ -159,7 +159,7 @@ def only_what_was_made_is_deleted():
 def a_refused_start_leaves_no_folder():
     """One would hide the service's node from the other verbs."""
     with Dev() as dev, socket.create_server(("127.0.0.1", free_port())) as taken:
-        assert "is taken" in dev.run("up", "--base-port", taken.getsockname()[1], code=1)
+        assert "is in use" in dev.run("up", "--base-port", taken.getsockname()[1], code=1)
         assert not os.path.exists(dev.dir)
 
 

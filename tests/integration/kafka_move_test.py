@@ -142,10 +142,10 @@ def it_follows_until_the_cut_over_and_there_is_a_way_back(pair, source, target, 
     assert (rows[topic]["target"], rows[topic + ".late"]["target"]) == (8, 3), rows
     target.put(topic, 0, numbered(8, 11))
     target.commit("g" + topic, topic, 7)
-    assert "3 records by this run" in pair.once(back=True)[1]
+    assert "3 records copied in this run" in pair.once(back=True)[1]
     assert source.offset("g" + topic, topic) == (0, 9)
     source.put(topic, 0, numbered(11, 12))
-    assert "1 records by this run" in pair.once()[1]
+    assert "1 records copied in this run" in pair.once()[1]
     assert source.values(topic, 0, 2) == target.values(topic) == [r.value for r in numbered(2, 12)]
 
 
@@ -202,7 +202,7 @@ def records_without_a_key_do_not_hold_up_a_compacted_topic(pair, source, target,
     source.put(topic, 0, [Record(None, b"a"), Record(b"k", b"b"), Record(None, b"c"), Record(b"l", b"d")])
     source.alter(topic, "cleanup.policy", "compact")
     source.commit("g" + topic, topic, 2)
-    assert "its 2 records without a key are left out" in pair.once()[1]
+    assert "its 2 records without a key are skipped" in pair.once()[1]
     assert target.values(topic) == [b"b", b"d"] and target.offset("g" + topic, topic) == (0, 1)
 
 
@@ -285,9 +285,9 @@ def a_server_that_talks_nonsense_gets_an_error():
         source.create("topic")
         source.put("topic", 0, [Record(b"k", b"the value")])
         for api, spoil, code, text in (  # noqa: B007
-            (18, lambda a: a[:-1], 3, "no ApiVersionsResponse"),
+            (18, lambda a: a[:-1], 3, "not a valid ApiVersionsResponse"),
             (3, lambda a: a.replace(b"topic", b"to\x1b[c"), 1, "a name that Kafka does not allow"),
-            (1, lambda a: a.replace(b"the value", b"the valve"), 1, "a batch is damaged"),
+            (1, lambda a: a.replace(b"the value", b"the valve"), 1, "a batch is corrupt"),
         ):
             said = once(here, "import", between.address, code=code)[1]
             assert text in said and "\x1b" not in said, said
@@ -318,14 +318,14 @@ def what_the_sums_do_not_cover_is_said():
         source.put("t", 0, [Record(b"k", b"old", 1)] * 5 + numbered(0, 1))
         with Move(here, "import", peer) as move:
             assert move.cut_over(code=1)["t"]["state"] == "BEHIND"
-        assert "finish that move first" in once(here, "export", peer, code=1)[1]
+        assert "finish that migration first" in once(here, "export", peer, code=1)[1]
         target.cut("t", 0, 5)  # as retention does with a segment of old records
         source.commit("slow", "t", 2)
         source.commit("tried", "t", 5)
         target.commit("tried", "t", 6)
         late.append(numbered(0, 1))
         said = once(here, "import", peer, "--topics", "t,typo")[1]
-        for text in ("has taken 5 records", "tried is further", "matches 'typo'", "written after the copy"):
+        for text in ("has deleted 5 records", "tried is ahead", "matches 'typo'", "records after the copy"):
             assert text in said, said
         assert target.offset("slow", "t") == (0, 5)
         spoil = {9: lambda a: a.replace(b"a note\0\0", b"a note\0\x1d")}
@@ -336,7 +336,7 @@ def what_the_sums_do_not_cover_is_said():
         assert not list(looks), "it has not waited for the coordinator"
         source.create("s", 1, {"cleanup.policy": "compact"})
         target.create("s", 1, {"redis.stream": "true"})
-        assert "cleanup.policy=compact is not taken" in once(here, "import", address(there), code=1)[1]
+        assert "cleanup.policy=compact was rejected" in once(here, "import", address(there), code=1)[1]
 
 
 def tls_and_logins():
@@ -351,7 +351,7 @@ def tls_and_logins():
             assert "t" in once(here, "import", peer, *words, env={"GOMSG_PEER_PASSWORD": "secret"})[0]
         said = once(here, "import", peer, *words, code=1, env={"GOMSG_PEER_PASSWORD": "wrong"})[1]
         assert "the login was refused" in said, said
-        assert "--peer-cacert names the CA" in once(here, "import", peer, "--peer-tls", code=3)[1]
+        assert "the CA with --peer-cacert" in once(here, "import", peer, "--peer-tls", code=3)[1]
         assert "--peer-user" in once(here, "import", peer, *trust, code=3)[1]
         own = ("-s", address(there, "resp_tls"), "--cacert", ca.file("ca.crt"), "-u", "a=b")
         assert "t" in once(there, "export", address(here), *own, env={"GOMSG_PASSWORD": "secret"})[0]

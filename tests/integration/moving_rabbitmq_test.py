@@ -171,7 +171,7 @@ def all_moves_in_and_out_again() -> None:
         for queue in ("brief", "log", "safe"):
             send(peer, queue, bodies)
         with move(node, "import", peer, "--verify") as moving:
-            moving.wait_for("the backlog has moved")
+            moving.wait_for("the backlog is migrated")
             send(peer, "orders", numbered(3))
             eventually(lambda: depth(node, "orders") == 4)
             define(peer, {"late": {}})
@@ -234,7 +234,7 @@ def kills_at_each_step_lose_and_repeat_nothing() -> None:
             node.restart()
             source.wait()
             source.cut() if REAL else peer.restart()
-            moving.wait_for("the backlog has moved")
+            moving.wait_for("the backlog is migrated")
             assert drain_after(moving) == numbered(900, 900)
         assert stream(node, "log") == numbered(900)
 
@@ -297,7 +297,7 @@ def limits_of_the_target_drop_nothing() -> None:
         for queue in queues:
             assert drain(node, queue) + drain(peer, queue) == bodies, rows
         assert [rows[queue]["moved"] for queue in queues] == [10, 5, 20, 3], rows
-        assert "may drop" in rows["foreign"]["note"] and rows["foreign"]["moved"] == 1, rows
+        assert "may be dropping" in rows["foreign"]["note"] and rows["foreign"]["moved"] == 1, rows
 
 
 def a_task_of_celery_can_be_retried() -> None:
@@ -367,7 +367,7 @@ def what_cannot_move_stays_and_is_named() -> None:
         with move(node, "import", peer) as moving:
             moving.wait_for("it has consumers")
             again = move(node, "import", peer, "--once", "--journal", "other", "--timeout", "300ms")
-            assert again.end(3) is None and "given up" in again.said()
+            assert again.end(3) is None and "giving up" in again.said()
             c.sock.close()
             eventually(lambda: depth(node, "busy") == 10)
             moving.cut_over(0)
@@ -384,7 +384,7 @@ def a_stream_that_is_still_written_fails_the_cut_over() -> None:
             while moving.process.poll() is None:
                 c.publish("log", b"more")
                 time.sleep(0.005)
-            assert "still come" in moving.end(1)[0]["note"]
+            assert "still arriving" in moving.end(1)[0]["note"]
 
 
 def logins_tls_and_strange_answers() -> None:
@@ -432,7 +432,7 @@ def a_cluster_takes_and_gives_each_message_once() -> None:
                 victim.kill()
                 victim.start().wait_ready()
                 cluster.wait_healthy(60)
-            moving.wait_for("the backlog has moved")
+            moving.wait_for("the backlog is migrated")
             cluster.wait_healthy(60)
             assert by_queue(moving.cut_over())[queue]["at_target"] == count
         with move(door, "export", peer, "--once", "--rate", "100k" if LONG else "20k") as moving:

@@ -271,7 +271,7 @@ def values_and_files_of_redis_8_and_valkey_9_are_read() -> None:
         before_type_27 = b"\x1a\x02s0" + bytes(10) + b"\x01\x01" + bytes(3)  # an empty stream of Redis 8.6
         parts = item(b"a", ARRAY_14), before_type_27, item(b"s2", STREAM_14), until, of_module, b"\x00\x01k\x01v"
         code, end, said = imported(b"REDIS0014", *parts)
-        assert code == 1 and end["keys"] == 3 and "an array): a" in said and "data of a module" in said, (end, said)
+        assert code == 1 and end["keys"] == 3 and "an array): a" in said and "module data" in said, (end, said)
         assert ours.call("PEXPIRETIME", "k") == 4102444800000 and ours.call("TYPE", "s0") == b"stream"
         assert imported(b"VALKEY080", item(b"h2", HASH_80))[0] == 0
         for stream, fields in (("s1", "h1"), ("s2", "h2")):
@@ -283,7 +283,7 @@ def values_and_files_of_redis_8_and_valkey_9_are_read() -> None:
             assert ours.call("HMGET", fields, "a", "b") == [b"1", b"2"]
         for head, payload in ((b"REDIS0012", HASH_80), (b"VALKEY080", STREAM_14)):  # the other means another type
             code, _, said = imported(head, item(b"foreign", payload))
-            assert code == 1 and "is not known" in said and ours.call("EXISTS", "foreign") == 0, said
+            assert code == 1 and "unknown type" in said and ours.call("EXISTS", "foreign") == 0, said
 
 
 def a_running_redis_is_followed_until_it_is_left() -> None:
@@ -297,7 +297,7 @@ def a_running_redis_is_followed_until_it_is_left() -> None:
         moving = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         assert moving.stderr is not None
         said = ""
-        while "changes from now on" not in said:
+        while "replicating changes" not in said:
             line = moving.stderr.readline()
             assert line, said
             said += line
@@ -325,7 +325,7 @@ def import_after(node: Node, redis: Resp, changes: list[tuple[Any, ...]], *flags
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as moving:
         assert moving.stderr is not None
         try:
-            assert any("changes from now on" in line for line in moving.stderr)
+            assert any("replicating changes" in line for line in moving.stderr)
             ours = Resp(node.ports["resp"])
             for change in changes:
                 ours.call(*change)
@@ -388,10 +388,10 @@ def a_damaged_file_changes_nothing() -> None:
             whole = f.read()
         flipped = whole[:500] + bytes([whole[500] ^ 1]) + whole[501:]
         for bytes_there, why in (
-            (whole[:-9], "cut short"),
-            (flipped, "damaged"),
+            (whole[:-9], "truncated"),
+            (flipped, "corrupt"),
             (b"REDIS0099" + whole[9:], "version 99"),
-            (b"*1\r\n", "no RDB file"),
+            (b"*1\r\n", "not a Redis RDB file"),
             (b"", "empty"),
         ):
             with open(path, "wb") as f:
