@@ -190,7 +190,7 @@ def a_damaged_copy_is_fetched_anew():
                 whole(c)
                 assert glob.glob(os.path.join(member.data, "damaged", "*-" + os.path.dirname(relative).replace("/", "_"))), kind
                 log = member.log()
-                assert "is corrupt" in log and "begins anew" not in log.split("is corrupt")[0][-200:]
+                assert "is corrupt" in log and "follower log reset" not in log.split("is corrupt")[0][-200:]
                 other = next(m for m in c.members if m is not member)
                 eventually(lambda: written(mine) == written(os.path.join(other.data, relative)), timeout=20)
                 eventually(lambda: equal(c), timeout=20)
