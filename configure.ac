@@ -88,6 +88,9 @@ AC_DEFUN([GM_NEED_HEADER],
 
 GM_NEED([HIREDIS],[hiredis >= 0.14],[libhiredis-dev],[the RESP parser])
 GM_NEED([LUA],[lua5.1 lua5.1-cjson lua5.1-bitop],[liblua5.1-0-dev lua-cjson-dev lua-bitop-dev],[scripts of the RESP front])
+GM_NEED([ISAL],[libisal],[libisal-dev],[CRC32C and CRC64 checksums])
+dnl The base library computes checksums, and every program links it.
+LIBS="$ISAL_LIBS $LIBS"
 GM_NEED([LZ4],[liblz4],[liblz4-dev],[lz4 record batches])
 GM_NEED([ZSTD],[libzstd],[libzstd-dev],[zstd record batches])
 GM_NEED([XXHASH],[libxxhash >= 0.8],[libxxhash-dev],[digests of strings])

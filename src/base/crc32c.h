@@ -1,5 +1,4 @@
-/* CRC32C (Castagnoli), the checksum of record batches. In hardware where the processor has it, three interleaved
- * streams for long inputs (P20). Any thread. */
+/* CRC32C (Castagnoli), the checksum of record batches. In hardware where the processor has it (P20). Any thread. */
 #ifndef GM_BASE_CRC32C_H
 #define GM_BASE_CRC32C_H
 
@@ -10,7 +9,5 @@
 uint32_t crc32c(uint32_t crc, const void *data, size_t len);
 /* Of two pieces one behind the other, from the sum of each and the length of the second. */
 uint32_t crc32c_join(uint32_t first, uint32_t second, size_t second_len);
-/* The table-driven version, for processors without the instruction and for the test that compares. */
-uint32_t crc32c_portable(uint32_t crc, const void *data, size_t len);
 
 #endif

@@ -7,6 +7,15 @@
 #include "base/mem.h"
 #include "base/rand.h"
 
+static uint32_t crc32c_bitwise(const uint8_t *data, size_t len)
+{
+    uint32_t crc = UINT32_MAX;
+
+    for (size_t bit = 0; bit < 8 * len; bit++)
+        crc = crc >> 1 ^ ((crc ^ data[bit / 8] >> bit % 8) & 1) * 0x82f63b78u;
+    return ~crc;
+}
+
 Test(crc32c, check_value_of_rfc3720)
 {
     uint8_t zeros[32] = {0};
@@ -24,7 +33,7 @@ Test(crc32c, hardware_and_table_agree_at_every_length_and_split)
     for (size_t i = 0; i < sizeof(data); i++)
         data[i] = (uint8_t)rand_u64(&r);
     for (size_t n = 0; n < sizeof(data); n += 1 + n / 16) {
-        uint32_t want = crc32c_portable(0, data, n);
+        uint32_t want = crc32c_bitwise(data, n);
 
         cr_assert_eq(crc32c(0, data, n), want);
         cr_assert_eq(crc32c(crc32c(0, data, n / 3), data + n / 3, n - n / 3), want);
