@@ -171,20 +171,15 @@ bool geo_is_within(const struct geo_area *a, struct geo_place p, double *ret_dis
 
 /* ---- what to search ---- */
 
-/* How finely the earth is divided for nine cells to hold what lies so far around. */
+/* The finest grid whose cells are wider than twice the distance, and a coarser one near the poles, where cells
+ * are narrow. The grid decides the order of unsorted results, so the thresholds are those of Redis. */
 static unsigned steps_for(double meters, double latitude)
 {
-    int steps = 1;
+    int polar = (fabs(latitude) > 66) + (fabs(latitude) > 80), steps = STEPS_MAX;
 
-    if (meters == 0)
-        return STEPS_MAX;
-    for (; meters < MERCATOR_MAX; meters *= 2)
-        steps++;
-    steps -= 2;
-    /* Cells get narrower towards the poles. */
-    steps -= fabs(latitude) > 66;
-    steps -= fabs(latitude) > 80;
-    return (unsigned)(steps < 1 ? 1 : MIN_OF(steps, STEPS_MAX));
+    while (steps > 1 && !(meters < MERCATOR_MAX / (1 << (steps + polar))))
+        steps--;
+    return (unsigned)steps;
 }
 
 /* Its edges; away from the equator the one that is nearer to the pole spans the most degrees. */

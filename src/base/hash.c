@@ -7,51 +7,50 @@
 
 static uint64_t seed0, seed1;
 
-#define ROTL(x, b) (((x) << (b)) | ((x) >> (64 - (b))))
-#define SIPROUND                                                                                             \
-    do {                                                                                                     \
-        v0 += v1;                                                                                            \
-        v1 = ROTL(v1, 13);                                                                                   \
-        v1 ^= v0;                                                                                            \
-        v0 = ROTL(v0, 32);                                                                                   \
-        v2 += v3;                                                                                            \
-        v3 = ROTL(v3, 16);                                                                                   \
-        v3 ^= v2;                                                                                            \
-        v0 += v3;                                                                                            \
-        v3 = ROTL(v3, 21);                                                                                   \
-        v3 ^= v0;                                                                                            \
-        v2 += v1;                                                                                            \
-        v1 = ROTL(v1, 17);                                                                                   \
-        v1 ^= v2;                                                                                            \
-        v2 = ROTL(v2, 32);                                                                                   \
-    } while (0)
+/* SipHash-1-3, as defined in Aumasson and Bernstein, "SipHash: a fast short-input PRF". */
+struct sip {
+    uint64_t a, b, c, d;
+};
 
-/* Aumasson and Bernstein, "SipHash: a fast short-input PRF", with one compression and three final rounds. */
+static inline uint64_t rotate(uint64_t word, unsigned bits)
+{
+    return word << bits | word >> (64 - bits);
+}
+
+/* A round is this network twice, with different rotations; the two sums change places. */
+static inline struct sip sip_half_round(struct sip s, unsigned b_bits, unsigned d_bits)
+{
+    uint64_t left = s.a + s.b, right = s.c + s.d;
+
+    return (struct sip){right, rotate(s.b, b_bits) ^ left, rotate(left, 32), rotate(s.d, d_bits) ^ right};
+}
+
+static inline struct sip sip_absorb(struct sip s, uint64_t word)
+{
+    s.d ^= word;
+    s = sip_half_round(sip_half_round(s, 13, 16), 17, 21);
+    s.a ^= word;
+    return s;
+}
+
 uint64_t siphash13(const void *data, size_t len, uint64_t k0, uint64_t k1)
 {
-    const uint8_t *p = data, *end = p + (len & ~(size_t)7);
-    uint64_t v0 = 0x736f6d6570736575u ^ k0, v1 = 0x646f72616e646f6du ^ k1;
-    uint64_t v2 = 0x6c7967656e657261u ^ k0, v3 = 0x7465646279746573u ^ k1;
-    uint64_t b = (uint64_t)len << 56;
+    struct sip s = {k0 ^ 0x736f6d6570736575u, k1 ^ 0x646f72616e646f6du, k0 ^ 0x6c7967656e657261u, k1 ^ 0x7465646279746573u};
+    const uint8_t *bytes = data;
+    uint64_t word, tail = 0;
+    size_t at = 0;
 
-    for (; p != end; p += 8) {
-        uint64_t m;
-
-        memcpy(&m, p, 8);
-        v3 ^= m;
-        SIPROUND;
-        v0 ^= m;
+    for (; len - at >= sizeof(word); at += sizeof(word)) {
+        memcpy(&word, bytes + at, sizeof(word));
+        s = sip_absorb(s, word);
     }
-    for (size_t i = 0; i < (len & 7); i++)
-        b |= (uint64_t)p[i] << (8 * i);
-    v3 ^= b;
-    SIPROUND;
-    v0 ^= b;
-    v2 ^= 0xff;
-    SIPROUND;
-    SIPROUND;
-    SIPROUND;
-    return v0 ^ v1 ^ v2 ^ v3;
+    for (size_t i = len; i > at; i--)
+        tail = tail << 8 | bytes[i - 1];
+    s = sip_absorb(s, tail | (uint64_t)len << 56);
+    s.c ^= 0xff;
+    for (int round = 0; round < 3; round++)
+        s = sip_absorb(s, 0);
+    return s.a ^ s.b ^ s.c ^ s.d;
 }
 
 uint64_t hash_bytes_portable(const void *data, size_t len)

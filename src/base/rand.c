@@ -4,38 +4,33 @@
 
 #include "base/check.h"
 
-/* splitmix64 spreads one seed over the state (Steele, Lea, Flood 2014). */
-static uint64_t splitmix(uint64_t *x)
+static uint64_t xorshift(uint64_t word, unsigned bits)
 {
-    uint64_t z = (*x += 0x9e3779b97f4a7c15u);
-
-    z = (z ^ (z >> 30)) * 0xbf58476d1ce4e5b9u;
-    z = (z ^ (z >> 27)) * 0x94d049bb133111ebu;
-    return z ^ (z >> 31);
+    return word ^ word >> bits;
 }
 
+static uint64_t rotate(uint64_t word, unsigned bits)
+{
+    return word << bits | word >> (64 - bits);
+}
+
+/* SplitMix64 (Steele, Lea, Flood 2014): word i is a mix of the seed plus i + 1 times the golden ratio. */
 void rand_seed(struct rand *r, uint64_t seed)
 {
-    for (int i = 0; i < 4; i++)
-        r->s[i] = splitmix(&seed);
+    for (uint64_t i = 0; i < 4; i++) {
+        uint64_t term = seed + (i + 1) * 0x9e3779b97f4a7c15u;
+
+        r->s[i] = xorshift(xorshift(xorshift(term, 30) * 0xbf58476d1ce4e5b9u, 27) * 0x94d049bb133111ebu, 31);
+    }
 }
 
-static uint64_t rotl(uint64_t x, int k)
-{
-    return (x << k) | (x >> (64 - k));
-}
-
+/* The state times the matrix of xoshiro256 (Blackman and Vigna, "Scrambled Linear Pseudorandom Number Generators"). */
 uint64_t rand_u64(struct rand *r)
 {
-    uint64_t *s = r->s, result = rotl(s[1] * 5, 7) * 9, t = s[1] << 17;
+    const uint64_t a = r->s[0], b = r->s[1], c = r->s[2], d = r->s[3];
 
-    s[2] ^= s[0];
-    s[3] ^= s[1];
-    s[1] ^= s[2];
-    s[0] ^= s[3];
-    s[2] ^= t;
-    s[3] = rotl(s[3], 45);
-    return result;
+    *r = (struct rand){{a ^ b ^ d, a ^ b ^ c, a ^ b << 17 ^ c, rotate(b ^ d, 45)}};
+    return 9 * rotate(5 * b, 7);
 }
 
 uint64_t rand_below(struct rand *r, uint64_t bound)
