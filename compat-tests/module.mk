@@ -29,7 +29,7 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/resp/own_server.py \
 	%D%/amqp/administered.py %D%/amqp/corners.py %D%/amqp/fine_print.py \
 	%D%/amqp/pika_client.py %D%/amqp/dead_letters.py %D%/amqp/errors.py %D%/amqp/extensions.py %D%/amqp/tools.py \
-	%D%/amqp/plugins.py %D%/amqp/suite %D%/amqp/pom.xml %D%/amqp/rabbitmqctl.py %D%/amqp/KNOWN.md \
+	%D%/amqp/plugins.py %D%/amqp/suite %D%/amqp/rabbitmqctl.py %D%/amqp/KNOWN.md \
 	%D%/kafka/kcat.py %D%/kafka/wire.py %D%/kafka/librdkafka_suite %D%/cross/one_node.py %D%/cross/cluster.py \
 	%D%/kafka/suite %D%/kafka/KNOWN.md \
 	%D%/kafka/tools/run %D%/kafka/tools/Tools.java %D%/kafka/tools/pom.xml \

@@ -46,6 +46,13 @@ def unexplained(outcome: Outcome, known: list[str]) -> dict[str, str]:
     return {t: said for t, said in outcome.failed.items() if not any(fnmatch.fnmatch(t, k) for k in known)}
 
 
+def require(root: Path, *paths: str) -> None:
+    """Exits unless the checkout has these results of its build."""
+    for path in paths:
+        if not (root / path).exists():
+            sys.exit(f"suite: {root} is not built: it has no {path}")
+
+
 def report(outcome: Outcome, known: list[str]) -> int:
     """Prints what failed; returns the exit code."""
     failed = unexplained(outcome, known)
@@ -53,8 +60,8 @@ def report(outcome: Outcome, known: list[str]) -> int:
         print(f"not ok {test}\n" + "".join(f"    {line[:300]}\n" for line in said.splitlines()[:12]), end="")
     for test in sorted(set(outcome.passed) & set(known) - set(outcome.failed)):
         print(f"passes now: {test}")
-    print(f"{len(outcome.failed) - len(failed)} failed as KNOWN.md says, {outcome.skipped} skipped themselves")
-    print(f"{len(outcome.passed)} passed, {len(failed)} failed")
+    print(f"{len(outcome.failed) - len(failed)} failed as KNOWN.md says")
+    print(f"{len(outcome.passed)} passed, {len(failed)} failed, {outcome.skipped} skipped")
     return 1 if failed else 0
 
 
