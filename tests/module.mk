@@ -22,8 +22,7 @@ include tests/unit/kafka/module.mk
 include tests/unit/amqp/module.mk
 include tests/unit/http/module.mk
 else
-check-local:
-	@echo "SKIP: the unit tests: they need Criterion (Debian package: libcriterion-dev); configure again when it is there"
+TESTS += %D%/unit/missing
 endif
 include tests/integration/module.mk
 include tests/fault/module.mk
@@ -37,9 +36,10 @@ include tests/package/module.mk
 include tests/released/module.mk
 include tests/fuzz/module.mk
 include tests/bench/module.mk
-docs_tests = %D%/docs/callers_test.py %D%/docs/examples_test.py %D%/docs/layers_test.py %D%/docs/pages_test.py %D%/docs/rules_test.py
+docs_tests = %D%/docs/callers_test.py %D%/docs/examples_test.py %D%/docs/layers_test.py %D%/docs/pages_test.py %D%/docs/rules_test.py \
+	%D%/docs/skips_test.py
 TESTS += $(docs_tests)
-EXTRA_DIST += %D%/summary %D%/lint %D%/lint-requirements.txt .clang-format .clang-tidy .editorconfig ruff.toml mypy.ini \
+EXTRA_DIST += .ci/expected-skips %D%/unit/missing %D%/summary %D%/lint %D%/lint-requirements.txt .clang-format .clang-tidy .editorconfig ruff.toml mypy.ini \
 	$(docs_tests)
 
 .PHONY: lint

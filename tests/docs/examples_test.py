@@ -11,14 +11,13 @@ sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
 sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
 sys.path.append(os.path.join(TOP, "compat-tests", "lib"))
-from node import BUILD, SHORT, Node, eventually, run_tests  # noqa: E402
+from node import BUILD, SHORT, Node, eventually, run_tests, skip_program  # noqa: E402
 from packages import Packages  # noqa: E402
 from redis_data_test import Redis  # noqa: E402
 from wire import Amqp, Resp  # noqa: E402
 
 EXAMPLES = TOP / "docs" / "examples"
 LONG = "--long" in sys.argv
-SKIPPED = 77
 PROTOCOLS = {"6379": "resp", "5672": "amqp", "9092": "kafka", "6380": "old"}
 # What each example of one protocol prints before its language's name.
 KINDS = {"keys": "hello", "queues": "job", "streams": "event"}
@@ -137,9 +136,10 @@ def javas_examples_work():
     work("Java")
 
 
-if not LONG and (SHORT or installed("Python") is None):
-    print("skipped: this build is sanitized, or the Python clients cannot be installed")
-    sys.exit(SKIPPED)
+if not LONG and SHORT:
+    skip_program("sanitized build: the plain build runs the examples")
+if not LONG and installed("Python") is None:
+    skip_program("the Python clients cannot be installed")
 others = [nodes_examples_work, gos_examples_work, javas_examples_work] if LONG else []
 pages = [the_page_has_the_commands_that_are_run, the_script_of_the_page_sets_and_publishes]
 run_tests([*pages, pythons_examples_work, *others])

@@ -5,7 +5,7 @@ import time
 import urllib.request
 
 from rig import Cluster, Skip, eventually  # isort: skip (it makes the next one found)
-from node import run_tests
+from node import run_tests, skip_program
 from sink_test import INCR, keyed
 
 ONE_WORKER = {"node.threads": 1}
@@ -90,8 +90,7 @@ if __name__ == "__main__":
         with Cluster(1, loopback=True, independent=True) as probe:
             probe.nodes[1].set_clock(0)
     except Skip as why:
-        print(f"skipped: {why}")
-        raise SystemExit(77) from None
+        skip_program(why)
     run_tests(
         [after_a_clock_that_was_ahead, a_sink_goes_by_the_time_of_keys, after_a_clock_that_was_behind]
         + [only_the_node_that_is_off_has_the_metric] * ("--long" in sys.argv)

@@ -4,10 +4,10 @@ import os
 import sys
 
 sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration")]
+from node import skip_program  # noqa: E402
 from rounds import main  # noqa: E402
 
 if __name__ == "__main__":
     if os.environ.get("GOMSG_TEST_SHORT"):
-        print("skipped: a sanitized build keeps none of the clocks these faults are about; the integration tests of the cluster run with it")
-        sys.exit(77)
+        skip_program("sanitized build: too slow for the timeouts under test")
     sys.exit(main(["--short", "--limit", "20"] + sys.argv[1:]))

@@ -9,8 +9,8 @@ import sys
 import time
 
 sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration")]
-from node import run_tests  # noqa: E402
-from rig import Cluster, Node, Skip, eventually  # noqa: E402
+from node import run_tests, skip_program  # noqa: E402
+from rig import Cluster, Node, eventually  # noqa: E402
 from wire import RespError  # noqa: E402
 
 
@@ -127,19 +127,8 @@ def a_later_node_joins():
         assert not c.problems(), c.problems()
 
 
-def skippable(test):
-    def run():
-        try:
-            test()
-        except Skip as why:
-            print("skip %s - %s" % (test.__name__, why), flush=True)
-    run.__name__ = test.__name__
-    return run
-
-
 if __name__ == "__main__":
     if os.environ.get("GOMSG_TEST_SHORT"):
-        print("skipped: a sanitized build keeps none of these clocks; cluster_form_test.py runs with it")
-        sys.exit(77)
-    run_tests([skippable(t) for t in (a_cluster_forms_only_when_all_seeds_are_there, misfits_are_refused_without_harm, a_later_node_joins,
-                                      a_node_with_a_clock_an_hour_off_does_not_lead)])
+        skip_program("sanitized build: too slow for the timeouts under test")
+    run_tests([a_cluster_forms_only_when_all_seeds_are_there, misfits_are_refused_without_harm, a_later_node_joins,
+               a_node_with_a_clock_an_hour_off_does_not_lead])

@@ -22,7 +22,7 @@ def main(doc: str, rows: Collection[str], columns: Collection[str], run: Callabl
     if o.list or not cells:
         print("rows: %s\nfaults: %s" % (" ".join(rows), " ".join(columns)))
         return 0 if o.list else 2
-    passed = failed = 0
+    passed = failed = skipped = 0
     print("seed %d" % o.seed, flush=True)
     for row, column in cells:
         name, begin = row + ":" + column, time.monotonic()
@@ -31,10 +31,11 @@ def main(doc: str, rows: Collection[str], columns: Collection[str], run: Callabl
             passed += 1
             print("ok %s (%.1f s)" % (name, time.monotonic() - begin), flush=True)
         except Skip as why:
+            skipped += 1
             print("skip %s - %s" % (name, why), flush=True)
         except Exception:
             failed += 1
             traceback.print_exc(file=sys.stdout)
             print("not ok %s (%.1f s)" % (name, time.monotonic() - begin), flush=True)
-    print("%d passed, %d failed" % (passed, failed))
+    print("%d passed, %d failed, %d skipped" % (passed, failed, skipped))
     return 1 if failed else 0 if passed else SKIPPED

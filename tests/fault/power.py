@@ -11,7 +11,8 @@ import os
 import subprocess
 from pathlib import Path
 
-import rig
+import rig  # isort: skip (it makes the next one found)
+from node import report_skip
 
 SIZE = 4 << 30  # sparse
 # No commits by the clock, no flushes at a rename: nothing is durable by luck that need not be.
@@ -68,7 +69,7 @@ def looped(cluster: rig.Cluster) -> dict[rig.Node, Disk]:
     try:
         return {node: Disk(node) for node in folders}
     except (OSError, subprocess.CalledProcessError) as e:
-        print(f"  skip the loss of unsynced blocks - no ext4 on a loop file: {e}", flush=True)
+        report_skip("the loss of unsynced blocks", f"no ext4 on a loop file: {e}")
         for node, folder in folders.items():
             node.data = folder
         return {}

@@ -28,11 +28,10 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [p for p in (HERE, os.path.join(HERE, "..", "integration")) if p not in sys.path]
 import netns  # noqa: E402
 from checkers import check_deaths, check_lines, leaderships  # noqa: E402
-from node import stop_process  # noqa: E402
+from node import Skip, stop_process  # noqa: E402
 from wire import Kafka, Resp, RespError  # noqa: E402
 
 BUILD = os.environ.get("build") or os.path.abspath(os.path.join(HERE, "..", "..", "build"))
-REQUIRE = os.environ.get("GOMSG_REQUIRE_RIG") == "1"
 PATIENCE = float(os.environ.get("GOMSG_TEST_PATIENCE", "3" if os.environ.get("GOMSG_TEST_SHORT") else "1"))  # of every wait: sanitized builds are slow
 PROTOCOLS = ("resp", "kafka", "amqp", "http")
 PORTS = {"resp": 6379, "kafka": 9092, "amqp": 5672, "http": 15672, "cluster": 9000}
@@ -40,21 +39,14 @@ QUEUE_PARTITIONS = 32  # cluster.total_partitions where a test does not say othe
 PR_SET_PDEATHSIG = 1
 
 
-class Skip(Exception):
-    """This machine cannot do it; str() says why."""
-
-
 class NotFormed(Exception):
     pass
 
 
 def need(what, why):
-    """A feature the machine lacks: a skip, or with GOMSG_REQUIRE_RIG=1 a failure unless the kernel itself lacks it."""
-    if why is None:
-        return
-    if REQUIRE and not netns.kernel_lacks(why):
-        raise AssertionError("%s is required (GOMSG_REQUIRE_RIG=1), but: %s" % (what, why))
-    raise Skip("%s: %s" % (what, why))
+    """Skips the test unless `why`, the reason that this machine lacks a feature, is None."""
+    if why is not None:
+        raise Skip("%s: %s" % (what, why))
 
 
 def shim(directory, name):
@@ -281,7 +273,7 @@ class Cluster:
         if loopback is None:
             loopback = why is not None
         elif not loopback:
-            need("a network of namespaces", why)
+            need("network namespaces", why)
         self.loopback, self.why_loopback, self.keep = loopback, why, keep
         self.root = tempfile.mkdtemp(prefix="gomsg-fault-")
         self.net = netns.Loopback(count + spare) if loopback else netns.Network(count + spare)

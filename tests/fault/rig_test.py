@@ -6,8 +6,8 @@ import time
 
 sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration")]
 import netns  # noqa: E402
-from node import run_tests  # noqa: E402
-from rig import Cluster, Skip, need  # noqa: E402
+from node import report_skip, run_tests  # noqa: E402
+from rig import Cluster, need  # noqa: E402
 
 LISTENER = "import socket,sys\ns=socket.create_server(('0.0.0.0',7000))\nprint('up',flush=True)\nwhile True:\n c,_=s.accept()\n c.sendall(b'x')\n c.close()"
 CONNECT = "import socket,sys\ntry:\n s=socket.create_connection((sys.argv[1],7000),0.6); s.settimeout(0.6); sys.exit(0 if s.recv(1)==b'x' else 3)\nexcept ConnectionError: sys.exit(2)\nexcept OSError: sys.exit(1)"
@@ -19,7 +19,7 @@ def reach(net, a, b):
 
 
 def cuts_cut_and_heal():
-    need("a network of namespaces", netns.probe())
+    need("network namespaces", netns.probe())
     with netns.Network(3) as net:
         listeners = []
         try:
@@ -64,7 +64,7 @@ def cuts_cut_and_heal():
 
 
 def what_a_killed_run_left_behind_is_removed():
-    need("a network of namespaces", netns.probe())
+    need("network namespaces", netns.probe())
     code = "import sys,os;sys.path.insert(0,%r)\nimport netns\nn=netns.Network(1)\nprint(n.tag,flush=True)\nos.kill(os.getpid(),9)" % os.path.dirname(os.path.abspath(__file__))
     tag = subprocess.run([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True).stdout.strip()
     assert "gmf%sn1" % tag in netns.sh("ip", "netns", "list").stdout
@@ -80,7 +80,8 @@ def reach_bridge(net):
 
 def nodes_start_pause_die_and_are_counted():
     for loopback in (False, True):
-        if not loopback and netns.probe() is not None:
+        if not loopback and (why := netns.probe()) is not None:
+            report_skip("nodes in namespaces", "network namespaces: " + why)
             continue
         with Cluster(2, loopback=loopback, independent=True) as c:
             c.start()
@@ -135,13 +136,4 @@ def a_clock_can_be_an_hour_off_and_jump():
 
 
 if __name__ == "__main__":
-    def skippable(test):
-        def run():
-            try:
-                test()
-            except Skip as why:
-                print("skip %s - %s" % (test.__name__, why), flush=True)
-        run.__name__ = test.__name__
-        return run
-
-    run_tests([skippable(t) for t in (cuts_cut_and_heal, what_a_killed_run_left_behind_is_removed, nodes_start_pause_die_and_are_counted, a_clock_can_be_an_hour_off_and_jump)])
+    run_tests([cuts_cut_and_heal, what_a_killed_run_left_behind_is_removed, nodes_start_pause_die_and_are_counted, a_clock_can_be_an_hour_off_and_jump])

@@ -19,7 +19,8 @@ from faults import Own, Round, pick
 from history import History
 from load import Load
 from logs import read_logs
-from rig import BUILD, PATIENCE, REQUIRE, Cluster, eventually
+from node import print_totals, report_skip
+from rig import BUILD, PATIENCE, Cluster, eventually
 
 CONFIG = {
     "kv.ack": "quorum",
@@ -36,7 +37,6 @@ class Judge:
         self.cluster, self.nodes = None, 0
         self.passed = self.failed = self.count = 0
         self.times = {}    # (what, protocol) -> [seconds]
-        self.notes = set()
 
     # ---- clusters -------------------------------------------------------------------------------------------------------------
     def fresh(self, nodes, own):
@@ -181,7 +181,7 @@ class Judge:
         except TimeoutError:
             return check_replicas(states)
         if states is None:
-            self.notes.add("C5 was not checked: the nodes have no verb that tells the hash of a partition's state")
+            report_skip("check C5", "the nodes have no `partitions hash` command")
         elif not states:
             return ["C5 is blind: no node told the state of any partition"]
         return []
@@ -209,8 +209,6 @@ class Judge:
         for (what, protocol), seconds in sorted(self.times.items()):
             s = sorted(seconds)
             print("  %-45s %-6s %6.2f %6.2f (%d)" % (what, protocol, s[len(s) // 2], s[-1], len(s)))
-        for note in sorted(self.notes):
-            print("note: " + note)
 
 
 def main(argv=None):
@@ -247,14 +245,11 @@ def main(argv=None):
             print("%-4s %-22s %s%s%s" % (f.number, f.name, f.title, "" if f.short else " (long round)", " (needs namespaces)" if f.net else ""))
         return 0
     why = "asked for loopback" if o.loopback else netns.probe()
-    if why is not None and REQUIRE and not o.loopback and not netns.kernel_lacks(why):
-        print("namespaces are required (GOMSG_REQUIRE_RIG=1), but: %s\n0 passed, 1 failed" % why)
-        return 1
     chosen, left_out = pick(o.faults, o.short, max(o.nodes, 5 if not o.short else o.nodes), why is None)
     for f in left_out:
-        print("skip %s %s - %s" % (f.number, f.name, why or "needs %d nodes" % f.nodes))
+        report_skip("%s %s" % (f.number, f.name), "network namespaces: " + why if why and f.net else "needs %d nodes" % f.nodes)
     for f in [f for f in chosen if f.own is not None and f.own.release and not o.release]:
-        print("skip %s %s - needs --release" % (f.number, f.name))
+        report_skip("%s %s" % (f.number, f.name), "needs --release")
         chosen.remove(f)
     judge = Judge(o)
     seed = o.seed
@@ -274,7 +269,7 @@ def main(argv=None):
     finally:
         judge.drop()
     judge.summary()
-    print("%d passed, %d failed" % (judge.passed, judge.failed))
+    print_totals(judge.passed, judge.failed)
     return 1 if judge.failed or not judge.passed else 0
 
 

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from rig import Cluster, Skip, eventually  # isort: skip (it makes the next one found)
-from node import run_tests
+from node import run_tests, skip_program
 
 
 def uuid(node):
@@ -34,6 +34,5 @@ if __name__ == "__main__":
         with Cluster(1, loopback=True, independent=True) as probe:
             probe.nodes[1].preload("stall")
     except Skip as why:
-        print(f"skipped: {why}")
-        raise SystemExit(77) from None
+        skip_program(why)
     run_tests([a_slow_founder_and_a_slow_member])

@@ -15,7 +15,7 @@ from unittest import mock
 from access_test import refusal
 from cluster_form_test import Cluster
 from logins import SaslKafka, admin
-from node import PATIENCE, PROTOCOLS, Node, eventually, run_tests
+from node import PATIENCE, PROTOCOLS, Node, Skip, eventually, run_tests
 from secure import Authority, openssl, reload, secure_node
 from wire import Amqp, AmqpClosed, Resp, RespError, Stream
 
@@ -72,8 +72,7 @@ def check_destinations_in_namespace():
 def a_client_of_a_non_loopback_address_is_not_local():
     unshare = ["unshare", "--map-root-user", "--net"]
     if subprocess.run([*unshare, "true"], check=False).returncode != 0:
-        print("SKIP: the destination address is not tested, because this account gets no network namespace")
-        return
+        raise Skip("no network namespace is available")
     subprocess.run([*unshare, sys.executable, __file__, "--in-namespace"], check=True)
 
 

@@ -3,7 +3,7 @@
 import struct
 
 from amqp_routing_test import exchange, table
-from node import SHORT, Node, eventually, run_tests
+from node import KEEPS_FREED_MEMORY, Node, eventually, run_tests, skip_if_sanitized
 from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
 
 TEXT = "a" * 2000
@@ -113,8 +113,7 @@ def a_wide_fan_out_takes_several_turns():
 
 
 def a_transaction_is_refused_before_it_outgrows_the_memory():
-    if SHORT:  # a sanitizer keeps what is freed
-        return
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     for queues, messages in ((0, 600_000), (50, 30_000)):
         with Node("--node.memory_limit=96MiB").start() as node:
             c = Amqp(node.ports["amqp"])

@@ -18,7 +18,7 @@ from typing import Any
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader, publish_bytes, queue_led_by, roles
 from amqp_limits_test import Api
 from dead_letter_test import bind, count, into, table
-from node import PATIENCE, SHORT, Node, eventually, run_tests
+from node import KEEPS_FREED_MEMORY, PATIENCE, Node, Skip, eventually, run_tests, skip_if_sanitized
 from rig import Cluster
 from wire import Amqp, Notified, Resp, shortstr
 
@@ -117,8 +117,7 @@ def a_disk_alarm_blocks_publishers_and_drops_nothing() -> None:
     if "GOMSG_IN_NAMESPACE" not in os.environ:
         unshare = ["unshare", "-m" if os.getuid() == 0 else "-rm"]
         if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode != 0:
-            print("skipped: no mount namespace can be made here, so there are no small disks to fill")
-            return
+            raise Skip("no mount namespace is available")
         again = [*unshare, sys.executable, __file__, a_disk_alarm_blocks_publishers_and_drops_nothing.__name__]
         subprocess.run(again, env=dict(os.environ, GOMSG_IN_NAMESPACE="1"), check=True)
         return
@@ -178,9 +177,7 @@ def a_memory_alarm_blocks_publishers_and_drops_nothing() -> None:
 
 
 def a_backlog_larger_than_memory_is_paged_and_handed_over() -> None:
-    if SHORT:
-        print("not tried: a sanitizer keeps what is freed; unit-queue pages")
-        return
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     with formed(node_memory_limit="96MiB") as cluster:
         q, leader, (gateway, successor) = roles(cluster)
         c, bodies = amqp(gateway), numbered(2000, 60_000)

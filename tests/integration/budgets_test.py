@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from cluster_form_test import Cluster
 from cluster_member_test import healthy
-from node import Node, eventually, run_tests
-from noisy_neighbour import MIB, SHORT, configure, engine_metric
+from node import KEEPS_FREED_MEMORY, Node, eventually, run_tests, unsanitized
+from noisy_neighbour import MIB, configure, engine_metric
 from routed_clients import RoutedKafka, RoutedRedis
 from wire import Amqp, Resp, RespError, batch
 
@@ -189,8 +189,6 @@ def the_reserve_is_kept_from_each_budget():
 
 if __name__ == "__main__":
     near_the_limit = [a_fragmented_cache_does_not_stay_at_the_node_limit, led_keys_leave_room_for_replicas]
-    if SHORT:
-        print("skipped near node.memory_limit: sanitizers keep freed memory resident")
     run_tests(
         [
             queues_offsets_and_connections_evict_no_key,
@@ -198,7 +196,7 @@ if __name__ == "__main__":
             a_clustered_cache_keeps_its_capacity_through_a_failover,
             a_promotion_under_writes_evicts_no_key,
             replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node,
-            *([] if SHORT else near_the_limit),
+            *unsanitized(KEEPS_FREED_MEMORY, *near_the_limit),
             disk_usage_survives_restarts_and_follows_deletions,
             an_exhausted_budget_is_reported_and_refuses_only_its_engine,
             the_reserve_is_kept_from_each_budget,

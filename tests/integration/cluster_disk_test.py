@@ -7,7 +7,7 @@ import sys
 import time
 
 from amqp_cluster import amqp, healthy, queue_led_by
-from node import SHORT, eventually, run_tests
+from node import Skip, eventually, run_tests, unsanitized
 from rig import Cluster
 from wire import Resp, RespError
 
@@ -76,8 +76,7 @@ def elsewhere(test):
         return False
     unshare = ["unshare", "-m" if os.getuid() == 0 else "-rm"]
     if subprocess.run([*unshare, "true"], capture_output=True).returncode != 0:
-        print("skipped: no mount namespace can be made here, so there are no small disks to fill")
-        return True
+        raise Skip("no mount namespace is available")
     r = subprocess.run([*unshare, sys.executable, os.path.abspath(__file__), test], capture_output=True, text=True,
                        env=dict(os.environ, GOMSG_IN_NAMESPACE="1"), timeout=500)
     assert r.returncode == 0, r.stdout[-3000:] + r.stderr[-3000:]
@@ -136,7 +135,5 @@ def what_a_full_disk_does_not_take_is_not_said_to_be_acknowledged():
         eventually(lambda: amqp(other).declare(queue, passive=True)[1] == n // 2, 10)
 
 
-if SHORT:
-    print("not tried: replicas with a sanitizer lag for long")
-run_tests([] if SHORT else [deletes_make_room_when_every_disk_is_full,
-                            what_a_full_disk_does_not_take_is_not_said_to_be_acknowledged])
+run_tests(unsanitized("replicas lag for too long", deletes_make_room_when_every_disk_is_full,
+                      what_a_full_disk_does_not_take_is_not_said_to_be_acknowledged))

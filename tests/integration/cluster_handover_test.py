@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable
 
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader, node_id, queue_led_by, roles
-from node import PATIENCE, eventually, run_tests
+from node import PATIENCE, Skip, eventually, run_tests
 from rig import Cluster, netns
 from wire import AmqpClosed, shortstr
 
@@ -111,8 +111,7 @@ def a_cut_between_two_is_told_by_the_third(cluster: Cluster) -> None:
 def a_deletion_that_arrives_after_a_cut_leaves_the_queue_to_its_next_leader() -> None:
     why = netns.probe()
     if why is not None:
-        print("not tried:", why)
-        return
+        raise Skip("network namespaces: " + why)
     with formed(loopback=False) as cluster:
         cut, a, b = sorted(cluster.living(), key=lambda n: n is cluster.controller())
         q, number = queue_led_by(cluster, cut), node_id(cluster, cut)

@@ -3,7 +3,6 @@ and a group goes on with its members, generation and offsets at its next coordin
 import json
 import os
 import re
-import shutil
 import signal
 import struct
 import subprocess
@@ -12,7 +11,7 @@ import threading
 import time
 
 from cluster_form_test import Cluster
-from node import PATIENCE, eventually, run_tests
+from node import PATIENCE, eventually, need_program, run_tests
 from wire import Kafka, batch
 
 NOT_LEADER = 6
@@ -80,20 +79,12 @@ class KafkaCluster(Cluster):
             eventually(lambda: set(self.leaders(topic, port).values()) - {-1, 0} and len(self.leaders(topic, port)) == partitions, timeout=10)
 
 
-def need_kcat():
-    if shutil.which("kcat") is None:
-        print("no kcat: left out")
-        return False
-    return True
-
-
 def read_all(c, topic, **kwargs):
     return c.kcat("-C", "-t", topic, "-e", "-q", **kwargs).split()
 
 
 def any_node_is_a_way_in():
-    if not need_kcat():
-        return
+    need_program("kcat")
     with KafkaCluster() as c:
         c.create("orders")
         seen = [c.metadata("orders", port) for port in c.ports()]
@@ -197,8 +188,7 @@ class Producer:
 
 
 def a_leaders_death_loses_nothing_and_repeats_nothing():
-    if not need_kcat():
-        return
+    need_program("kcat")
     with KafkaCluster() as c:
         c.create("t", 1)
         p = Producer(c, "t", "-X", "enable.idempotence=true", partition=0)
@@ -221,8 +211,7 @@ def a_leaders_death_loses_nothing_and_repeats_nothing():
 
 
 def every_node_dies_in_turn_under_load():
-    if not need_kcat():
-        return
+    need_program("kcat")
     with KafkaCluster() as c:
         c.create("t", 8)
         p = Producer(c, "t", "-X", "enable.idempotence=true")
@@ -240,8 +229,7 @@ def every_node_dies_in_turn_under_load():
 
 
 def a_group_goes_on_with_its_next_coordinator():
-    if not need_kcat():
-        return
+    need_program("kcat")
     with KafkaCluster() as c:
         c.create("t", 4)
         group = "readers"

@@ -9,7 +9,7 @@ import subprocess
 import time
 
 from cluster_kafka_test import KafkaCluster
-from node import Node, eventually, run_tests
+from node import Node, eventually, report_skip, run_tests
 from txn_wire import Brokers, Consumer, Producer, ask, fetch, transactional
 from wire import Kafka, Resp, batch, crc32c, unvarint, varint
 
@@ -107,6 +107,8 @@ def the_last_record_of_each_key_stays():
             words = ["kcat", "-b", at, "-C", "-t", "t", "-e", "-q", "-f", "%o:%k=%s "]
             got = subprocess.run(words, capture_output=True, timeout=60, check=True).stdout
             assert got == b"4:b=2 5:a=3 7:d= ", got
+        else:
+            report_skip("reading a compacted topic with kcat", "kcat is not installed")
         node.kill()
         k = Kafka(node.start().ports["kafka"])
         assert put(k, "t", (b"a", b"1"), (b"b", b"1"), producer=(7, 0, 0)) == 0, "known as a repeat"

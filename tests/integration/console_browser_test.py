@@ -20,7 +20,7 @@ from console_test import commit, fill, timed, user, visitor
 from logins import admin
 from moving import fill as fill_partitions
 from moving import join, seeding
-from node import Node, eventually, run_tests
+from node import Node, eventually, run_tests, skip_program
 from wire import Kafka, Resp, batch
 
 SYSTEM_PYTHON = "/usr/bin/python3"
@@ -342,8 +342,7 @@ def pictures():
 
 if __name__ == "__main__":
     if webdriver is None or not (shutil.which("chromium") and shutil.which("chromedriver")):
-        print("SKIP: it needs the Debian packages chromium, chromium-driver and python3-selenium")
-        sys.exit(77)
+        skip_program("it needs the Debian packages chromium, chromium-driver and python3-selenium")
     if any(a.startswith("--shots=") for a in sys.argv):
         run_tests([pictures])
     if "--long" in sys.argv:

@@ -15,7 +15,7 @@ from ctl_groups_test import rows
 from ctl_test import GOMSGCTL, TOP, ctl
 from ctl_watch_test import FAST, Terminal, fill
 from kafka_group_test import SMALL
-from node import BUILD, Node, eventually, run_tests
+from node import BUILD, Node, eventually, report_skip, run_tests
 from wire import Amqp
 
 VERBS = re.findall(r'^X\("([^"]+)", "([^"]*)"', Path(TOP, "src/ctl/verbs.def").read_text(), re.MULTILINE)
@@ -70,6 +70,8 @@ def completions_follow_the_table():
             assert ctl(None, "completion", shell) == Path(TOP, "conf/completion", name).read_text()
             if shutil.which(shell):
                 tab_completes(node, shell)
+            else:
+                report_skip(f"completion in {shell}", f"{shell} is not installed")
         ctl(None, "completion", "csh", code=2)
 
 

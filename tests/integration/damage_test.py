@@ -8,7 +8,7 @@ import subprocess
 import sys
 import time
 
-from node import SHORT, Node, eventually, run_tests
+from node import SHORT, Node, Skip, eventually, run_tests
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, batch
 
 KEYS = ["k:%d" % i for i in range(12)]
@@ -262,8 +262,7 @@ def a_full_disk_refuses_growth_and_serves_the_rest():
         env = dict(os.environ, GOMSG_IN_NAMESPACE="1")
         unshare = ["unshare", "-m" if os.getuid() == 0 else "-rm"]
         if subprocess.run(unshare + ["true"], capture_output=True).returncode != 0:
-            print("skipped: no mount namespace can be made here (a chroot, or a kernel without user namespaces), so there is no small disk to fill")
-            return
+            raise Skip("no mount namespace is available")
         r = subprocess.run(unshare + [sys.executable, os.path.abspath(__file__), "a_full_disk_refuses_growth_and_serves_the_rest"], env=env,
                            capture_output=True, text=True, timeout=300)
         assert r.returncode == 0, r.stdout[-3000:] + r.stderr[-3000:]

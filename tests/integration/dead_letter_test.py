@@ -11,7 +11,7 @@ import types
 
 from amqp_cluster import amqp, confirmed_to, formed, healthy, move_leader, queue_led_by
 from cluster_damage_test import cut_power
-from node import Node, eventually, run_tests
+from node import Node, eventually, report_skip, run_tests
 from wire import Amqp, AmqpClosed, Resp, longstr, shortstr
 
 
@@ -180,6 +180,8 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
         faults = [(kill, second), (pause, end), (hand_over, first), (kill, first)]
         if not cluster.loopback:
             faults += [(cut, second), (cut, end)]
+        else:
+            report_skip("network partitions", f"network namespaces: {cluster.why_loopback}")
         for i, (fault, queue) in enumerate(faults):
             node = cluster.leader_of_queue(queue)
             via = next(n for n in (a, b, d) if n is not node)

@@ -10,7 +10,7 @@ import time
 import share_wire
 import txn_wire
 from kafka_flexible import heartbeat
-from node import SHORT, Node, eventually, run_tests
+from node import KEEPS_FREED_MEMORY, SHORT, Node, eventually, report_skip, run_tests, skip_if_sanitized
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, Stream, batch, longstr, shortstr
 
 
@@ -270,8 +270,7 @@ def bodies_wait_for_who_does_not_read_them():
 
 def memory_runs_out_and_comes_back():
     """Each protocol refuses what there is no memory for; nobody else notices, and nothing is left of it."""
-    if SHORT:
-        return print("not tried: a sanitizer keeps what is freed")
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     with Node("--node.memory_limit=128MiB") as node:
         node.start()
         c = Resp(node.ports["resp"])
@@ -524,6 +523,8 @@ def ten_thousand_idle_connections():
         print("%d idle connections: %.0f bytes each" % (count, per))
         if not SHORT:
             assert per < 2048, per
+        else:
+            report_skip("memory per connection", "sanitized build: memory use is not representative")
         turns = node.metric("gomsg_worker_turns_total")
         time.sleep(1)
         turns = node.metric("gomsg_worker_turns_total") - turns

@@ -8,14 +8,14 @@ import time
 from pathlib import Path
 
 from access_wire import Admin, Client, i8
-from cluster_kafka_test import KafkaCluster, need_kcat
+from cluster_kafka_test import KafkaCluster
 from compaction_test import EAGER, IDLE, INVALID_RECORD, QUICK, create, keyed, on_disk, put, read
 from dead_letter_test import table
 from kafka_admin_test import settings as all_settings
 from kafka_flexible import ask
 from kafka_group_test import SMALL
 from kafka_log_test import EARLIEST
-from node import Node, eventually, run_tests
+from node import Node, eventually, need_program, run_tests
 from wire import Amqp, Resp, RespError, batch
 
 TOPIC, BROKER, GROUP, ALL = 2, 4, 32, ""
@@ -194,8 +194,7 @@ def an_open_log_follows_the_size_of_segments():
 
 
 def the_leader_decides_and_replicas_compact_alike():
-    if not need_kcat():
-        return
+    need_program("kcat")
     with KafkaCluster() as c:
         c.create("t", 1)
         leader = c.leaders("t")[0]
@@ -215,8 +214,7 @@ def the_leader_decides_and_replicas_compact_alike():
 
 
 def a_node_without_a_lease_compacts_nothing():
-    if not need_kcat():
-        return
+    need_program("kcat")
     with KafkaCluster(3, IDLE) as c:
         c.create("t", 1)
         configure(Client(c.members[0]), "t", EAGER, TOPIC)
@@ -236,8 +234,7 @@ def a_node_without_a_lease_compacts_nothing():
 
 
 def a_node_without_a_lease_drops_nothing_of_a_stream_queue():
-    if not need_kcat():
-        return
+    need_program("kcat")
     with KafkaCluster(3) as c:
         Amqp(c.members[0].ports["amqp"]).declare("q", arguments=table(x_queue_type="stream", x_max_age="4s"))
         leader = c.member(eventually(lambda: max(c.leaders("q")[0], 0), 30))

@@ -7,7 +7,7 @@ from access_wire import Client, acl_bytes, i8, i64, pack, unpack
 from cluster_kafka_test import KafkaCluster
 from kafka_flexible import ask, count, describe_group, heartbeat, list_groups
 from kafka_flexible import pack as flexible
-from node import SHORT, Node, eventually, run_tests
+from node import SHORT, Node, eventually, report_skip, run_tests
 from txn_wire import Brokers, Producer
 from txn_wire import ask as txn_ask
 from wire import Resp, longstr
@@ -317,7 +317,8 @@ def what_is_named_again_and_again_is_not_answered_without_end():
             (9, 7, lambda n: ("o", [("t", [0] * 2 * n)], b"\0")),
             (9, 8, lambda n: ([("o", None)] * 2 * n, b"\0")),
         ):
-            if SHORT and api == 69:  # millions of fields
+            if SHORT and api == 69:
+                report_skip("the large request of API 69", "sanitized build: too slow for millions of fields")
                 continue
             k = Client(node)
             k.sock.settimeout(120)

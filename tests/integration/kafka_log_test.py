@@ -9,11 +9,11 @@ import time
 
 from access_wire import Client, i8
 from cluster_damage_test import cut_power
-from cluster_kafka_test import KafkaCluster, need_kcat
+from cluster_kafka_test import KafkaCluster
 from compaction_test import create
 from dead_letter_test import table
 from kafka_group_test import SMALL
-from node import Node, eventually, run_tests
+from node import Node, eventually, need_program, run_tests
 from reload_test import rounds
 from txn_wire import Brokers, ask, fetch
 from wire import Amqp, Resp, batch
@@ -140,8 +140,7 @@ def a_dead_follower_holds_no_deletion_up():
 
 
 def a_batch_of_100_mb_is_replicated_and_read():
-    if not need_kcat():
-        return
+    need_program("kcat")
     with KafkaCluster() as c, tempfile.NamedTemporaryFile() as f:
         value = os.urandom(50_000_000).hex()
         f.write(value.encode())

@@ -10,12 +10,12 @@ import time
 from pathlib import Path
 
 from access_wire import Admin, Client, i64
-from cluster_kafka_test import KafkaCluster, need_kcat
+from cluster_kafka_test import KafkaCluster
 from compaction_test import EAGER, QUICK, create, keyed, read
 from kafka_flexible import ask as ask_flexible
 from kafka_flexible import describe_group, describe_partitions, heartbeat, list_groups, pack
 from kafka_group_test import SMALL, commit
-from node import Node, eventually, run_tests
+from node import Node, eventually, need_program, run_tests
 from share_wire import (
     ACCEPT,
     GAP,
@@ -284,8 +284,7 @@ def a_former_member_leaves_no_state_to_a_deleted_group():
 
 def a_first_fetch_that_a_deletion_overtakes_leaves_no_state():
     """Behind its enrolment the fetch reads a large batch of one partition before it comes to the other."""
-    if not need_kcat():
-        return
+    need_program("kcat")
     with Node(*SMALL, "--kafka.message_max_bytes=64MiB").start() as node, tempfile.NamedTemporaryFile() as large:
         k = Client(node)
         k.create_topic("t", 2)

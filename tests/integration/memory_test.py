@@ -4,7 +4,7 @@ import socket
 import struct
 import time
 
-from node import SHORT, Node, eventually, run_tests
+from node import KEEPS_FREED_MEMORY, Node, eventually, run_tests, unsanitized
 from wire import Amqp, Resp, RespError, longstr, shortstr
 
 LIMIT, VALUE, TIMES = 128 << 20, 20_000_000, 12
@@ -159,13 +159,12 @@ def a_table_that_stands_in_many_places_takes_no_memory_beyond_the_limit():
 
 
 if __name__ == "__main__":
-    if SHORT:
-        print("not tried: a sanitizer keeps what is freed")
-    run_tests([] if SHORT else [
+    run_tests(unsanitized(
+        KEEPS_FREED_MEMORY,
         publishers_are_told_when_memory_is_short_and_when_it_is_over,
         long_replies_are_refused_before_they_are_built,
         a_name_that_is_repeated_takes_no_reply_beyond_the_limit,
         groups_that_wait_for_one_entry_take_no_replies_beyond_the_limit,
         a_script_that_wrote_says_so_when_its_reply_is_refused,
         a_table_that_stands_in_many_places_takes_no_memory_beyond_the_limit,
-    ])
+    ))

@@ -13,7 +13,7 @@ from pathlib import Path
 from access_wire import Client
 from cluster_form_test import Cluster
 from metrics_traffic import commit, produce, read_page, use_keys, use_queues
-from node import Node, eventually, run_tests, thread_held
+from node import Node, eventually, report_skip, run_tests, thread_held
 from share_wire import alter, beat
 from wire import Amqp, Kafka, Resp, longstr, shortstr
 
@@ -137,7 +137,7 @@ def shows(nodes, expected):
 def promtool(*words, text=None):
     """What it complains of."""
     if shutil.which("promtool") is None:
-        print("# skipped: there is no promtool for", *words)
+        report_skip("promtool " + " ".join(words[:2]), "promtool is not installed")
         return ""
     done = subprocess.run(["promtool", *words], input=text, capture_output=True, encoding="utf-8")
     return "" if done.returncode == 0 else f"{done.returncode}: {done.stdout}{done.stderr}"

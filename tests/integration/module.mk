@@ -1,7 +1,8 @@
 # Integration tests: real processes, real signals. `tests/integration/run` runs them by hand; `make check` as tests of its own.
 TEST_EXTENSIONS = .py
 PY_LOG_COMPILER = python3
-AM_TESTS_ENVIRONMENT = build='$(abs_top_builddir)'; export build; PYTHONDONTWRITEBYTECODE=1; export PYTHONDONTWRITEBYTECODE; \
+# Criterion names skipped tests only when it is verbose.
+AM_TESTS_ENVIRONMENT = export CRITERION_VERBOSITY_LEVEL=1; build='$(abs_top_builddir)'; export build; PYTHONDONTWRITEBYTECODE=1; export PYTHONDONTWRITEBYTECODE; \
 	LSAN_OPTIONS='suppressions=$(abs_top_srcdir)/tests/lsan.supp:print_suppressions=0'; export LSAN_OPTIONS;
 integration_tests = \
 	%D%/startup_test.py \

@@ -1,7 +1,7 @@
 """A protocol past its share of CPU, disk or memory costs the other two no data and gives them no error."""
 
-from node import eventually, run_tests
-from noisy_neighbour import BLOCK, NOISES, deployment, enter_mount_namespace, light_loads, run
+from node import SHORT, eventually, report_skip, run_tests
+from noisy_neighbour import BLOCK, NOISES, deployment, enter_mount_namespace, has_small_disks, light_loads, run
 from wire import Resp
 
 
@@ -22,6 +22,10 @@ def snapshots_of_one_large_partition_leave_disk_space_to_the_others():
 
 if __name__ == "__main__":
     enter_mount_namespace()
+    if SHORT:
+        report_skip("default disk and memory budgets", "sanitized build: explicit budgets are tested instead")
+    elif not has_small_disks():
+        report_skip("default disk budgets", "no mount namespace is available")
     run_tests(
         [test_of(count, noisy) for count in (1, 3) for noisy in NOISES]
         + [snapshots_of_one_large_partition_leave_disk_space_to_the_others]

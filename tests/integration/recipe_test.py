@@ -10,8 +10,8 @@ import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "fault"))
-from netns import Network, kernel_lacks, probe
-from node import BUILD, eventually, run_tests
+from netns import Network, probe
+from node import BUILD, eventually, run_tests, skip_program
 
 SASL = ["-Xsecurity.protocol=sasl_plaintext", "-Xsasl.mechanism=SCRAM-SHA-512"]
 SASL += ["-Xsasl.username=app", "-Xsasl.password=s3cret"]
@@ -121,10 +121,7 @@ def the_first_error_names_the_one_setting():
 
 why = probe()
 if why is not None:
-    assert kernel_lacks(why) or "GOMSG_REQUIRE_RIG" not in os.environ, why
-    print("network namespaces cannot be had here: %s" % why)
-    print("0 passed, 0 failed")
-    sys.exit(77)
+    skip_program("network namespaces: " + why)
 run_tests(
     [
         three_machines_form_a_cluster_and_serve_each_other,

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 
-from node import BUILD, SHORT, Node, run_tests
+from node import BUILD, Node, Skip, run_tests, skip_if_sanitized
 from wire import Amqp, Kafka, Resp, batch
 
 UNIT = "conf/unit/gomsgd.service"
@@ -102,8 +102,9 @@ def systemd_rates_the_exposure_below_2():
 def the_daemon_lives_with_the_units_filter():
     """Any call that the unit denies ends the process here; the unit itself answers EPERM."""
     assert "ProcSubset" not in dict(settings(os.path.join(BUILD, UNIT))), "/proc/sys/kernel/random/boot_id is hidden"
-    if SHORT or platform.machine() != "x86_64":
-        return print("not tried: a sanitizer makes calls of its own, and the filter is made for x86_64")
+    skip_if_sanitized("its runtime makes system calls of its own")
+    if platform.machine() != "x86_64":
+        raise Skip("the system call filter is written for x86_64")
     with Node(prefix=[sys.executable, __file__, "--confined"]) as node:
         config = pathlib.Path(node.root, "gomsg.yaml")
         config.write_text("node:\n  threads: 2\n")

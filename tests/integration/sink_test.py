@@ -17,7 +17,7 @@ from access_wire import Admin, redis
 from amqp_cluster import amqp, formed, healthy, node_id
 from cluster_damage_test import cut_power
 from load_resp import slot_of, tag_of_partition
-from node import BUILD, Node, eventually, run_tests
+from node import BUILD, Node, eventually, report_skip, run_tests
 from stream_queue_test import STREAM, produce_unreadable, text
 from txn_wire import Brokers, Producer, ask, transactional
 from wire import Amqp, Kafka, Resp, RespError, batch_values, crc32c, longstr, shortstr, varint
@@ -429,6 +429,8 @@ def hurt(cluster, node, fault, goes_on):
         goes_on()
         cluster.net.heal()
     elif fault in ("pause", "cut"):
+        if fault == "cut":
+            report_skip("network partitions", f"network namespaces: {cluster.why_loopback}")
         node.pause()
         goes_on()
         node.resume()

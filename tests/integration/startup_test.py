@@ -10,7 +10,7 @@ import tempfile
 import threading
 import time
 
-from node import BUILD, SHORT, Node, StartError, eventually, run_tests
+from node import BUILD, SHORT, Node, StartError, eventually, report_skip, run_tests
 from wire import Amqp, Kafka, Resp, RespError, batch
 
 GOMSGD = os.path.join(BUILD, "gomsgd")
@@ -32,6 +32,8 @@ def a_first_start_makes_little():
         assert re.search(r'msg="ready" start_ms=(\d+)', node.log())
         if not SHORT:  # sanitizers cost memory
             assert node.rss() < 40 << 20, node.rss()
+        else:
+            report_skip("memory of an idle node", "sanitized build: memory use is not representative")
         files = [f for f in os.listdir(node.data) if f.startswith("p-")]
         assert not files, ("a first start makes nothing a partition", files)
 

@@ -87,5 +87,5 @@ for test in TESTS:
     except (AssertionError, run.PlantError) as e:
         failed += 1
         print("not ok", test.__name__, e)
-print(f"{len(TESTS) - failed} passed, {failed} failed")
+print(f"{len(TESTS) - failed} passed, {failed} failed, 0 skipped")
 sys.exit(failed != 0)

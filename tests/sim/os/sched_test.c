@@ -159,7 +159,7 @@ int main(int argc, char **argv)
         return one_run(strtoull(argv[1], NULL, 10), argc > 2 ? argv[2] : NULL);
     }
     if (!sched_repeats()) {
-        printf("skipped: personality(2) may not switch address randomisation off here\n");
+        printf("skip all tests - personality(2) may not switch address randomisation off here\n");
         return 77;
     }
     for (unsigned seed = 1; seed <= 5; seed++) {

@@ -1,4 +1,5 @@
 #include <criterion/criterion.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/budget.h"
@@ -41,5 +42,7 @@ Test(budget, memory_counts_while_it_is_held)
     cr_assert(budget_claim(MIB), "what the allocator kept is given back first");
     budget_look();
     cr_assert(!budget_is_short());
+#else
+    fputs("skip return of freed memory - sanitized build: memory use is not representative\n", stderr);
 #endif
 }

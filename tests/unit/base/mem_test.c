@@ -31,7 +31,7 @@ static bool may_be_huge(const void *p)
 Test(mem, an_arena_that_has_grown_asks_for_huge_pages_and_a_small_one_does_not)
 {
 #ifndef HAVE_JEMALLOC
-    cr_skip("built without jemalloc");
+    cr_skip("sanitized build: it has no jemalloc");
 #else
     static void *pieces[PIECES];
 

@@ -338,6 +338,8 @@ Test(listener, ten_thousand_idle_connections_cost_at_most_one_kib_each, .timeout
             cpu * 1e6 / N);
 #ifndef GM_SANITIZE
     cr_assert_lt(per, 1024);
+#else
+    fputs("skip memory per connection - sanitized build: memory use is not representative\n", stderr);
 #endif
     stop_clients(pid, stop);
     wait_for(&server.closed, WARM + N);

@@ -87,7 +87,13 @@ Test(growth, a_result_that_the_log_does_not_take_is_refused)
     rig_stop(&r);
 }
 
-#ifndef GM_SANITIZE /* those keep what is freed */
+static void skip_if_sanitized(void)
+{
+#ifdef GM_SANITIZE
+    cr_skip("sanitized build: freed memory stays resident");
+#endif
+}
+
 /* A script's strings are memory as others are, and go with it: whoever writes next finds room. */
 Test(growth, a_script_takes_no_more_than_there_is_and_leaves_nothing)
 {
@@ -97,6 +103,7 @@ Test(growth, a_script_takes_no_more_than_there_is_and_leaves_nothing)
     const char *reply = "";
     struct rig r;
 
+    skip_if_sanitized();
     rig_init(&r);
     rig_start(&r);
     expect(&r, greedy[0], ":60000000\r\n");
@@ -132,6 +139,7 @@ Test(growth, many_small_elements_are_looked_at_too)
     enum { MEMBERS = 60000, AT_ONCE = 500 };
     struct rig r;
 
+    skip_if_sanitized();
     rig_init(&r);
     rig_start(&r);
     for (int i = 0; i < MEMBERS; i += AT_ONCE) {
@@ -176,6 +184,7 @@ Test(growth, what_is_taken_away_is_there_until_it_can_be_answered)
                                           {"XCLAIM x all d 0 1-1 2-1 3-1\r\n", "XLEN x\r\n"}};
     struct rig r;
 
+    skip_if_sanitized();
     rig_init(&r);
     rig_start(&r);
     expect(
@@ -200,4 +209,3 @@ Test(growth, what_is_taken_away_is_there_until_it_can_be_answered)
     budget_set(0);
     rig_stop(&r);
 }
-#endif
