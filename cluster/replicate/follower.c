@@ -547,10 +547,10 @@ void follower_follow_start(struct rlog *l)
     }
 }
 
-/* A few bytes of acknowledgements may settle most of a long log, though its start stays. */
+/* A few bytes of acknowledgements may settle most of a log, though its start stays. */
 static void follow_soon(struct rlog *l)
 {
-    if (l->follow_waits || log_bytes(l->log) < QUEUE_SEGMENT_BYTES / 4)
+    if (l->follow_waits || log_bytes(l->log) < QUEUE_SEGMENT_BYTES / LOG_SPARSE_TAIL)
         return;
     l->follow_waits = l->part->retry_appends = true;
     if (l->retry_us == 0)

@@ -49,7 +49,7 @@ static int64_t count_if_sparse(const struct queue *q, const struct log_segment_i
 {
     int64_t records = s->next - s->base, known = MIN_OF(s->next, q->acks.end), needed;
 
-    if (known <= s->base || s->bytes < q->table->options.segment_bytes / (s->active ? 4 : 256))
+    if (known <= s->base || s->bytes < q->table->options.segment_bytes / (s->active ? LOG_SPARSE_TAIL : 256))
         return -1;
     needed = (int64_t)(ackmap_count_live(&q->acks, s->base, known) + queue_letters_within(q, s->base, known));
     needed += s->next - known;
@@ -189,28 +189,62 @@ void queue_compactions_free(struct queue_table *t)
         request_free(LIST_ENTRY(n, struct request, node));
 }
 
-/* ---- empty queues ---- */
+/* ---- idle queues ---- */
 
-int64_t queue_reclaim_due(const struct queue_table *t)
+bool queue_may_shrink(const struct queue *q)
+{
+    uint64_t least = q->table->options.segment_bytes / LOG_SPARSE_TAIL;
+
+    return q->on_disk && q->settled_since != 0 && (q->acks.live != 0 || queue_has_letters(q)) &&
+           queue_has_settled(q, MAX_OF(least, log_bytes(q->log) / 4));
+}
+
+static bool disk_is_short(const struct queue_table *t)
 {
     const struct log_store *s = t->options.store;
 
-    return log_store_engine_may_grow(s, ENGINE_QUEUES) || !log_store_may_copy(s, 0) ? INT64_MAX
-                                                                                    : t->reclaim_ms;
+    return !log_store_engine_may_grow(s, ENGINE_QUEUES) && log_store_may_copy(s, 0);
 }
 
-/* An empty queue keeps a short log until more is published. Many of them could keep up a disk alarm that
- * no consumer can end. */
-void queue_reclaim_empty(struct queue_table *t, int64_t now_ms)
+int64_t queue_reclaim_due(const struct queue_table *t)
 {
+    return t->reclaim_wanted || disk_is_short(t) ? t->reclaim_ms : INT64_MAX;
+}
+
+static bool is_empty_with_log(const struct queue *q)
+{
+    return q->acks.live == 0 && !queue_has_letters(q) && log_bytes(q->log) >= RECLAIM_BYTES &&
+           log_start(q->log) < log_end(q->log);
+}
+
+static void reclaim_queue(struct queue *q, bool alarm)
+{
+    if (q->failed != 0)
+        return;
+    if (!queue_may_shrink(q)) {
+        if (alarm && q->checkpoint == NULL && is_empty_with_log(q))
+            queue_checkpoint_renew(q);
+    } else if (q->written_lately || q->checkpoint != NULL) {
+        q->table->reclaim_wanted = true;
+    } else if (queue_is_sparse(q)) {
+        queue_checkpoint_renew(q);
+    }
+    q->written_lately = false;
+}
+
+/* A queue keeps what was settled since its checkpoint until more is published. Many of them could keep up a
+ * disk alarm that no consumer can end. */
+void queue_reclaim(struct queue_table *t, int64_t now_ms)
+{
+    bool alarm;
+
     if (queue_reclaim_due(t) > now_ms)
         return;
+    alarm = disk_is_short(t);
     t->reclaim_ms = now_ms + DELAY_MS;
+    t->reclaim_wanted = false;
     for (uint32_t i = 0; i < t->bucket_count; i++) {
-        for (struct queue *q = t->buckets[i]; q != NULL; q = q->hash_next) {
-            if (q->acks.live == 0 && q->failed == 0 && q->checkpoint == NULL && !queue_has_letters(q) &&
-                log_bytes(q->log) >= RECLAIM_BYTES && log_start(q->log) < log_end(q->log))
-                queue_checkpoint_renew(q);
-        }
+        for (struct queue *q = t->buckets[i]; q != NULL; q = q->hash_next)
+            reclaim_queue(q, alarm);
     }
 }

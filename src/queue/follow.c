@@ -181,6 +181,7 @@ static int write_checkpoint(struct queue *q, bool durable, struct queue_followed
 int queue_follow(struct queue_table *t, uint64_t id, struct log *log, bool durable, struct queue_followed *ret)
 {
     struct queue *q = queue_followed_take(t, id);
+    bool active;
     int err = 0;
 
     queue_await_writers(t);
@@ -191,11 +192,15 @@ int queue_follow(struct queue_table *t, uint64_t id, struct log *log, bool durab
         return err;
     q->log = log;
     queue_follow_start(q);
+    active = q->acks.end < log_hw(log) || q->frozen != NULL;
     if (q->acks.end < log_hw(log))
         err = queue_replay(q, log_hw(log), SLICE_BYTES, &ret->more);
+    if (!active && queue_may_shrink(q))
+        durable |= queue_is_sparse(q);
     ret->end = q->acks.end;
     if (err == 0)
         err = write_checkpoint(q, durable && !ret->more, ret);
+    ret->waits |= active && queue_may_shrink(q); /* it may be idle by the next call */
     if (err == 0)
         keep(q);
     else

@@ -97,6 +97,7 @@ struct queue {
     bool apart;         /* opened in the background, or followed: not in the table, and nobody holds the lock for it */
     bool followed : 1;  /* ... the latter */
     bool just_loaded : 1; /* ... and nobody has looked yet whether its log is sparse */
+    bool written_lately : 1; /* since queue_reclaim last looked */
     _Atomic bool stop;  /* ... give up */
     bool unclaimed;     /* clients may hold deliveries of a former leader, and have not told yet */
     bool forwarding;    /* between queue_forward_begin and _end, or queue_whole_begin and _end: one batch, whatever its size */
@@ -234,8 +235,9 @@ struct queue_table {
     struct list shelf;     /* of struct queue_shelved: queues in memory that are not open (carry.c) */
     struct mutex compact_mutex;   /* before a log's own locks */
     struct list compactions;      /* requests (compact.c), under it */
-    _Atomic int64_t reclaim_ms;   /* when empty queues are next looked for, during a disk alarm */
+    _Atomic int64_t reclaim_ms;   /* when idle queues are next looked for */
     _Atomic bool compaction_filed; /* a new one waits for the next tick */
+    _Atomic bool reclaim_wanted;   /* a queue may shrink once it is idle */
     _Atomic uint64_t replayed_background, replayed_locked, replayed_followed; /* records */
 };
 
@@ -366,8 +368,9 @@ void queue_drop_settled(struct queue *q); /* memory logs: give back what lies be
 bool queue_is_sparse(const struct queue *q);     /* compaction may pay behind a checkpoint of this state */
 void queue_compact_later(const struct queue *q); /* that checkpoint is durable. Any thread */
 void queue_compactions_tick(struct queue_table *t, int64_t now_ms);
-int64_t queue_reclaim_due(const struct queue_table *t); /* INT64_MAX: no disk alarm. Any thread */
-void queue_reclaim_empty(struct queue_table *t, int64_t now_ms);
+int64_t queue_reclaim_due(const struct queue_table *t); /* INT64_MAX: not at all. Any thread */
+bool queue_may_shrink(const struct queue *q); /* worth an early checkpoint, if it is idle and sparse */
+void queue_reclaim(struct queue_table *t, int64_t now_ms);
 void queue_compactions_free(struct queue_table *t);
 
 /* recover.c */

@@ -224,6 +224,9 @@ int queue_flush(struct queue *q)
             q->reserve_end = log_end(q->log);
         if (queue_checkpoint_due(q))
             queue_mark_timed(q, q->table->now_ms);
+        q->written_lately = true;
+        if (!q->table->reclaim_wanted && queue_may_shrink(q))
+            q->table->reclaim_wanted = true;
         q->wrote = true;
         give_back(q);
         return 0;

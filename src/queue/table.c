@@ -421,7 +421,7 @@ void queue_table_tick(struct queue_table *t, int64_t now_ms)
     atomic_store_explicit(&t->next_tick, INT64_MAX, memory_order_relaxed);
     queue_openings_tick(t);
     queue_compactions_tick(t, now_ms);
-    queue_reclaim_empty(t, now_ms);
+    queue_reclaim(t, now_ms);
     list_init(&later);
     while (budget-- > 0 && (n = list_pop_front(&t->timed)) != NULL) {
         struct queue *q = LIST_ENTRY(n, struct queue, timed_node);
