@@ -81,15 +81,21 @@ int amqp_block(struct amqp_session *s, int err)
     return AMQP_AGAIN;
 }
 
-/* Unfinished messages that fill the memory themselves would wait for each other. A message of the usual
- * size always waits. */
-bool amqp_block_amid_body(struct amqp_session *s, uint64_t body_size)
+/* Unfinished messages and transactions that fill the memory themselves would wait for each other. A single
+ * message of the usual size always waits. */
+static bool holds_too_much(const struct amqp_session *s, uint64_t body_size)
 {
     uint64_t others = __atomic_load_n(&s->front->blocked_bytes, __ATOMIC_RELAXED);
+    uint64_t most = MAX_OF(budget_limit() / 3, (uint64_t)AMQP_LONG_BODY);
 
-    if (!amqp_may_block(s, ERR_NOMEM) ||
-        (body_size > AMQP_LONG_BODY &&
-         (s->content_bytes > AMQP_LONG_BODY ? others : 0) + body_size > budget_limit() / 3))
+    if (s->content_bytes <= MIN_OF(body_size, (uint64_t)AMQP_LONG_BODY) + BUDGET_LARGE)
+        return body_size > most;
+    return budget_is_short() && others + MAX_OF(body_size, s->content_bytes) > most;
+}
+
+bool amqp_block_with_content(struct amqp_session *s, uint64_t body_size)
+{
+    if (!amqp_may_block(s, ERR_NOMEM) || holds_too_much(s, body_size))
         return false;
     s->block.held += s->content_bytes;
     __atomic_add_fetch(&s->front->blocked_bytes, s->content_bytes, __ATOMIC_RELAXED);

@@ -37,8 +37,9 @@ bool amqp_lacks_disk(struct amqp_worker *aw, bool stream);
 bool amqp_block_is_possible(struct amqp_worker *aw); /* false: no message need be screened at its header */
 /* Parks the session until its next try. Returns AMQP_AGAIN. */
 int amqp_block(struct amqp_session *s, int err);
-/* The same for the rest of a body. False: waiting would not end, and the session is not parked. */
-bool amqp_block_amid_body(struct amqp_session *s, uint64_t body_size);
+/* The same for memory, amid a body or at a commit (size 0). False: waiting would not end,
+ * and the session is not parked. */
+bool amqp_block_with_content(struct amqp_session *s, uint64_t body_size);
 void amqp_block_cancel_retry(struct amqp_session *s); /* it continues or ends */
 void amqp_unblock(struct amqp_session *s);            /* unless its last try has blocked it again */
 /* Sends connection.blocked or connection.unblocked if that has changed; at least once a second. */

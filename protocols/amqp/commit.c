@@ -156,7 +156,9 @@ static int look_first(struct amqp_channel *ch)
             for (k = i + 1; k < n && all[k].queue_id == all[i].queue_id; k++)
                 ;
             err = tq == NULL ? 0 : ask_queue(s, tq, &all[i], k - i);
-            if (amqp_may_block(s, err))
+            if (err == ERR_NOMEM)
+                err = amqp_block_with_content(s, 0) ? AMQP_AGAIN : err;
+            else if (amqp_may_block(s, err))
                 err = amqp_block(s, err);
             if (err < 0) {
                 s->method = AMQP_ID_tx_commit;

@@ -21,6 +21,6 @@ libamqp_a_SOURCES = \
 	%D%/stream_scan.c %D%/stream_scan.h %D%/stream_write.c \
 	%D%/spec.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/turn.c %D%/tx.c %D%/tx.h \
 	%D%/alarm.c %D%/alarm.h %D%/block.c %D%/block.h %D%/defer.c %D%/events.def %D%/fit.c %D%/fit.h %D%/past.c %D%/past.h \
-	%D%/flow.c %D%/flow.h %D%/usage.c %D%/usage.h \
+	%D%/body_room.c %D%/body_room.h %D%/flow.c %D%/flow.h %D%/usage.c %D%/usage.h \
 	%D%/census.c %D%/census.h %D%/visit.c %D%/visit.h \
 	%D%/unacked.c

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/block.h"
+#include "protocols/amqp/body_room.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/death.h"
 #include "protocols/amqp/flow.h"
@@ -435,6 +436,8 @@ static int content_header(struct amqp_channel *ch, const struct amqp_frame *f)
         if (list_linked(&s->failing))
             return 0;
     }
+    if (GM_UNLIKELY(c->body_size >= BUDGET_LARGE) && !amqp_room_reserve(ch))
+        return amqp_block(s, ERR_NOMEM);
     c->properties = properties;
     if (!c->borrowed) {
         /* Only exchange and key are held so far. */
@@ -469,7 +472,7 @@ static int content_body(struct amqp_channel *ch, const struct amqp_frame *f)
             (unsigned long long)s->front->o.max_content_bytes);
     if (GM_UNLIKELY(c->body_size >= BUDGET_LARGE) && !budget_claim(f->payload.len)) {
         c->body_got -= f->payload.len;
-        if (amqp_block_amid_body(s, c->body_size))
+        if (amqp_block_with_content(s, c->body_size))
             return AMQP_AGAIN;
         amqp_content_drop(ch);
         return amqp_connection_fail(s, AMQP_RESOURCE_ERROR, "there is no memory for the message");

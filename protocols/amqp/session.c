@@ -8,6 +8,7 @@
 #include "metrics/metrics.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/block.h"
+#include "protocols/amqp/body_room.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/ending.h"
@@ -77,6 +78,7 @@ static void session_free(struct amqp_session *s)
 {
     CHECK(s->conn == NULL && s->channel_count == 0 && s->batch == NULL && list_empty(&s->rounds));
     amqp_session_wait_drop(s);
+    amqp_room_release(s);
     list_remove(&s->failing);
     mem_free(s->failure);
     mem_free(s->past);
@@ -135,6 +137,7 @@ void amqp_session_go_on(struct amqp_session *s)
     amqp_failures_end(s);
     if (amqp_channels_drain(s) == ERR_PARKED)
         return;
+    amqp_room_release_if_done(s);
     if (s->parked) {
         s->parked = false;
         list_remove(&s->remote_full);
@@ -352,6 +355,7 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
     amqp_stats_flush(&s->aw->tally, began, s->aw->events[AMQP_EVENT_PUBLISH]);
     if (s->borrowing != NULL)
         amqp_content_own(s->borrowing);
+    amqp_room_release_if_done(s);
     return (ssize_t)at;
 }
 
@@ -399,6 +403,7 @@ void amqp_session_tick(struct conn *c, uint64_t now_us)
         return;
     }
     amqp_block_notify(s);
+    amqp_room_tick(s, now_us);
     note_counters(s, now_us);
     if (!amqp_was_blocked(s, now_us))
         amqp_end_overdue_channels(s, now_us);

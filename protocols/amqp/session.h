@@ -153,6 +153,7 @@ struct amqp_front {
     struct amqp_alarms *alarms;   /* the same */
     struct amqp_couriers *couriers; /* of dead letters */
     uint64_t blocked_bytes;         /* atomic: of unfinished messages that wait for memory */
+    uint64_t reserved_bytes;        /* atomic: reserved for large messages */
     uint64_t record_max;            /* atomic: the longest record batch of a topic that sets none */
     struct amqp_stream_keeper *keeper; /* owned; retention of stream queues */
     void (*go_on)(struct amqp_session *s); /* amqp_session_continue */
@@ -235,6 +236,13 @@ struct amqp_block {
     uint64_t held;     /* its part of amqp_front.blocked_bytes */
 };
 
+/* Room that is reserved for a large message: body_room.c. */
+struct amqp_room {
+    uint64_t bytes;    /* its part of amqp_front.reserved_bytes */
+    uint64_t received; /* amqp_session.content_bytes at `progress_us` */
+    uint64_t progress_us;
+};
+
 struct amqp_session {
     uint32_t magic;
 #define AMQP_SESSION_MAGIC 0x414d5153u
@@ -273,6 +281,7 @@ struct amqp_session {
     struct list rounds;             /* amqp_round: confirms under way, oldest first */
     struct amqp_burst burst;
     struct amqp_block block;
+    struct amqp_room room;
     struct partition_park park;
     struct mail rest; /* to its own worker */
     struct amqp_wait *wait;

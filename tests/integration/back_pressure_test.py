@@ -20,7 +20,7 @@ from amqp_limits_test import Api
 from dead_letter_test import bind, count, into, table
 from node import PATIENCE, SHORT, Node, eventually, run_tests
 from rig import Cluster
-from wire import Amqp, Notified, Resp, shortstr
+from wire import Amqp, AmqpClosed, Notified, Resp, shortstr
 
 MIB = 1 << 20
 
@@ -177,6 +177,57 @@ def a_memory_alarm_blocks_publishers_and_drops_nothing() -> None:
             expect_exactly(other, q, sent[q])
 
 
+def a_large_message_waits_out_a_memory_alarm() -> None:
+    with Node().start() as node, ThreadPoolExecutor(1) as pool:
+        c, control, bodies = Notified(node.ports["amqp"]), Resp(node.control), numbered(1, 3 * MIB)
+        c.declare("q")
+        control.call("GOMSG", "config", "set", "node.memory_limit", "1MiB")
+        sending = pool.submit(send, c, "q", bodies)
+        assert c.expect(10, 60) == shortstr("low on memory")
+        control.call("GOMSG", "config", "set", "node.memory_limit", "0")
+        sending.result()
+        expect_exactly(c, "q", bodies)
+
+
+def publish_together(node: Node, bodies: list[bytes], transaction: bool) -> list[bool]:
+    """Whether each of 16 publishers succeeded. They send in step, so that all bodies are unfinished at once."""
+    data = b"".join(publish_bytes("q", body) for body in bodies)
+
+    def publish(c: Amqp) -> bool:
+        try:
+            if transaction:
+                c.method(1, 90, 10)
+                c.expect(90, 11)
+            for at in range(0, len(data), MIB):
+                c.send(data[at : at + MIB])
+                time.sleep(0.01)
+            if transaction:
+                c.method(1, 90, 20)
+                c.expect(90, 21)
+            c.sync()
+        except (AmqpClosed, ConnectionError):
+            return False
+        finally:
+            c.close()
+        return True
+
+    with ThreadPoolExecutor(16) as pool:
+        return list(pool.map(publish, [Amqp(node.ports["amqp"], timeout=60 * PATIENCE) for _ in range(16)]))
+
+
+def publishers_that_together_exceed_the_memory_do_not_deadlock() -> None:
+    if SHORT:
+        print("not tried: a sanitizer keeps what is freed")
+        return
+    with Node("--node.memory_limit=96MiB").start() as node:
+        c, stalled = Amqp(node.ports["amqp"]), Amqp(node.ports["amqp"])
+        c.declare("q", durable=False)
+        stalled.send(publish_bytes("q", bytes(30 * MIB))[:1000])
+        assert all(publish_together(node, numbered(1, 10 * MIB), transaction=False)) and c.purge("q") == 16
+        committed = sum(publish_together(node, numbered(20, MIB // 2), transaction=True))
+        assert committed > 0 and count(c, "q") == 20 * committed
+
+
 def a_backlog_larger_than_memory_is_paged_and_handed_over() -> None:
     if SHORT:
         print("not tried: a sanitizer keeps what is freed; unit-queue pages")
@@ -253,6 +304,21 @@ def held_messages_keep_no_segments_on_any_replica() -> None:
         expect_exactly(amqp(late), q, held)
 
 
+def short_idle_logs_are_compacted_on_every_replica() -> None:
+    with formed() as cluster:
+        c, queues = amqp(cluster.nodes[1]), "abcdef"
+        for q in queues:
+            c.declare(q)
+            send(c, q, [b"held", *numbered(10, 100_000)])
+            c.consume(q)
+            for tag, _, _ in [c.delivery() for _ in range(11)][1:]:
+                c.ack(tag)
+        eventually(lambda: all(0 < allocated(n.data, "p-*/queue/*/*") < 900_000 for n in cluster.living()), 60)
+        c.close()
+        for q in queues:
+            expect_exactly(amqp(cluster.nodes[2]), q, [b"held"])
+
+
 def dead_letters_for_a_full_target_are_dropped_or_wait_visibly() -> None:
     with Node().start() as node:
         c, control = Amqp(node.ports["amqp"]), Resp(node.control)
@@ -307,10 +373,13 @@ if __name__ == "__main__":
             a_disk_alarm_blocks_publishers_and_drops_nothing,
             a_write_that_finds_the_disk_full_is_repeated_for_its_queue_alone,
             a_memory_alarm_blocks_publishers_and_drops_nothing,
+            a_large_message_waits_out_a_memory_alarm,
+            publishers_that_together_exceed_the_memory_do_not_deadlock,
             a_backlog_larger_than_memory_is_paged_and_handed_over,
             long_messages_of_equal_size_come_back_from_a_page_file,
             a_disk_budget_blocks_its_own_publishers_until_there_is_room,
             held_messages_keep_no_segments_on_any_replica,
+            short_idle_logs_are_compacted_on_every_replica,
             dead_letters_for_a_full_target_are_dropped_or_wait_visibly,
             an_upgraded_node_keeps_dead_letters_waiting_until_told_otherwise,
         ]
