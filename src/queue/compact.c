@@ -195,8 +195,8 @@ bool queue_may_shrink(const struct queue *q)
 {
     uint64_t least = q->table->options.segment_bytes / LOG_SPARSE_TAIL;
 
-    return q->on_disk && q->settled_since != 0 && (q->acks.live != 0 || queue_has_letters(q)) &&
-           queue_has_settled(q, MAX_OF(least, log_bytes(q->log) / 4));
+    return q->on_disk && q->settled_since > q->acks.live / 4 && (q->acks.live != 0 || queue_has_letters(q)) &&
+           queue_has_settled(q, least);
 }
 
 static bool disk_is_short(const struct queue_table *t)
