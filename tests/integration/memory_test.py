@@ -23,7 +23,7 @@ def fill(c):
 
 def publishers_are_told_when_memory_is_short_and_when_it_is_over():
     asks = shortstr("capabilities") + b"F" + longstr(shortstr("connection.blocked") + b"t\x01")
-    with Node("--node.memory_limit=%d" % LIMIT) as node:
+    with Node("--node.memory_limit=%d" % LIMIT, "--node.engine_reserve=0") as node:
         node.start()
         c = Resp(node.ports["resp"])
         told, on_disk = (Amqp(node.ports["amqp"], properties=asks) for _ in range(2))
