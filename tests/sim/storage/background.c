@@ -40,6 +40,12 @@ static void *run_jobs(void *arg)
     return NULL;
 }
 
+/* The simulator has no thread pool to grow. */
+void bg_set_blocked(bool blocked)
+{
+    (void)blocked;
+}
+
 void bg_submit(struct workers *ws, enum bg_class klass, struct bg_job *job)
 {
     pthread_t thread;
