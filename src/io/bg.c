@@ -27,7 +27,7 @@ struct bg_queue {
     enum bg_class klass;
     struct list jobs;
     pthread_cond_t wake;
-    pthread_t threads[BG_THREADS_MAX];
+    pthread_t *threads; /* owned; `count` of them, which exceeds `max` once jobs have blocked */
     unsigned count, idle, blocked, max;
 };
 
@@ -161,11 +161,13 @@ static void *job_main(void *arg) NO_THREAD_SAFETY_ANALYSIS /* waits on a conditi
 /* Under the mutex. */
 static void wake_or_start_thread(struct bg_queue *q)
 {
-    if (q->idle > 0)
+    if (q->idle > 0) {
         pthread_cond_signal(&q->wake);
-    else if (q->count - q->blocked < q->max && q->count < BG_THREADS_MAX &&
-             thread_start(&q->threads[q->count], q->klass == BG_DISK ? "bg-disk" : "bg-free", job_main, q) == 0)
-        q->count++;
+    } else if (q->count - q->blocked < q->max) {
+        q->threads = mem_realloc(q->threads, (q->count + 1) * sizeof(q->threads[0]));
+        if (thread_start(&q->threads[q->count], q->klass == BG_DISK ? "bg-disk" : "bg-free", job_main, q) == 0)
+            q->count++;
+    }
 }
 
 void bg_set_blocked(bool blocked)
@@ -290,6 +292,7 @@ void bg_free(struct bg *bg)
 
         for (unsigned t = 0; t < q->count; t++)
             pthread_join(q->threads[t], NULL);
+        mem_free(q->threads);
         pthread_cond_destroy(&q->wake);
     }
     if (bg->grace_started)

@@ -146,12 +146,17 @@ static uint64_t make_bar(struct partitions *ps, enum kv_policy policy, uint64_t 
     return ripe[n / (samples + 1)];
 }
 
-static uint64_t evict_hold(struct partition *p, enum kv_policy policy, uint64_t bar, uint64_t bytes)
+static uint64_t evict_hold(struct partition *p, enum kv_policy policy, uint64_t bar, uint64_t bytes,
+                           bool waits)
 {
     uint64_t begun, freed = 0, more;
     struct partition_guard g;
 
-    partition_enter_background(p, PARTITION_NO_KEYS, &g);
+    maintenance_enter(p, waits, &g);
+    if (waits && ALOADX(&p->ps->evict_owed) <= 0) {
+        (void)partition_leave(&g); /* others have evicted enough meanwhile */
+        return 0;
+    }
     begun = clock_mono_us();
     /* Deletions may use the reserve of a full disk. */
     if (candidates(p, policy) != 0 && !partition_keys_rest(p) &&
@@ -166,7 +171,8 @@ static uint64_t evict_hold(struct partition *p, enum kv_policy policy, uint64_t 
 }
 
 /* Each partition gives its share, from a random one on, so that none is emptied before the others. */
-static uint64_t evict_everywhere(struct partitions *ps, enum kv_policy policy, uint64_t owed, uint64_t all)
+static uint64_t evict_everywhere(struct partitions *ps, enum kv_policy policy, uint64_t owed, uint64_t all,
+                                 bool waits)
 {
     uint64_t bar = make_bar(ps, policy, all), freed = 0;
     uint32_t first = (uint32_t)(clock_mono_ns() % ps->o.count);
@@ -180,26 +186,27 @@ static uint64_t evict_everywhere(struct partitions *ps, enum kv_policy policy, u
 
         if (here == 0)
             continue;
-        bytes = evict_hold(p, policy, bar, (uint64_t)((double)owed * (double)here / (double)all) + 1);
+        bytes = evict_hold(p, policy, bar, (uint64_t)((double)owed * (double)here / (double)all) + 1, waits);
         note_freed(ps, bytes);
         freed += bytes;
     }
     return freed;
 }
 
-bool partitions_evict_round(struct partitions *ps)
+bool partitions_evict_round(struct partitions *ps, bool waits)
 {
     enum kv_policy policy = (enum kv_policy)ALOADX(&ps->evict_policy);
     uint64_t begun = clock_mono_us(), all;
     int64_t owed;
 
-    ASTOREX(&ps->evict_woken, false);
+    if (!waits)
+        ASTOREX(&ps->evict_woken, false);
     do {
         owed = ALOADX(&ps->evict_owed);
         if (owed <= 0)
             return false;
         all = all_candidates(ps, policy);
-    } while (all != 0 && evict_everywhere(ps, policy, (uint64_t)owed, all) != 0 &&
+    } while (all != 0 && evict_everywhere(ps, policy, (uint64_t)owed, all, waits) != 0 &&
              clock_mono_us() - begun < ROUND_US && !ALOAD(&ps->stopping));
     return all != 0 && ALOADX(&ps->evict_owed) > 0;
 }

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/mem.h"
 #include "base/thread.h"
 #include "partition/private.h"
 
@@ -23,14 +24,14 @@
 #define EFFECT_ROOM (256u << 10) /* what a batch of deletions may take */
 
 /* One hold of the lock: up to a millisecond, in steps of 100 keys, each with its own look at who waits. True: there are more. */
-static bool expire_hold(struct partition *p)
+static bool expire_hold(struct partition *p, bool waits)
 {
     struct partition_guard g;
     uint64_t begun;
     bool more;
 
-    partition_enter_background(p, PARTITION_NO_KEYS, &g);
-    if (!partition_writes(p) || partition_keys_rest(p)) {
+    maintenance_enter(p, waits, &g);
+    if (!partition_writes(p) || partition_keys_rest(p) || ALOADX(&p->ps->expiry_off) != 0) {
         p->expiry_behind |= g.keys_reserved; /* under a series of scripts, they remove the expired keys */
         partition_leave(&g); /* it stopped leading meanwhile, or keys are to stay */
         return false;
@@ -50,13 +51,13 @@ static bool expire_hold(struct partition *p)
 
 /* Several holds, so that others get in between. What this thread does not get done, those who write do: each removes two expired keys for one that it
  * writes, so that there are never many more of them than of the others. */
-static bool expire(struct partition *p)
+static bool expire(struct partition *p, bool waits)
 {
     uint64_t begun = clock_mono_us();
     bool more;
 
     do {
-        more = partition_state(p) == PARTITION_OPEN && partition_role(p) == PARTITION_LEADER && expire_hold(p);
+        more = partition_state(p) == PARTITION_OPEN && partition_role(p) == PARTITION_LEADER && expire_hold(p, waits);
     } while (more && clock_mono_us() - begun < EXPIRE_US && !ALOAD(&p->ps->stopping));
     return more;
 }
@@ -83,14 +84,57 @@ void partition_expire_met(struct partition_guard *g, bool may_write)
 }
 
 /* Clients that wait for time to pass, too, are asked whether it has brought them something. */
-static void serve_due(struct partition *p)
+static void serve_due(struct partition *p, bool waits)
 {
     struct partition_guard g;
 
-    partition_enter_background(p, PARTITION_NO_KEYS, &g);
+    maintenance_enter(p, waits, &g);
     if (partition_writes(p) && !partition_keys_rest(p) && log_append_prepare(p->main, EFFECT_ROOM) == 0)
         kv_blocked_come_due(&g.kv);
     partition_leave(&g);
+}
+
+struct catch_up_job {
+    struct bg_job job;
+    struct partitions *ps;
+};
+
+/* Under a series of long scripts the keys are free only for moments, which a timer would rarely hit. */
+static void run_catch_up(struct bg_job *job)
+{
+    struct catch_up_job *c = CONTAINER_OF(job, struct catch_up_job, job);
+    struct partitions *ps = c->ps;
+
+    mem_free(c);
+    for (uint32_t i = 0; i < ps->o.count && !ALOAD(&ps->stopping); i++) {
+        struct partition *p = &ps->all[i];
+
+        if (!__atomic_exchange_n(&p->maintenance_missed, false, __ATOMIC_RELAXED))
+            continue;
+        if ((ALOADX(&p->expires) | ALOADX(&p->timed)) != 0)
+            (void)expire(p, true);
+        if (kv_blocked_due(p->kv) <= clock_wall_ms())
+            serve_due(p, true);
+    }
+    (void)partitions_evict_round(ps, true);
+    ASTORE(&ps->catching_up, false);
+    partitions_job_end(ps);
+}
+
+void maintenance_enter(struct partition *p, bool waits, struct partition_guard *g)
+{
+    struct catch_up_job *c;
+
+    partition_enter_background(p, waits ? 0 : PARTITION_NO_KEYS, g);
+    if (!g->keys_reserved)
+        return;
+    ASTOREX(&p->maintenance_missed, true);
+    if (__atomic_exchange_n(&p->ps->catching_up, true, __ATOMIC_ACQ_REL))
+        return;
+    c = mem_alloc(sizeof(*c));
+    *c = (struct catch_up_job){.job.run = run_catch_up, .ps = p->ps};
+    partitions_job_begin(p->ps);
+    bg_submit(p->ps->o.workers, BG_FREE, &c->job);
 }
 
 void maintenance_due(struct partitions *ps, int64_t at_ms)
@@ -137,13 +181,13 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
         if (expiry && (ALOADX(&p->expires) | ALOADX(&p->timed)) != 0 && ALOADX(&ps->expiry_off) == 0) {
             uint64_t begun = clock_mono_us();
 
-            *ret_behind = expire(p) || *ret_behind;
+            *ret_behind = expire(p, false) || *ret_behind;
             swept_us += clock_mono_us() - begun;
         }
         if (partition_role(p) == PARTITION_LEADER && partitions_lease_ok(ps)) { /* without a lease nobody's use of a queue is known here */
             partition_queues_tick(&p->queues, now_ms);
             if (kv_blocked_due(p->kv) <= now_ms)
-                serve_due(p);
+                serve_due(p, false);
             soon = soon || kv_blocked_due(p->kv) <= now_ms + IDLE_MS;
         } else if (partition_role(p) <= PARTITION_FOLLOWER) {
             partition_queues_tick(&p->queues, now_ms); /* exclusive queues live here whoever leads (rule 18) */
@@ -175,7 +219,7 @@ static void *maintenance_main(void *arg)
         }
         ASTORE(&ps->rests_until_ms, INT64_MAX); /* a timer may be set where the look has been already */
         soon = look(ps, expiry, &behind);
-        evicting = partitions_evict_round(ps);
+        evicting = partitions_evict_round(ps, false);
         if (now_us - snapshots_us >= (little ? SNAPSHOT_SOON_MS : SNAPSHOT_MS) * 1000) {
             snapshots_us = now_us;
             little = snapshots_start_due(ps, now_us);

@@ -59,6 +59,7 @@ struct partition {
     struct parking opening; /* who waits for a queue that is being opened */
     struct futex_lock reservation;  /* held while `reserved`: background threads sleep on it */
     uint32_t reservation_waiters;   /* atomic: those threads */
+    bool maintenance_missed;        /* atomic: see maintenance_enter */
     struct parking reserved_parking; /* commands that wait for the keys */
 
     int error;                  /* atomic */
@@ -134,6 +135,7 @@ struct partitions {
     struct mutex mutex;
     pthread_cond_t maintenance_wake;
     pthread_cond_t idle; /* a job ended */
+    bool catching_up; /* atomic: the job of maintenance_enter is queued or runs */
     pthread_t maintenance;
     bool maintenance_started;
     unsigned idle_ms;       /* atomic: between two looks at rest, if a test has set it */
@@ -279,6 +281,8 @@ int partition_load_snapshot(struct partition *p, int64_t *ret_from, int64_t *ret
 /* maintenance.c */
 /* Before a writer's batch is appended, while expiry is behind. */
 void partition_expire_along(struct partition_guard *g);
+/* Enters for work on keys. The maintenance thread also runs the queues' timers, so it never `waits` for reserved keys: a background job repeats the work. */
+void maintenance_enter(struct partition *p, bool waits, struct partition_guard *g);
 void maintenance_start(struct partitions *ps);
 /* A timer ends then: the thread must not rest beyond it. Any thread, also under a partition's lock. */
 void maintenance_due(struct partitions *ps, int64_t at_ms);
@@ -297,7 +301,7 @@ void partitions_start_eviction(struct partitions *ps, uint64_t over);
 /* Before a writer's batch is appended, while the node has too much in memory. */
 void partition_evict_along(struct partition_guard *g);
 /* Of the thread of the partitions. True: there is still too much, and keys that may go. */
-bool partitions_evict_round(struct partitions *ps);
+bool partitions_evict_round(struct partitions *ps, bool waits);
 void maintenance_stop(struct partitions *ps);
 
 /* space.c. True: there is little space left or the logs grow fast, look again soon. */

@@ -1,6 +1,7 @@
 /* See reserve.h. The thread-safety analysis cannot follow a set of locks. */
 #include "partition/reserve.h"
 
+#include "base/clock.h"
 #include "partition/private.h"
 
 /* A single guard uses its thread's batch, which other callers need meanwhile. The partition's own batch
@@ -82,6 +83,23 @@ void reservation_end(struct reservation *r) NO_THREAD_SAFETY_ANALYSIS
         parking_wake_all(&p->reserved_parking);
     }
     *r = (struct reservation){0};
+}
+
+bool partition_enter_within(struct partition *p, uint32_t db, uint32_t timeout_ms, struct partition_guard *g)
+{
+    uint64_t until_ns = clock_mono_ns() + (uint64_t)timeout_ms * 1000000;
+
+    for (;;) {
+        partition_enter_background(p, PARTITION_NO_KEYS, g);
+        if (!g->keys_reserved)
+            break;
+        (void)partition_leave(g); /* its batch is empty */
+        if (clock_mono_ns() >= until_ns || !futex_lock_take_until(&p->reservation, until_ns))
+            return false;
+        futex_lock_release(&p->reservation);
+    }
+    g->kv.db = db;
+    return true;
 }
 
 bool partition_is_reserved(const struct partition *p)

@@ -25,6 +25,10 @@ void reservation_resume(struct reservation *r);
 /* The guards are as before the first suspension, and can be left. Idempotent. */
 void reservation_end(struct reservation *r);
 
+/* As partition_enter_background, for a thread that also serves Kafka or AMQP. False, and not entered: the
+ * keys were still reserved after `timeout_ms`. */
+bool partition_enter_within(struct partition *p, uint32_t db, uint32_t timeout_ms, struct partition_guard *g);
+
 /* Any thread. */
 bool partition_is_reserved(const struct partition *p);
 /* A background thread has waited for the keys, and has not got them yet. Any thread. */

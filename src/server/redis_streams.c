@@ -1,9 +1,10 @@
 #include "server/redis_streams.h"
 
+#include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/redis_stream.h"
-#include "kv/tap.h"
+#include "partition/reserve.h"
 #include "protocols/kafka/session.h"
 #include "protocols/resp/topic_streams.h"
 #include "stream/entries.h"
@@ -38,36 +39,53 @@ void server_tell_new_stream(struct server *s, const struct topology_change *crea
         resp_front_stream_created(s->resp, created->name);
 }
 
-/* The deletion of an ordinary topic does not wait for a long script. */
-static bool has_stream_key(struct partition *p, struct slice name)
+static void forget_groups_and_leave(struct partition_guard *g, struct slice name, uint64_t topic_id)
 {
-    struct partition_guard g;
-    bool found = false;
+    bool leads = partition_role(g->p) == PARTITION_LEADER && partition_state(g->p) == PARTITION_OPEN;
 
-    partition_enter_background(p, PARTITION_NO_KEYS, &g);
-    for (uint32_t db = 0; db < KV_DATABASES && !found; db++) {
-        struct kv_ctx c = kv_onlooker(g.kv.kv, db);
-
-        found = kv_key_type(&c, name) != KV_NONE;
+    for (uint32_t db = 0; db < KV_DATABASES && leads; db++) {
+        g->kv.db = db; /* SWAPDB may have taken them anywhere */
+        kv_lent_forget(&g->kv, name, topic_id);
     }
-    (void)partition_leave(&g);
-    return found;
+    (void)partition_leave(g);
+}
+
+struct forget_job {
+    struct bg_job job;
+    struct partition *partition;
+    uint64_t topic_id;
+    struct buf name;
+};
+
+static void run_forget(struct bg_job *job)
+{
+    struct forget_job *j = CONTAINER_OF(job, struct forget_job, job);
+    struct partition_guard g;
+
+    partition_enter_background(j->partition, 0, &g);
+    forget_groups_and_leave(&g, buf_slice(&j->name), j->topic_id);
+    buf_fini(&j->name);
+    mem_free(j);
 }
 
 void server_forget_stream_groups(struct server *s, const struct topology_change *deleted)
 {
     struct partition *p = partitions_get(s->partitions, deleted->partition);
     struct partition_guard g;
+    struct forget_job *j;
 
     if (!topo_may_be_redis_stream(deleted->name) || !partitions_ready(s->partitions) ||
-        partition_state(p) != PARTITION_OPEN || !has_stream_key(p, deleted->name))
+        partition_state(p) != PARTITION_OPEN)
         return;
-    partition_enter_background(p, 0, &g);
-    for (uint32_t db = 0; db < KV_DATABASES && partition_role(p) == PARTITION_LEADER; db++) {
-        g.kv.db = db; /* SWAPDB may have taken them anywhere */
-        kv_lent_forget(&g.kv, deleted->name, deleted->id);
+    if (partition_enter_within(p, 0, 0, &g)) {
+        forget_groups_and_leave(&g, deleted->name, deleted->id);
+        return;
     }
-    (void)partition_leave(&g);
+    /* This thread applies every change of the topology, so it must not wait for a long script. */
+    j = mem_alloc(sizeof(*j));
+    *j = (struct forget_job){.job.run = run_forget, .partition = p, .topic_id = deleted->id};
+    buf_put_slice(&j->name, deleted->name);
+    bg_submit(s->workers, BG_FREE, &j->job);
 }
 
 /* ---- topics create NAME [--partitions N] [--redis-stream] ---- */

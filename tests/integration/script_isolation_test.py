@@ -1,10 +1,14 @@
 #!/usr/bin/env python3
 """Kafka and AMQP clients are served during a Redis script, which stays atomic for everybody else."""
 
+import base64
+import json
 import select
 import threading
+import urllib.request
 
-from amqp_cluster import amqp, formed, queue_led_by
+from amqp_cluster import amqp, formed, node_id, queue_led_by
+from kafka_producer_test import delete_topic
 from node import Node, eventually, run_tests
 from txn_wire import Brokers, Producer
 from wire import Amqp, Kafka, Resp, batch
@@ -181,6 +185,61 @@ def eviction_and_the_outbox_keep_up_with_a_series_of_scripts():
         assert client(n).call("DBSIZE") < rounds * 10 / 2
 
 
+def keys_expire_under_a_series_of_scripts():
+    renew = "if redis.call('dbsize') == 0 then redis.call('set', 'k', 1, 'px', 1) return 1 end return 0"
+    script = ("EVAL", "redis.call('dbsize') for i = 1, 5000000 do end " + renew, 0)
+    with Node("--node.threads=1", "--cluster.total_partitions=2", *NEVER_BUSY) as n:
+        n.start()
+        runners, renewed = [send(client(n), script) for _ in range(3)], []
+
+        def expired_often():  # the next script always waits already
+            renewed.extend(send(runner, script).reply() for runner in runners)
+            return sum(renewed) > 15
+
+        eventually(expired_often, 30, every=0)
+
+
+def deleting_a_shared_stream_blocks_no_declaration():
+    with Node("--node.threads=2", "--cluster.total_partitions=1", *NEVER_BUSY) as n:
+        c = client(n.start())
+        streams = [f"s{i}" for i in range(70)]  # more than the usual limit of background threads
+        for name in streams:
+            Resp(n.control).call("GOMSG", "topics", "create", name, "--redis-stream")
+            c.call("XGROUP", "CREATE", name, "g", "$")
+        assert c.call("DBSIZE") == len(streams)
+        runner, kafka = start_script(n, ("EVAL", COUNT + WAIT, 0)), Kafka(n.ports["kafka"])
+        for name in streams:
+            delete_topic(kafka, name)
+        use_both(n, "g")
+        assert is_waiting(runner)
+        release(n, runner)
+        eventually(lambda: c.call("DBSIZE") == len(KEYS))
+
+
+def api(node, path):
+    login = {"Authorization": "Basic " + base64.b64encode(b"rig:rig").decode()}
+    request = urllib.request.Request(f"http://{node.host}:{node.ports['http']}/api{path}", headers=login)
+    with urllib.request.urlopen(request, timeout=30) as response:
+        return json.load(response)
+
+
+def questions_about_keys_and_sinks_block_no_queue_report():
+    with formed(resp_busy_reply_threshold="1h", resp_script_max_time="0") as cluster:
+        asked, busy, _ = cluster.living()
+        assert asked.kafka().create_topic("t", 1, 3) == 0
+        asked.ctl("keys", "sink", "t")
+        queue, publisher, leader = queue_led_by(cluster, busy), amqp(asked), node_id(cluster, busy)
+        partition = next(row["partition"] for row in asked.ctl("cluster", "partitions") if row["leader"] == leader)
+        publisher.declare(queue)
+        runner = start_script(busy, ("EVAL", "redis.call('dbsize') " + WAIT, 0))
+        assert partition in api(asked, f"/console/keys?from={partition}-0")["missing"]
+        assert len(asked.ctl("keys", "sinks")) == 1
+        publisher.publish(queue, b"message")
+        eventually(lambda: api(asked, f"/queues/%2F/{queue}").get("messages") == 1)
+        assert is_waiting(runner)
+        release(busy, runner)
+
+
 def a_script_on_every_node_of_a_cluster():
     with formed(resp_busy_reply_threshold="1h", resp_script_max_time="0") as cluster:
         nodes = cluster.living()
@@ -203,6 +262,9 @@ if __name__ == "__main__":
             one_endless_library_call,
             concurrent_medium_scripts_stay_atomic,
             eviction_and_the_outbox_keep_up_with_a_series_of_scripts,
+            keys_expire_under_a_series_of_scripts,
+            deleting_a_shared_stream_blocks_no_declaration,
+            questions_about_keys_and_sinks_block_no_queue_report,
             a_script_on_every_node_of_a_cluster,
         ]
     )

@@ -8,6 +8,7 @@
 #include <math.h>
 
 #include "base/clock.h"
+#include "partition/reserve.h"
 #include "kv/stream.h"
 #include "protocols/resp/databases.h"
 #include "server/api/console.h"
@@ -87,11 +88,14 @@ static void look_end(struct look *l)
     json_decref(l->folders);
 }
 
+/* The same thread reports on queues and groups, which must not wait for a long script. */
+enum { SCRIPT_WAIT_MS = 250 };
+
 static bool enter(struct look *l, struct server *s)
 {
-    if (partition_state(l->partition) != PARTITION_OPEN)
+    if (partition_state(l->partition) != PARTITION_OPEN ||
+        !partition_enter_within(l->partition, l->db, SCRIPT_WAIT_MS, &l->guard))
         return false;
-    partition_enter_background(l->partition, l->db, &l->guard);
     l->guard.kv.uses = KV_USES_UNTOLD;
     if (partition_role(l->partition) == PARTITION_LEADER && partitions_lease_ok(s->partitions))
         return true;
@@ -164,7 +168,7 @@ static bool has_room(const json_t *keys, size_t room, const json_t *folders)
     return json_array_size(keys) < room && json_object_size(folders) < FOLDERS_A_PAGE;
 }
 
-/* from[0] is the cursor, from[1] how many keys are wanted. False: the partition is led elsewhere. */
+/* from[0] is the cursor, from[1] how many keys are wanted. False: the partition is not available. */
 static bool scan(struct look *l, struct server *s)
 {
     uint64_t *cursor = &l->asked.from[0], until_us = clock_mono_us() + QUESTION_US;

@@ -34,7 +34,7 @@ static void report_counts(struct server *s, struct slice ids, struct buf *out)
 
         if (partition_role(p) != PARTITION_LEADER || partition_state(p) != PARTITION_OPEN)
             continue;
-        partition_enter_background(p, KV_DB_INTERNAL, &g);
+        partition_enter_background(p, PARTITION_NO_KEYS, &g);
         for (size_t k = 0; k < count; k++)
             add_counts(&sums[k], sink_store_counts(&g.kv, be64_get(ids.data + 8 * k)));
         (void)partition_leave(&g);
