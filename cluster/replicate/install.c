@@ -398,16 +398,31 @@ void install_drop(struct rlog *l)
     end(l->install);
 }
 
+static uint64_t source_bit(const struct install *i)
+{
+    return UINT64_C(1) << i->from % 64;
+}
+
+/* Each leader gets one resynchronisation even beyond the limit: one that waits for a long script must not keep the partitions of the others out of sync. */
 void installs_tick(struct replication *r)
 {
+    uint64_t sources = 0;
+
+    LIST_FOREACH(n, &r->installs)
+    {
+        const struct install *i = LIST_ENTRY(n, struct install, node);
+
+        sources |= i->active ? source_bit(i) : 0;
+    }
     LIST_FOREACH_SAFE(n, &r->installs)
     {
         struct install *i = LIST_ENTRY(n, struct install, node);
 
         if (!i->active) {
             i->seeds = seed_is(&r->parts[i->key.partition], r->node_id);
-            if (r->installs_running[i->seeds] >= AT_ONCE)
+            if (r->installs_running[i->seeds] >= AT_ONCE && (!i->keys || (sources & source_bit(i))))
                 continue;
+            sources |= source_bit(i);
             i->active = true;
             r->installs_running[i->seeds]++;
         }

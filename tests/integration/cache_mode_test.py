@@ -6,9 +6,9 @@ import os
 import pathlib
 import subprocess
 
-from amqp_cluster import formed
+from amqp_cluster import formed, node_id
 from node import BUILD, Node, eventually, run_tests
-from script_isolation_test import client, use_kafka
+from script_isolation_test import WAIT, client, release, start_script, use_kafka
 from txn_wire import Brokers
 from wire import Amqp, Kafka, Resp, RespError
 
@@ -166,6 +166,25 @@ def the_backlog_is_bounded_and_a_stalled_replica_resynchronises():
         eventually(lambda: not any(info(node, "cache_backlog_bytes") for node in cluster.living()))
 
 
+def a_script_delays_no_resynchronisation_from_other_leaders():
+    with formed(kv_persistence="none", resp_busy_reply_threshold="1h", resp_script_max_time="0") as cluster:
+        idle, busy, restarted = cluster.living()
+        fill(cluster.living())
+        leader = node_id(cluster, idle)
+
+        def in_sync_counts():
+            rows = idle.ctl("cluster", "partitions")
+            return {len(row["insync"].split(",")) for row in rows if row["leader"] == leader}
+
+        runner = start_script(busy, ("EVAL", "redis.call('dbsize') " + WAIT, 0))
+        restarted.kill()
+        eventually(lambda: in_sync_counts() == {2}, 30)
+        cluster.start(restarted.index)
+        eventually(lambda: in_sync_counts() == {3}, 30)
+        release(busy, runner)
+        cluster.wait_healthy(60)
+
+
 def switching_keeps_the_keys_of_a_cluster():
     with formed(kv_ack="quorum", cluster_total_partitions=4) as cluster:
         nodes = cluster.living()
@@ -189,6 +208,7 @@ if __name__ == "__main__":
             switching_keeps_the_keys_of_a_node,
             keys_survive_failovers_but_not_the_loss_of_all_nodes,
             the_backlog_is_bounded_and_a_stalled_replica_resynchronises,
+            a_script_delays_no_resynchronisation_from_other_leaders,
             switching_keeps_the_keys_of_a_cluster,
         ]
     )
