@@ -824,7 +824,7 @@ int log_open(struct log_store *s, const struct log_options *o, struct log **ret)
             log_fail(l, err, "its identity file is corrupt", 0);
         } else if (err == 0 || err == ERR_CORRUPT || err == ERR_MISMATCH || err == ERR_FOREIGN) {
             if (err != 0)
-                diag_warn("a log directory has a foreign identity; moved to trash/", "log=\"%s\" error=%s", o->dir, err_name(err));
+                diag_warn("log directory's identity file is corrupt or does not match; moved to trash/", "log=\"%s\" error=%s", o->dir, err_name(err));
             if (store_trash(s, o->dir) != 0) {
                 log_unref(l);
                 mutex_unlock(&s->table_mutex);

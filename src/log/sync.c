@@ -270,7 +270,7 @@ void store_fail(struct log_store *s, int err, const char *why)
 
     if (!__atomic_compare_exchange_n(&s->health, &none, err, false, __ATOMIC_ACQ_REL, __ATOMIC_RELAXED))
         return;
-    diag_error("all logs now refuse appends", "why=\"%s\" error=%s", why, err_name(err));
+    diag_error("disk failure: this node rejects all writes", "why=\"%s\" error=%s", why, err_name(err));
     commits_round_over(s);
     mutex_lock(&s->mutex);
     pthread_cond_broadcast(&s->done_cond);

@@ -286,7 +286,7 @@ static void check_disk(struct server *s, json_t *out)
         break;
     }
     if (log_store_health(s->logs) != 0)
-        find(out, "disk", BAD, "replace the disk; the other nodes keep serving", "an fsync failed (%s): all logs now refuse appends", err_name(log_store_health(s->logs)));
+        find(out, "disk", BAD, "replace the disk; the other nodes keep serving", "an fsync failed (%s): disk failure: this node rejects all writes", err_name(log_store_health(s->logs)));
     if (log_store_suspects(s->logs) != 0)
         find(out, "disk", BAD, "the server log names the files. A partition with replicas fetches them again automatically; check the disk, and back up data that has no replica", "%u logs have a segment that fails its checksum", log_store_suspects(s->logs));
 }
