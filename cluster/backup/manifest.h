@@ -10,7 +10,7 @@
  *       uvarint n, n x log, by kind and id:
  *           u8 kind; uvarint id, partition, start, end; uvarint k, k x piece, segments in their order:
  *               u8 role; uvarint base, next, bytes; be32 CRC32C; with sources: u8 summed, uvarint file
- *           version 2: lslice senders (log/senders.h)
+ *           version 2: lslice senders (log/trimmed_producers.h)
  *    4  CRC32C of all before
  *
  * It has no names: those of files are made from its numbers. */
@@ -36,7 +36,7 @@ struct backup_piece {
     uint32_t crc;
     /* its source, while it is still on a node */
     bool summed;   /* `crc` is known */
-    uint64_t file; /* log/keep.h */
+    uint64_t file; /* log/pin.h */
 };
 
 struct backup_log {

@@ -19,10 +19,10 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "cluster/topology/redis_stream.h"
-#include "cluster/topology/refound.h"
+#include "cluster/topology/from_backup.h"
 #include "kv/snapshot_adopt.h"
 #include "log/clean.h"
-#include "log/senders.h"
+#include "log/trimmed_producers.h"
 #include "partition/partition.h"
 #include "stream/txn.h"
 

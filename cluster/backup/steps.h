@@ -6,7 +6,7 @@
  * of all logs are read while those two kinds stand still on all nodes. Each step is done on every node that
  * leads, before the next is begun on any:
  *
- *   begin plain|tls   links the files of the partitions that it leads (log/keep.h). Answers: be64 handle,
+ *   begin plain|tls   links the files of the partitions that it leads (log/pin.h). Answers: be64 handle,
  *                     16 cluster id, be32 partitions, be32 node, n x (be32 node, lslice HOST:PORT): all leaders
  *   hold H            holds those partitions still, for BACKUP_HOLD_MS at most
  *   cut H             reads the ends of their logs, and the topology

@@ -16,7 +16,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/bus/private.h"
-#include "io/stranger.h"
+#include "io/protocol_mismatch.h"
 
 static const struct conn_ops dial_ops[BUS_CHANNELS];
 static const struct conn_ops moved_ops;

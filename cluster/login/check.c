@@ -2,7 +2,7 @@
 #include <openssl/crypto.h>
 
 #include "cluster/login/private.h"
-#include "cluster/topology/user_scope.h"
+#include "cluster/topology/acl/user_scope.h"
 
 enum { PASSWORD_MAX = 4096 }; /* that is held against Kafka's verifiers */
 

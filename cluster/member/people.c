@@ -9,7 +9,7 @@
 #include "base/thread.h"
 #include "cluster/member/private.h"
 #include "cluster/topology/partition.h"
-#include "cluster/topology/wish.h"
+#include "cluster/topology/reassignment.h"
 
 #define ASK_MS 3000
 #define ASK_NODE_MS 500 /* for figures that a listing can do without */

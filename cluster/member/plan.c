@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "cluster/topology/moves.h"
 #include "cluster/topology/partition.h"
-#include "cluster/topology/wish.h"
+#include "cluster/topology/reassignment.h"
 
 #define SINGLE_COPIES_LEVEL 5 /* before it the heir would not have synced its copy (rule 12d) */
 

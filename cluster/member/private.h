@@ -5,7 +5,7 @@
  *   ends.c         the controller asks replicas for the ends of their main logs (rule 19)
  *   events.c       what changed, told to people: a ring, counters
  *   people.c       questions from other threads and other nodes
- *   retire.c       the controller removes nodes that were emptied for good
+ *   decommission.c       the controller removes nodes that were emptied for good
  *   wire.c         payloads */
 #ifndef GM_CLUSTER_MEMBER_PRIVATE_H
 #define GM_CLUSTER_MEMBER_PRIVATE_H
@@ -195,7 +195,7 @@ void events_add(struct member *m, const char *fmt, ...) __attribute__((format(pr
 void events_view_changed(struct member *m, const struct topology *v, int64_t wall_ms);
 void events_refused(struct member *m, uint32_t node_id);
 
-/* retire.c */
+/* decommission.c */
 void retire_tick(struct member *m);
 
 /* people.c */

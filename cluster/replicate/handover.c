@@ -20,7 +20,7 @@
 #include "queue/queue.h"
 
 #define DRAIN_US 200000
-#define DRAIN_SYNCED_US 2000000 /* disks are waited for (synced.c) */
+#define DRAIN_SYNCED_US 2000000 /* disks are waited for (move_sync.c) */
 #define AGAIN_US 100000
 #define CARRY_LEVEL 3
 #define CARRY_BYTES (1u << 20) /* copied under one hold of the lock */

@@ -59,7 +59,7 @@ struct follower {
     uint64_t caught_us; /* R21, over all logs; 0: never */
     uint32_t behind;    /* logs in which it has not all */
     uint64_t lag_records; /* atomic */
-    uint64_t sync_look_us; /* synced.c: when it was last found not to have synced; 0: no sync_goal is set */
+    uint64_t sync_look_us; /* move_sync.c: when it was last found not to have synced; 0: no sync_goal is set */
     /* any thread */
     uint64_t seed_bytes, seed_left; /* atomic: struct seed_progress, while it is being added; else no bytes */
     int64_t main_end, main_durable; /* atomic; -1: unknown */
@@ -151,11 +151,11 @@ struct rpos {
     bool cold;          /* its range is being read */
     bool read_cold;     /* ... was read */
     bool held;          /* by the throttle: `ready` stands in seed.held */
-    bool owes;          /* seed.c: `owed` was set, */
+    bool owes;          /* catchup_progress.c: `owed` was set, */
     int64_t owed;       /* ... the records of its backlog that are still to be paid for */
     bool sent_data;     /* what is in flight is data from `end` on */
     int64_t end, durable; /* R15: of the last fetch that did not diverge */
-    int64_t sync_goal;  /* synced.c: the high watermark when it first caught up */
+    int64_t sync_goal;  /* move_sync.c: the high watermark when it first caught up */
     int64_t ask_end;
     int32_t ask_epoch;
     int64_t prev_end;   /* the leader's end at the previous fetch (R21) */
@@ -327,7 +327,7 @@ struct replication {
         struct list held; /* of struct rpos */
     } seed;
     uint64_t discard_after_us; /* atomic */
-    bool seeds_sync, single_copies; /* synced.c */
+    bool seeds_sync, single_copies; /* move_sync.c */
 };
 
 static inline bool rpart_leads(const struct rpart *part)
@@ -419,9 +419,9 @@ void ships_measure(const struct rpart *part, uint32_t node, uint64_t *bytes, uin
 
 /* The next batch of a log for a follower, in pieces that it asks for by SNAPSHOT_READ. Takes the span, which holds that batch alone; `epoch` of who leads, -1: nobody does. */
 uint64_t ship_batch(struct replication *r, uint32_t node, const struct log_key *key, int32_t epoch, struct log_span *span, struct buf *ret_header);
-void ship_throttle(struct replication *r, uint64_t handle, uint32_t node); /* its pieces are paid for (seed.c) */
+void ship_throttle(struct replication *r, uint64_t handle, uint32_t node); /* its pieces are paid for (catchup_progress.c) */
 
-/* seed.c */
+/* catchup_progress.c */
 bool seed_is(const struct rpart *part, uint32_t node); /* it is being added, and not about to join the in-sync set */
 bool seed_must_wait(const struct replication *r);
 void seed_pay(struct replication *r, uint64_t bytes);
@@ -436,7 +436,7 @@ void seed_sent(struct rpos *pos, int64_t records, uint64_t bytes);
 void seed_scan(struct rpart *part);
 void seeds_soon(struct replication *r);
 
-/* synced.c */
+/* move_sync.c */
 void synced_follow_topology(struct replication *r);
 void synced_request(struct rlog *l); /* following: the leader may wait for this log's sync */
 void synced_appended(struct rlog *l); /* following: its topic's flush.ms holds for this copy, too */
@@ -451,7 +451,7 @@ void discard_look(struct rpart *part, uint64_t now);
 void discard_run(struct rpart *part); /* within a step */
 void discard_done(struct rpart *part);
 
-/* pieces.c */
+/* chunked_fetch.c */
 void pieces_take(struct rlog *l, uint32_t from, const struct fetch_log *a); /* a FETCH_LONG of that node */
 bool pieces_come(const struct rlog *l); /* some are asked for or written now */
 void pieces_cancel(struct rlog *l); /* its leader is another now, or its end */
@@ -511,11 +511,11 @@ void handover_progress(struct rpart *part);
 void handover_forget(struct rpart *part);
 void handovers_free(struct replication *r);
 
-/* leave.c */
+/* shutdown.c */
 bool leave_is_under_way(const struct replication *r); /* the node stops, and still begins handovers */
 void leave_note_held_up(struct rpart *part);          /* its handover is given up for now */
 
-/* carry.c: the successor's part of queues in memory */
+/* queue_transfer.c: the successor's part of queues in memory */
 bool carry_was_given_up(struct rpart *part); /* as work: the leader that carried them here went on itself */
 void carry_handle(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
 enum carry_flag { CARRY_BEGIN = 1, CARRY_FORGET = 2, CARRY_SYNC = 4 };
@@ -546,7 +546,7 @@ void pulls_tick(struct replication *r);
 void pulls_free(struct replication *r);
 void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
 
-/* glean.c */
+/* tail_recovery.c */
 bool glean_is_due(const struct rpart *part);      /* should it be elected */
 uint32_t glean_sources(const struct rpart *part); /* the members to ask, as bits */
 size_t glean_keep_latest(const struct rpart *part, struct pull_item *items, size_t n); /* they stand node by node; returns how many stay */

@@ -13,7 +13,7 @@
 #include "base/rand.h"
 #include "cluster/replicate/private.h"
 #include "log/clean.h"
-#include "log/senders.h"
+#include "log/trimmed_producers.h"
 #include "metrics/metrics.h"
 #include "partition/cache.h"
 

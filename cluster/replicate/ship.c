@@ -35,7 +35,7 @@ struct ship {
     int64_t start;
     uint64_t size, used_us;
     unsigned reading; /* background jobs that use fd */
-    bool paid;        /* its reads are throttled while its node is being added (seed.c) */
+    bool paid;        /* its reads are throttled while its node is being added (catchup_progress.c) */
     uint64_t read_to;
     /* a batch */
     bool batch;

@@ -1,7 +1,7 @@
 #include "cluster/topology/capture.h"
 
 #include "cluster/topology/commands.h"
-#include "cluster/topology/guard.h"
+#include "cluster/topology/precondition.h"
 
 enum { BEFORE = 1, SNAPSHOT = 2 };
 

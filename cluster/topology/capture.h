@@ -33,7 +33,7 @@ void topo_each_capture(const struct topology *v, void (*fn)(const struct topo_ca
                        void *arg);
 bool topo_database_is_captured(const struct topology *v, uint32_t database);
 
-/* The command that is appended next holds only while all captures are as `v` has them (guard.h). */
+/* The command that is appended next holds only while all captures are as `v` has them (precondition.h). */
 void topo_cmd_guard_captures(struct buf *out, const struct topology *v);
 void topo_cmd_capture_put(struct buf *out, const struct topo_capture *c);
 void topo_cmd_capture_delete(struct buf *out, struct slice name); /* ERR_NOT_FOUND */

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/guard.h"
+#include "cluster/topology/precondition.h"
 
 #define THROTTLE "moves.throttle"
 #define HOLD "moves.hold"

@@ -2,8 +2,8 @@
 #ifndef GM_CLUSTER_TOPOLOGY_OBJECT_H
 #define GM_CLUSTER_TOPOLOGY_OBJECT_H
 
-#include "cluster/topology/parameter.h"
-#include "cluster/topology/rule.h"
+#include "cluster/topology/policy/parameter.h"
+#include "cluster/topology/acl/rule.h"
 #include "cluster/topology/state.h"
 
 struct topo_vhost *topo_vhost_copy(const struct topo_vhost *o);

@@ -4,11 +4,11 @@
  *   host.c        the Raft core's host: its disk, its messages, applying what is committed
  *   proposals.c   proposals on their way into the log, here or through the leader, and when they are answered (rule 17)
  *   again.c       the leader's memory of those that it was asked for again
- *   outcomes.c    what became of the latest proposals, for who is sent a snapshot instead of the log
+ *   proposal_results.c    what became of the latest proposals, for who is sent a snapshot instead of the log
  *   changes.c     the thread that tells the server what changed, since the engines may have to be waited for
  *   forming.c     an empty node: finds its seeds, forms a cluster with them or joins one (rule 22); form_plan.c decides
  *   join.c        the member's side of that: answering probes, taking nodes in
- *   starts.c      which start of a node the topology and the log know of: an old copy of a disk takes no part
+ *   node_epochs.c      which start of a node the topology and the log know of: an old copy of a disk takes no part
  *   members.c     this node's registration; on the leader: voters and learners; voters_plan.c decides
  *
  * Everything belongs to the control worker (before topology_start: to the thread that opened the store) unless a comment says otherwise. */
@@ -100,7 +100,7 @@ struct topology_store {
     struct proposal_list sent;    /* in the log of a leader, perhaps; by seq */
     struct proposal_list applied_list; /* applied here, not everywhere; by index */
     struct remote_proposal *remote_head, **remote_tail;
-    struct outcome *outcomes; /* owned ring: outcomes.c */
+    struct outcome *outcomes; /* owned ring: proposal_results.c */
     size_t outcome_first, outcome_count, outcome_cap;
     uint64_t outcome_lost_us; /* when the latest came that was dropped before its time; 0: none */
     struct again_mark *again; /* owned array: again.c */
@@ -160,7 +160,7 @@ struct topology_store {
     uint64_t led_us, asked_removed_us; /* when a leader was known last, and when the others were asked whether this node was removed */
     char form_said[400];
 
-    /* starts.c */
+    /* node_epochs.c */
     struct recalled_start *starts; /* owned array */
     size_t start_count;
     uint64_t starts_until; /* index from which on the topology knows them all */
@@ -223,7 +223,7 @@ void proposals_handle_again(void *arg, const struct bus_peer *from, struct bus_r
 int again_judge(struct topology_store *t, struct slice marked, bool again);
 void again_forget(struct topology_store *t);
 
-/* ---- outcomes.c */
+/* ---- proposal_results.c */
 void outcomes_note(struct topology_store *t, uint64_t process, uint64_t seq, const struct topo_result *result);
 bool outcomes_find(const struct topology_store *t, uint64_t seq, struct topo_result *ret); /* of this process */
 void outcomes_encode(struct topology_store *t, struct buf *out);
@@ -252,7 +252,7 @@ void join_turn(struct topology_store *t);
 void join_fail(struct topology_store *t, int err);
 void join_drop(struct topology_store *t);
 
-/* ---- starts.c */
+/* ---- node_epochs.c */
 #define STARTS_OLD_COPY "this data directory is an older copy of this node's disk than the one the cluster knows"
 /* From the log as it was recovered, before the core has it. */
 void starts_recall(struct topology_store *t);

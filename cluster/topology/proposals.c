@@ -7,7 +7,7 @@
  * Exactly once. A proposal is sent for one term: the leader of another term refuses it. Terms in a log never go down, so when an entry of a later term is applied, whatever of that proposal could ever be in the log
  * has been applied before. Its mark (process, seq) tells.
  *
- * Within a term a request can be lost with its connection. Then it is asked for again (again.c). A node that is sent a snapshot does not see what it skips: the snapshot tells the outcomes (outcomes.c).
+ * Within a term a request can be lost with its connection. Then it is asked for again (again.c). A node that is sent a snapshot does not see what it skips: the snapshot tells the outcomes (proposal_results.c).
  *
  * PROPOSE     request   u64 term | marked command. Answer: empty when it was appended; an error: it was surely not
  * PROPOSE_AGAIN  the same bytes, of a request whose answer did not come. Answer: empty when it is in the log; an error tells nothing
@@ -21,7 +21,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "cluster/topology/audit.h"
+#include "cluster/topology/acl/audit.h"
 #include "cluster/topology/private.h"
 #include "log/effect.h"
 

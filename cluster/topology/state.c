@@ -1,10 +1,10 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/key_bridge.h"
+#include "cluster/topology/acl/key_bridge.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/redis_stream.h"
-#include "cluster/topology/user_scope.h"
+#include "cluster/topology/acl/user_scope.h"
 #include "log/effect.h"
 
 /* ---- retiring and changes ----------------------------------------------------------------------------------------- */

@@ -1,7 +1,7 @@
 /* Parameters in the state machine. It keeps any value: parameter_check.c has the rules. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/policy.h"
+#include "cluster/topology/policy/policy.h"
 #include "cluster/topology/state_private.h"
 
 enum { NAME_MAX_BYTES = 255 };

@@ -32,17 +32,17 @@ void topo_remove_topic(struct topo_state *s, const struct topo_topic *o);
 void topo_pairs_edit(struct buf *out, struct slice pairs, struct slice set, struct slice unset);
 void topo_edit_config(struct topo_state *s, struct slice name, struct slice set, struct slice unset);
 
-/* defaults.c */
+/* topic_defaults.c */
 void topo_defaults_refresh(struct topo_state *s);                     /* in all topics */
 void topo_defaults_follow(struct topo_state *s, size_t first_change); /* in those that a command bears on */
 /* Before a new node comes: the values that all nodes have become the cluster's. Else the new one would delete what they keep. */
 void topo_defaults_share(struct topo_state *s);
 void topo_defaults_forget(struct topo_state *s, uint32_t node);
 
-/* terms.c: a binding of a headers exchange comes, or goes. */
+/* header_index.c: a binding of a headers exchange comes, or goes. */
 void topo_index_terms(struct topo_state *s, const struct topo_binding *b, bool add);
 
-/* state_rule.c */
+/* state_acl.c */
 /* The rules that go with a user or, user.data NULL, with a virtual host. */
 void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost);
 

@@ -2,7 +2,7 @@
  * and lasts only while the user has that hash: no order of commands lets it outlive the password. */
 #include "base/err.h"
 #include "cluster/topology/state_private.h"
-#include "cluster/topology/user_scope.h"
+#include "cluster/topology/acl/user_scope.h"
 
 enum {
     VERIFIERS_MAX = 16, /* of a user; older ones go */

@@ -22,7 +22,7 @@
 #include "base/rand.h"
 #include "base/thread.h"
 #include "cluster/raft/raft_log.h"
-#include "cluster/topology/defaults.h"
+#include "cluster/topology/topic_defaults.h"
 #include "cluster/topology/private.h"
 #include "log/effect.h"
 

@@ -130,7 +130,7 @@ struct topo_topic {
     uint32_t partitions;
     int16_t replication_factor; /* as asked */
     struct slice configs;       /* pairs: lslice name, lslice value; sorted by name */
-    struct slice inherited;     /* pairs: its defaults on this node (defaults.h); not stored */
+    struct slice inherited;     /* pairs: its defaults on this node (topic_defaults.h); not stored */
     bool spared;                /* those may keep its records longer than the options do, never less long */
 };
 struct slice topo_pairs_get(struct slice pairs, struct slice key); /* SLICE_NONE: not among them */
@@ -251,7 +251,7 @@ struct topology {
     uint32_t replication_factor, min_insync; /* as the cluster keeps them; 0: the defaults, 3 and rule 12's */
     struct pmap nodes, vhosts, users, permissions, exchanges, exchanges_by_id, queues, queues_by_id, bindings, bindings_by_destination, topics,
         topics_by_id, configs;
-    struct pmap bindings_by_terms; /* of headers exchanges: terms.c */
+    struct pmap bindings_by_terms; /* of headers exchanges: header_index.c */
     uint32_t traced_vhosts;        /* how many; not stored */
     struct pmap rules, rules_by_user; /* rule.h */
     struct pmap parameters;           /* parameter.h */

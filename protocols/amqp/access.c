@@ -1,11 +1,11 @@
 /* Who may do what: permissions as regular expressions over names (RabbitMQ's access control), names in
  * error texts. */
 #include "base/mem.h"
-#include "cluster/topology/audit.h"
+#include "cluster/topology/acl/audit.h"
 #include "cluster/topology/stream_queue.h"
-#include "cluster/topology/user_scope.h"
+#include "cluster/topology/acl/user_scope.h"
 #include "protocols/amqp/consumer.h"
-#include "protocols/amqp/plugins.h"
+#include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
 

@@ -1,6 +1,6 @@
 /* basic.ack, nack, reject and recover: settling deliveries. */
 #include "protocols/amqp/batch.h"
-#include "protocols/amqp/death.h"
+#include "protocols/amqp/deadletter/death_headers.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/tx.h"
 

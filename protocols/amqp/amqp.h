@@ -79,7 +79,7 @@ void amqp_front_stats(struct amqp_front *f, struct amqp_front_stats *ret);
 
 enum amqp_event {
 #define X(NAME, text) AMQP_EVENT_##NAME,
-#include "protocols/amqp/events.def"
+#include "protocols/amqp/stats/events.def"
 #undef X
     AMQP_EVENTS
 };

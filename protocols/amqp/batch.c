@@ -1,10 +1,10 @@
 #include "protocols/amqp/batch.h"
-#include "protocols/amqp/block.h"
+#include "protocols/amqp/block_publisher.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
-#include "protocols/amqp/plugins.h"
+#include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/remote.h"
-#include "protocols/amqp/stream.h"
+#include "protocols/amqp/streams/stream.h"
 #include "protocols/amqp/tx.h"
 
 #include "base/clock.h"

@@ -13,7 +13,7 @@
 #ifndef GM_AMQP_BATCH_H
 #define GM_AMQP_BATCH_H
 
-#include "log/hold.h"
+#include "log/held_replies.h"
 #include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
 
@@ -40,7 +40,7 @@ struct amqp_publish {
     bool held; /* its bytes are the batch's already, and not the input's */
 };
 
-#define AMQP_LONG_BODY (1u << 20) /* from here on a background thread writes it (aside.c) */
+#define AMQP_LONG_BODY (1u << 20) /* from here on a background thread writes it (offload.c) */
 
 enum amqp_op_kind { AMQP_OP_PUBLISH, AMQP_OP_FORWARD /* a publish to a queue of another node */, AMQP_OP_SETTLE, AMQP_OP_DONE /* forwarded */,
                     AMQP_OP_DEFERRED /* a publish that waits for room */ };
@@ -154,7 +154,7 @@ static inline void amqp_publish_failed(struct amqp_batch *b, const struct amqp_o
     b->refused |= p->confirm == 0;
 }
 
-/* Publishes that find no room wait in their batch (defer.c). */
+/* Publishes that find no room wait in their batch (publish_backpressure.c). */
 /* Defers it if `err` is a shortage that its session can wait out; else as amqp_publish_failed. */
 void amqp_publish_refused(struct amqp_session *s, struct amqp_op *op, int err);
 /* The batch has run: makes it one of what was deferred, to run again when the session continues. */
@@ -165,7 +165,7 @@ static inline bool amqp_batch_cannot_wait(const struct amqp_session *s)
     return s->batch->was_deferred && s->state != AMQP_RUNNING;
 }
 
-/* Long messages (aside.c). Under the partition's lock, which is left: has a background thread write the stretch of `part` in
+/* Long messages (offload.c). Under the partition's lock, which is left: has a background thread write the stretch of `part` in
  * hand. ERR_PARKED: the session waits for it; 0: there was nothing to write. */
 int amqp_aside_start(struct amqp_session *s, const struct amqp_batch_part *part, struct partition_guard *g);
 /* False: it is under way. Else its publishes are marked as done, or, when it could do nothing, left as they were. */

@@ -1,7 +1,7 @@
 #include "protocols/amqp/body_room.h"
 
 #include "base/budget.h"
-#include "protocols/amqp/block.h"
+#include "protocols/amqp/block_publisher.h"
 #include "protocols/amqp/remote.h"
 
 enum {

@@ -1,5 +1,5 @@
 /* Memory for large messages. Bodies that together fill the memory would wait for each other for ever, so
- * a session reserves room at the content header and is blocked there (block.h), holding nothing, until it
+ * a session reserves room at the content header and is blocked there (block_publisher.h), holding nothing, until it
  * gets some.
  *
  * On the session's worker. */

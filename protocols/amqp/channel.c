@@ -1,7 +1,7 @@
 /* Channels: finding, dispatching methods, ending. Class channel, access and confirm. */
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/content.h"
-#include "protocols/amqp/ending.h"
+#include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"

@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
-#include "protocols/amqp/ending.h"
+#include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
 

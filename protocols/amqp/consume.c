@@ -3,14 +3,14 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/deliver.h"
-#include "protocols/amqp/ending.h"
+#include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/queue_type.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
-#include "protocols/amqp/stream.h"
-#include "queue/letters.h"
+#include "protocols/amqp/streams/stream.h"
+#include "queue/dead_letters.h"
 
 #define CONSUMERS_PER_CHANNEL_MAX 16384
 

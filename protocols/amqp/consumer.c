@@ -5,7 +5,7 @@
  * when that arrives. */
 #include "base/mem.h"
 #include "protocols/amqp/consumer.h"
-#include "protocols/amqp/trace.h"
+#include "protocols/amqp/exchanges/trace.h"
 
 void amqp_consumer_ready(struct amqp_consumer *c)
 {

@@ -1,4 +1,4 @@
-/* Consumers by themselves (consumer.c), and where a channel's deliveries come from (source.c). */
+/* Consumers by themselves (consumer.c), and where a channel's deliveries come from (delivery_source.c). */
 #ifndef GM_AMQP_CONSUMER_H
 #define GM_AMQP_CONSUMER_H
 

@@ -6,12 +6,12 @@
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
-#include "protocols/amqp/death.h"
+#include "protocols/amqp/deadletter/death_headers.h"
 #include "protocols/amqp/deliver.h"
 #include "protocols/amqp/remote.h"
-#include "protocols/amqp/stream.h"
-#include "protocols/amqp/trace.h"
-#include "queue/absent.h"
+#include "protocols/amqp/streams/stream.h"
+#include "protocols/amqp/exchanges/trace.h"
+#include "queue/consumer_grace.h"
 
 #define ENTER_CONSUMERS_MAX 32 /* served in one acquisition of a partition */
 #define ROUNDS_MAX 64          /* acquisitions a turn; the rest waits for the next */

@@ -1,7 +1,7 @@
 /* Class exchange: declare, delete, bind, unbind. */
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/methods.h"
-#include "protocols/amqp/plugins.h"
+#include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/queues.h"
 
 static bool is_reserved(struct slice name)

@@ -1,7 +1,7 @@
 #include "protocols/amqp/forward.h"
 
 #include "base/err.h"
-#include "protocols/amqp/death.h"
+#include "protocols/amqp/deadletter/death_headers.h"
 
 #define MESSAGE_FILTER 128
 

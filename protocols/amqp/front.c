@@ -3,14 +3,14 @@
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/alarm.h"
 #include "protocols/amqp/batch.h"
-#include "protocols/amqp/claims.h"
-#include "protocols/amqp/letters.h"
+#include "protocols/amqp/unacked_claims.h"
+#include "protocols/amqp/deadletter/letters.h"
 #include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/serve.h"
-#include "protocols/amqp/stream.h"
-#include "protocols/amqp/trace.h"
+#include "protocols/amqp/streams/stream.h"
+#include "protocols/amqp/exchanges/trace.h"
 
 /* The version of RabbitMQ whose behaviour this is: clients parse it (kombu decides about qos by it). */
 #define COMPATIBLE_VERSION "4.2.5"

@@ -3,12 +3,12 @@
 #include "base/mem.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/forward.h"
-#include "protocols/amqp/death.h"
+#include "protocols/amqp/deadletter/death_headers.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
-#include "protocols/amqp/stream.h"
-#include "protocols/amqp/trace.h"
+#include "protocols/amqp/streams/stream.h"
+#include "protocols/amqp/exchanges/trace.h"
 
 #define SCRATCH_KEPT (1u << 20) /* of a large message nothing stays with the worker */
 

@@ -3,8 +3,8 @@
 
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
-#include "cluster/topology/parameter.h"
-#include "io/places.h"
+#include "cluster/topology/policy/parameter.h"
+#include "io/connection_limit.h"
 
 enum { ANSWER_WAIT_MS = 1000 };
 enum counted { VHOST_CONNECTIONS, USER_CONNECTIONS, USER_CHANNELS, COUNTED };

@@ -1,26 +1,26 @@
 noinst_LIBRARIES += libamqp.a
 libamqp_a_CFLAGS = $(AM_CFLAGS) $(CRYPTO_CFLAGS)
 libamqp_a_SOURCES = \
-	%D%/choose.c %D%/history.c %D%/history.h %D%/plugins.c %D%/plugins.h %D%/trace.c %D%/trace.h \
-	%D%/trace_send.c %D%/event_exchange.c %D%/event_exchange.h %D%/selector.c %D%/selector.h \
-	%D%/access.c %D%/ack.c %D%/amqp.h %D%/aside.c %D%/attach.c %D%/batch.c %D%/batch.h %D%/channel.c \
-	%D%/bequest.c %D%/bequest.h \
-	%D%/channels.c %D%/claims.c %D%/claims.h %D%/codec.c %D%/codec.h %D%/commit.c %D%/connection.c \
+	%D%/exchanges/hash_random.c %D%/exchanges/recent_history.c %D%/exchanges/recent_history.h %D%/exchanges/plugins.c %D%/exchanges/plugins.h %D%/exchanges/trace.c %D%/exchanges/trace.h \
+	%D%/exchanges/trace_send.c %D%/exchanges/event_exchange.c %D%/exchanges/event_exchange.h %D%/exchanges/jms_selector.c %D%/exchanges/jms_selector.h \
+	%D%/access.c %D%/ack.c %D%/amqp.h %D%/offload.c %D%/attach.c %D%/batch.c %D%/batch.h %D%/channel.c \
+	%D%/auto_delete_handoff.c %D%/auto_delete_handoff.h \
+	%D%/channels.c %D%/unacked_claims.c %D%/unacked_claims.h %D%/codec.c %D%/codec.h %D%/tx_commit.c %D%/connection.c \
 	%D%/consume.c %D%/consumer.c %D%/consumer.h %D%/content.c %D%/content.h %D%/deliver.c \
-	%D%/courier.c %D%/death.c %D%/death.h %D%/letter_route.c %D%/letter_take.c %D%/letters.h \
-	%D%/stream_letters.c %D%/outbox.h %D%/outbox_draft.c \
-	%D%/deliver.h %D%/ending.c %D%/ending.h %D%/enter.c %D%/exchange.c %D%/exclusive.c %D%/fail.c \
+	%D%/deadletter/relay.c %D%/deadletter/death_headers.c %D%/deadletter/death_headers.h %D%/deadletter/letter_route.c %D%/deadletter/letter_receive.c %D%/deadletter/letters.h \
+	%D%/streams/stream_dead_letters.c %D%/outbox.h %D%/outbox_draft.c \
+	%D%/deliver.h %D%/channel_close.c %D%/channel_close.h %D%/session_wait.c %D%/exchange.c %D%/exclusive.c %D%/exceptions.c \
 	%D%/forward.c %D%/forward.h %D%/front.c %D%/get.c %D%/hint.c %D%/ids.c %D%/ids.h \
-	%D%/limits.c %D%/limits.h %D%/overdue.c %D%/policy.c %D%/policy.h %D%/queue_type.c %D%/queue_type.h \
+	%D%/limits.c %D%/limits.h %D%/consumer_timeout.c %D%/policy.c %D%/policy.h %D%/queue_type.c %D%/queue_type.h \
 	%D%/methods.def %D%/methods.h %D%/name.c %D%/properties.def %D%/publish.c %D%/queue.c \
 	%D%/queue_args.c %D%/queues.c %D%/queues.h %D%/remote.c %D%/remote.h %D%/remote_private.h \
-	%D%/remote_queue.c %D%/replies.def %D%/reply.c %D%/reply.h %D%/round.c %D%/burst.c %D%/route.c %D%/route.h \
-	%D%/serve.c %D%/serve.h %D%/served.c %D%/served.h %D%/session.c %D%/session.h %D%/source.c \
-	%D%/stream.h %D%/stream_call.c %D%/stream_keep.c %D%/stream_lead.c %D%/stream_methods.c \
-	%D%/stream_private.h %D%/stream_read.c %D%/stream_record.c %D%/stream_record.h \
-	%D%/stream_scan.c %D%/stream_scan.h %D%/stream_write.c \
-	%D%/spec.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/turn.c %D%/tx.c %D%/tx.h \
-	%D%/alarm.c %D%/alarm.h %D%/block.c %D%/block.h %D%/defer.c %D%/events.def %D%/fit.c %D%/fit.h %D%/past.c %D%/past.h \
-	%D%/body_room.c %D%/body_room.h %D%/flow.c %D%/flow.h %D%/usage.c %D%/usage.h \
-	%D%/census.c %D%/census.h %D%/visit.c %D%/visit.h \
+	%D%/remote_queue.c %D%/replies.def %D%/reply.c %D%/reply.h %D%/confirm_round.c %D%/confirm_burst.c %D%/route.c %D%/route.h \
+	%D%/serve.c %D%/serve.h %D%/served.c %D%/served.h %D%/session.c %D%/session.h %D%/delivery_source.c \
+	%D%/streams/stream.h %D%/streams/stream_call.c %D%/streams/stream_retention.c %D%/streams/stream_leader.c %D%/streams/stream_methods.c \
+	%D%/streams/stream_private.h %D%/streams/stream_read.c %D%/streams/stream_record.c %D%/streams/stream_record.h \
+	%D%/streams/stream_scan.c %D%/streams/stream_scan.h %D%/streams/stream_write.c \
+	%D%/queue_spec.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/loop_flush.c %D%/tx.c %D%/tx.h \
+	%D%/alarm.c %D%/alarm.h %D%/block_publisher.c %D%/block_publisher.h %D%/publish_backpressure.c %D%/stats/events.def %D%/deadletter/header_trim.c %D%/deadletter/header_trim.h %D%/stats/rates.c %D%/stats/rates.h \
+	%D%/body_room.c %D%/body_room.h %D%/stats/exchange_counters.c %D%/stats/exchange_counters.h %D%/stats/publish_counters.c %D%/stats/publish_counters.h \
+	%D%/stats/client_list.c %D%/stats/client_list.h %D%/internal_session.c %D%/internal_session.h \
 	%D%/unacked.c

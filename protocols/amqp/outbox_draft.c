@@ -4,10 +4,10 @@
 #include <stdio.h>
 
 #include "protocols/amqp/outbox.h"
-#include "protocols/amqp/plugins.h"
-#include "protocols/amqp/stream_private.h"
+#include "protocols/amqp/exchanges/plugins.h"
+#include "protocols/amqp/streams/stream_private.h"
 
-#include "cluster/topology/access.h"
+#include "cluster/topology/acl/access.h"
 
 enum {
     HAS_KEY = 1,

@@ -3,7 +3,7 @@
 #ifndef GM_AMQP_POLICY_H
 #define GM_AMQP_POLICY_H
 
-#include "cluster/topology/policy.h"
+#include "cluster/topology/policy/policy.h"
 
 /* Which policies apply. Runs their patterns: not for the path of a message. */
 struct policies amqp_queue_policies(const struct topology *v, const struct topo_queue *q);

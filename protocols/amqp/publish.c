@@ -2,17 +2,17 @@
 #include "base/budget.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
-#include "protocols/amqp/block.h"
+#include "protocols/amqp/block_publisher.h"
 #include "protocols/amqp/body_room.h"
 #include "protocols/amqp/content.h"
-#include "protocols/amqp/death.h"
-#include "protocols/amqp/flow.h"
+#include "protocols/amqp/deadletter/death_headers.h"
+#include "protocols/amqp/stats/exchange_counters.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
-#include "protocols/amqp/trace.h"
+#include "protocols/amqp/exchanges/trace.h"
 #include "protocols/amqp/tx.h"
-#include "protocols/amqp/usage.h"
+#include "protocols/amqp/stats/publish_counters.h"
 
 enum { TARGET_STEPS = 8 }; /* what a message costs for each of its queues, with a cached route too */
 

@@ -2,12 +2,12 @@
  * waits, and runs again (session.h). */
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/guard.h"
-#include "cluster/topology/parameter.h"
+#include "cluster/topology/precondition.h"
+#include "cluster/topology/policy/parameter.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
-#include "protocols/amqp/ending.h"
+#include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/forward.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/policy.h"
@@ -15,7 +15,7 @@
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
-#include "protocols/amqp/stream.h"
+#include "protocols/amqp/streams/stream.h"
 
 /* ---- declare ------------------------------------------------------------------------------------------- */
 

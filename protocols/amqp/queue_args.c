@@ -2,7 +2,7 @@
  * rabbit_amqqueue's. */
 #include <inttypes.h>
 
-#include "protocols/amqp/death.h"
+#include "protocols/amqp/deadletter/death_headers.h"
 #include "protocols/amqp/queues.h"
 
 #define EXPIRY_MAX_MS 315360000000 /* ten years */

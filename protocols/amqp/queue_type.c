@@ -2,7 +2,7 @@
 
 #include <inttypes.h>
 
-#include "cluster/topology/parameter.h"
+#include "cluster/topology/policy/parameter.h"
 
 static struct slice type_of(struct slice arguments)
 {

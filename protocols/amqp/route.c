@@ -6,11 +6,11 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "cluster/topology/match.h"
-#include "cluster/topology/policy.h"
-#include "protocols/amqp/death.h"
-#include "protocols/amqp/event_exchange.h"
-#include "protocols/amqp/plugins.h"
-#include "protocols/amqp/selector.h"
+#include "cluster/topology/policy/policy.h"
+#include "protocols/amqp/deadletter/death_headers.h"
+#include "protocols/amqp/exchanges/event_exchange.h"
+#include "protocols/amqp/exchanges/plugins.h"
+#include "protocols/amqp/exchanges/jms_selector.h"
 
 #define VISITS_ON_STACK 8
 #define ARGUMENT_BYTES_A_STEP 4

@@ -13,8 +13,8 @@
 
 #include "base/diag.h"
 #include "base/mem.h"
-#include "protocols/amqp/history.h"
-#include "protocols/amqp/plugins.h"
+#include "protocols/amqp/exchanges/recent_history.h"
+#include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/remote.h"
 
 /* One request in hand. */

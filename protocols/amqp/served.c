@@ -2,9 +2,9 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
-#include "protocols/amqp/claims.h"
+#include "protocols/amqp/unacked_claims.h"
 #include "protocols/amqp/served.h"
-#include "queue/absent.h"
+#include "queue/consumer_grace.h"
 
 /* ---- the set of what a client holds -------------------------------------------------------------------- */
 

@@ -3,20 +3,20 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
-#include "cluster/topology/parameter.h"
-#include "io/stranger.h"
+#include "cluster/topology/policy/parameter.h"
+#include "io/protocol_mismatch.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/batch.h"
-#include "protocols/amqp/block.h"
+#include "protocols/amqp/block_publisher.h"
 #include "protocols/amqp/body_room.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
-#include "protocols/amqp/ending.h"
+#include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
-#include "protocols/amqp/past.h"
+#include "protocols/amqp/stats/rates.h"
 #include "protocols/amqp/remote.h"
-#include "protocols/amqp/trace.h"
+#include "protocols/amqp/exchanges/trace.h"
 
 #define CLOSE_WAIT_US 5000000 /* for close-ok */
 #define ANSWERS_MAX (16u << 20)
@@ -51,7 +51,7 @@ int amqp_session_open(struct conn *c)
     struct amqp_session *s = mem_zalloc(sizeof(*s));
 
     MAGIC_CHECK(f, AMQP_FRONT_MAGIC);
-    /* A visit (visit.h) has ops of its own, and has logged in elsewhere. */
+    /* A visit (internal_session.h) has ops of its own, and has logged in elsewhere. */
     if (c->ops == &f->ops && login_begin(&s->login, f->o.logins, c, login_lapsed) < 0) {
         mem_free(s);
         return ERR_LIMIT;

@@ -16,14 +16,14 @@
  * This header has the data and what every file may call. The files form layers; each calls only those that
  * stand before it here (tests/docs/layers_test.py):
  *
- *     bytes      table policy codec fit past death selector plugins spec usage stats forward ids choose route unacked
- *     session    alarm flow enter block name fail access limits overdue queue_type channels exclusive content tx hint trace
- *     delivery   defer reply burst round consumer source remote_queue attach remote bequest claims aside
- *     streams    stream_record stream_scan stream_lead outbox_draft stream_call stream_write stream_letters stream_read stream_keep
- *     batches    batch deliver trace_send history event_exchange
- *     methods    ending queues queue_args stream_methods publish ack queue exchange consume get commit channel connection
- *     letters    letter_route letter_take courier
- *     node       session turn served serve front visit census */
+ *     bytes      table policy codec header_trim rates death_headers jms_selector plugins queue_spec publish_counters stats forward ids hash_random route unacked
+ *     session    alarm exchange_counters session_wait block_publisher name exceptions access limits consumer_timeout queue_type channels exclusive content tx hint trace
+ *     delivery   publish_backpressure reply confirm_burst confirm_round consumer delivery_source remote_queue attach remote auto_delete_handoff unacked_claims offload
+ *     streams    stream_record stream_scan stream_leader outbox_draft stream_call stream_write stream_dead_letters stream_read stream_retention
+ *     batches    batch deliver trace_send recent_history event_exchange
+ *     methods    channel_close queues queue_args stream_methods publish ack queue exchange consume get tx_commit channel connection
+ *     letters    letter_route letter_receive relay
+ *     node       session loop_flush served serve front internal_session client_list */
 #ifndef GM_AMQP_SESSION_H
 #define GM_AMQP_SESSION_H
 
@@ -33,10 +33,10 @@
 
 #include "base/check.h"
 #include "base/list.h"
-#include "cluster/topology/access.h"
+#include "cluster/topology/acl/access.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/codec.h"
-#include "protocols/amqp/fit.h"
+#include "protocols/amqp/deadletter/header_trim.h"
 #include "protocols/amqp/ids.h"
 #include "protocols/amqp/stats.h"
 #include "queue/queue.h"
@@ -97,7 +97,7 @@ struct amqp_worker {
     struct worker_hook hook;  /* deliveries at the turn's end */
     struct list ready;        /* consumers to be served: amqp_consumer.ready */
     bool delivering;          /* they are being served, and so are those that join them */
-    uint32_t bursts;          /* under way: burst.c */
+    uint32_t bursts;          /* under way: confirm_burst.c */
     uint64_t burst_round;     /* the sync round that the end of any of them asks for */
     struct amqp_parks parks;  /* of consumers */
     struct list later;        /* consumers whose partition this node may not serve at the moment */
@@ -113,17 +113,17 @@ struct amqp_worker {
     struct amqp_flows *flows;     /* owned; NULL until something is published, which any thread may ask */
     struct amqp_tracer *tracer;   /* owned; NULL until the firehose has something */
     struct list failing;          /* sessions whose failures are to be carried out: amqp_session.failing */
-    struct list tellings;         /* leaders that ask what its clients hold: claims.c */
+    struct list tellings;         /* leaders that ask what its clients hold: unacked_claims.c */
     struct amqp_counters count;
     uint64_t events[AMQP_EVENTS];
     struct amqp_tally tally; /* of this read event */
-    bool screens;             /* in this read event, some publishes may have to wait (block.h) */
+    bool screens;             /* in this read event, some publishes may have to wait (block_publisher.h) */
     uint32_t stalled_queues, stalled_streams; /* whose leaders have no room for what was forwarded */
     uint64_t leads_looked_us; /* when that was looked at: */
     bool leads_any;           /* this node leads a partition */
 };
 
-/* An exception that was raised and is not carried out yet: fail.c. */
+/* An exception that was raised and is not carried out yet: exceptions.c. */
 struct amqp_failure {
     uint16_t code;
     uint32_t method; /* class << 16 | method */
@@ -216,7 +216,7 @@ enum amqp_secure { /* STARTING: what connection.secure has sent */
     AMQP_SECURE_OUTCOME, /* the server's own proof: the client has logged in, and only has to answer */
 };
 
-/* Publishes that share a sync round: burst.c. */
+/* Publishes that share a sync round: confirm_burst.c. */
 struct amqp_burst {
     struct worker_hook lull;
     bool open;
@@ -227,7 +227,7 @@ struct amqp_burst {
     uint64_t turn_us;      /* the last of them */
 };
 
-/* A publisher that waits for memory or disk space: block.c. */
+/* A publisher that waits for memory or disk space: block_publisher.c. */
 struct amqp_block {
     struct io_timer retry;
     int err;           /* ERR_NOMEM, ERR_NOSPACE; 0: it does not wait */
@@ -256,8 +256,8 @@ struct amqp_session {
     bool unread;       /* input is paused: the client does not read what it asked for */
     bool tx_waits;     /* a tx.commit waits until its publishes are committed */
     bool broken;       /* the byte stream makes no sense any more: discard it */
-    bool visit;        /* of the management API (visit.h), which takes frames of any size */
-    bool all_rights;   /* an administrator's import (visit.h): no rule is asked */
+    bool visit;        /* of the management API (internal_session.h), which takes frames of any size */
+    bool all_rights;   /* an administrator's import (internal_session.h): no rule is asked */
     uint16_t channel_max, heartbeat_s;
     uint32_t frame_max;
     struct amqp_front *front;
@@ -341,7 +341,7 @@ struct amqp_unacked {
         struct queue_handle handle;
     } * old;
     uint32_t old_first, old_count, old_cap; /* those in [old_first, old_count) */
-    struct amqp_ages *ages;                 /* owned: overdue.c; NULL: never looked at */
+    struct amqp_ages *ages;                 /* owned: consumer_timeout.c; NULL: never looked at */
 };
 
 enum amqp_content_stage { AMQP_CONTENT_NONE, AMQP_CONTENT_HEADER, AMQP_CONTENT_BODY };
@@ -433,7 +433,7 @@ static inline bool amqp_session_deletes(const struct amqp_session *s, uint64_t q
     return s->wait != NULL && s->wait->queue_id == queue_id;
 }
 
-/* ---- waiting (enter.c) --------------------------------------------------------------------------------- */
+/* ---- waiting (session_wait.c) --------------------------------------------------------------------------------- */
 
 /* Pauses the input until amqp_session_continue. */
 void amqp_session_park(struct amqp_session *s);
@@ -473,7 +473,7 @@ struct amqp_parked *amqp_parks_find(const struct amqp_parks *k, uint32_t partiti
 struct amqp_parked *amqp_parks_add(struct amqp_parks *k, uint32_t partition, uint64_t queue_id);
 void amqp_parked_free(struct amqp_parked *p); /* nobody waits there any more */
 
-/* ---- exceptions (fail.c) ------------------------------------------------------------------------------- */
+/* ---- exceptions (exceptions.c) ------------------------------------------------------------------------------- */
 
 /* Raises an exception of the connection: it is closed, and everything but the answer to that ignored. Returns 0. */
 int amqp_connection_fail(struct amqp_session *s, unsigned code, const char *fmt, ...)
@@ -507,7 +507,7 @@ bool amqp_unacked_known(const struct amqp_unacked *u, uint64_t tag);
 uint32_t amqp_unacked_count(const struct amqp_unacked *u);
 const struct queue_handle *amqp_unacked_oldest(const struct amqp_unacked *u, uint64_t *ret_tag); /* NULL: none */
 void amqp_unacked_fini(struct amqp_unacked *u);
-/* The consumer timeout (overdue.c); once a second. */
+/* The consumer timeout (consumer_timeout.c); once a second. */
 void amqp_end_overdue_channels(struct amqp_session *s, uint64_t now_us);
 
 /* Puts back what was taken. */

@@ -4,7 +4,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "metrics/metrics.h"
-#include "protocols/amqp/usage.h"
+#include "protocols/amqp/stats/publish_counters.h"
 
 static const char *const methods[] = {
 #define CLIENT(c, cid, m, mid, sync, fields) #c "." #m,

@@ -1,4 +1,4 @@
-/* What a transactional channel keeps until its commit; see commit.c. */
+/* What a transactional channel keeps until its commit; see tx_commit.c. */
 #include "base/budget.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"

@@ -33,11 +33,11 @@
 #include "base/peer.h"
 #include "base/thread.h"
 #include "io/listener.h"
-#include "io/stranger.h"
+#include "io/protocol_mismatch.h"
 #include "protocols/http/calls.h"
 #include "protocols/http/console.h"
 #include "protocols/http/scrapes.h"
-#include "protocols/http/secure.h"
+#include "protocols/http/https.h"
 
 /* Holds a request's head and a copy of its cookies: a browser sends those of all ports of the host. */
 enum { CONNECTION_MEMORY = 32768 };

@@ -4,10 +4,10 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "cluster/topology/events.h"
-#include "cluster/topology/key_bridge.h"
+#include "cluster/topology/events/events.h"
+#include "cluster/topology/acl/key_bridge.h"
 #include "cluster/topology/redis_stream.h"
-#include "cluster/topology/user_scope.h"
+#include "cluster/topology/acl/user_scope.h"
 
 enum { CACHED_TOPICS = 256, SAME_REFUSAL_US = 1000000 };
 

@@ -1,10 +1,10 @@
-/* Kafka's face of the rules (cluster/topology/access.h): what a connection may do, in Kafka's codes.
+/* Kafka's face of the rules (cluster/topology/acl/access.h): what a connection may do, in Kafka's codes.
  * Every answer goes by the view of the moment, so a changed rule holds from the next request on.
  * On the connection's worker. */
 #ifndef GM_KAFKA_ACCESS_H
 #define GM_KAFKA_ACCESS_H
 
-#include "cluster/topology/audit.h"
+#include "cluster/topology/acl/audit.h"
 #include "protocols/kafka/session.h"
 
 /* Tells the audit stream of a refusal, and returns its code. */

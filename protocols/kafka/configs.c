@@ -2,9 +2,9 @@
  * groups and brokers by group_configs.c and broker_configs.c. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
-#include "protocols/kafka/broker_configs.h"
-#include "protocols/kafka/group_configs.h"
-#include "protocols/kafka/turns.h"
+#include "protocols/kafka/admin/broker_configs.h"
+#include "protocols/kafka/admin/group_configs.h"
+#include "protocols/kafka/time_slicing.h"
 
 #include <stdio.h>
 
@@ -12,8 +12,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/defaults.h"
-#include "cluster/topology/guard.h"
+#include "cluster/topology/topic_defaults.h"
+#include "cluster/topology/precondition.h"
 #include "cluster/topology/redis_stream.h"
 
 enum { RESOURCE_TOPIC = 2, RESOURCE_BROKER = 4, RESOURCE_GROUP = 32 };

@@ -1,7 +1,7 @@
 /* How clients find their way: ApiVersions 0-4, FindCoordinator 0-6, DescribeCluster 0-2; Metadata is in metadata.c. Who serves what is
  * cluster.c's; on a node alone every answer names it. */
 #include "protocols/kafka/access.h"
-#include "protocols/kafka/txn.h"
+#include "protocols/kafka/coordinator/txn.h"
 
 #include "base/err.h"
 

@@ -2,7 +2,7 @@
  * upkeep), freed when no worker runs. See front.h. */
 #include "protocols/kafka/listeners.h"
 #include "protocols/kafka/quotas.h"
-#include "protocols/kafka/txn.h"
+#include "protocols/kafka/coordinator/txn.h"
 
 #include "base/check.h"
 #include "base/mem.h"

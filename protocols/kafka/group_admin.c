@@ -5,7 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "protocols/kafka/share.h"
+#include "protocols/kafka/coordinator/share.h"
 #include "stream/group_consumer.h"
 #include "stream/txn_offsets.h"
 

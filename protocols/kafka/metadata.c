@@ -1,14 +1,14 @@
 /* Metadata 0-13: who leads which partition, and topics that are made because somebody asks for them (KIP-4).
  */
 #include "protocols/kafka/access.h"
-#include "protocols/kafka/turns.h"
+#include "protocols/kafka/time_slicing.h"
 
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/events.h"
+#include "cluster/topology/events/events.h"
 #include "cluster/topology/redis_stream.h"
 
 /* Topics made because somebody asked for them; the request runs again when all are there, or have failed. */

@@ -3,8 +3,8 @@
  * is encoded there and sent from the worker. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/config_table.h"
-#include "protocols/kafka/errands.h"
-#include "protocols/kafka/turns.h"
+#include "protocols/kafka/coordinator/rpc.h"
+#include "protocols/kafka/time_slicing.h"
 
 #include "base/err.h"
 #include "base/mem.h"

@@ -5,10 +5,10 @@
  * acks 0: no answer, an error closes the connection so that the client looks for a new leader; 1: answered
  * when appended, or with log.fsync: always when committed, as is a batch that reaches flush.messages; -1: when committed, later answers waiting behind. That answer is encoded at
  * once and corrected while it is held back, should the leadership be lost, replicas be missing or the time run out (R31). Versions 0 to 2 carry message sets of
- * before KIP-98, which are made into batches first (remake.c). */
+ * before KIP-98, which are made into batches first (batch_convert.c). */
 #include "protocols/kafka/access.h"
-#include "protocols/kafka/remake.h"
-#include "protocols/kafka/txn.h"
+#include "protocols/kafka/batch_convert.h"
+#include "protocols/kafka/coordinator/txn.h"
 
 #include "base/check.h"
 #include "base/diag.h"
@@ -24,7 +24,7 @@ struct produce_part {
     int32_t index;
     uint8_t *records; /* NULL: null */
     size_t len;
-    bool remade;           /* they were made anew: remake.c */
+    bool remade;           /* they were made anew: batch_convert.c */
     struct slice keyless;  /* of those: kafka_remade */
     bool empty;            /* no part: stands for a topic without any, which is echoed */
     struct stream *stream; /* counted */

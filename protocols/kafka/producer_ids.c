@@ -1,7 +1,7 @@
 /* InitProducerId 0-5 (KIP-98): ids come from the topology in blocks of a thousand a node and are never given
  * twice (rule 14). A transactional id is its coordinator's matter (txn_requests.c). */
 #include "protocols/kafka/access.h"
-#include "protocols/kafka/txn.h"
+#include "protocols/kafka/coordinator/txn.h"
 
 #include "base/err.h"
 #include "base/mem.h"

@@ -1,11 +1,11 @@
 /* Sessions: bytes into requests, requests to handlers, and the three ways of answering (session.h). */
 #include "protocols/kafka/access.h"
-#include "protocols/kafka/errands.h"
+#include "protocols/kafka/coordinator/rpc.h"
 #include "protocols/kafka/listeners.h"
 #include "protocols/kafka/quotas.h"
-#include "protocols/kafka/remake.h"
-#include "protocols/kafka/share.h"
-#include "protocols/kafka/turns.h"
+#include "protocols/kafka/batch_convert.h"
+#include "protocols/kafka/coordinator/share.h"
+#include "protocols/kafka/time_slicing.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -17,7 +17,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "io/listener.h"
-#include "io/stranger.h"
+#include "io/protocol_mismatch.h"
 
 enum { REQUEST_MAX_BEFORE_LOGIN = 64 << 10 };
 

@@ -18,13 +18,13 @@
 
 #include "base/list.h"
 #include "base/mutex.h"
-#include "cluster/topology/access.h"
+#include "cluster/topology/acl/access.h"
 #include "io/conn.h"
-#include "log/hold.h"
+#include "log/held_replies.h"
 #include "metrics/metrics.h"
 #include "protocols/kafka/api.h"
 #include "protocols/kafka/front.h"
-#include "protocols/kafka/walk.h"
+#include "protocols/kafka/partition_iter.h"
 #include "stream/group_store.h"
 #include "stream/stream.h"
 
@@ -71,8 +71,8 @@ struct kafka_session {
     struct share_session *share;         /* KIP-932, owned; NULL: none */
     struct kafka_access *access;         /* owned: decisions that are remembered (access.c); NULL: none */
     struct kafka_quota *quota;           /* owned (quotas.h); NULL: there were none at its last request */
-    struct kafka_remake *remade;         /* owned: what the produce request that runs again appends instead (remake.h); NULL: nothing */
-    struct kafka_asked *asked;           /* owned: what leaders told the request that runs again (errands.h); NULL: nothing */
+    struct kafka_remake *remade;         /* owned: what the produce request that runs again appends instead (batch_convert.h); NULL: nothing */
+    struct kafka_asked *asked;           /* owned: what leaders told the request that runs again (rpc.h); NULL: nothing */
     struct list node;                    /* of its worker's sessions */
     struct list holds;                   /* log_hold.node: answers that wait for the log */
     struct io_timer hold_timer;          /* runs while one of them has a deadline */
@@ -86,7 +86,7 @@ struct kafka_session {
     bool guarded;           /* kafka_login_guard has to see each request */
     bool behind; /* a request waits until the answers before it have left */
     bool turning;              /* the request being handled has its next turn soon ... */
-    struct kafka_turns *turns; /* ... and has come so far (turns.h), owned; NULL: it has none */
+    struct kafka_turns *turns; /* ... and has come so far (time_slicing.h), owned; NULL: it has none */
     bool output_paused;
     bool retried;  /* the request being handled was handled before and answered KAFKA_RETRY, not merely parked or behind */
     int retry_err; /* what the step in between came to */
@@ -105,7 +105,7 @@ struct kafka_group_part { /* of one partition; under its lock unless atomic */
     _Atomic uint64_t deadline_ms; /* when the tick has to look here; UINT64_MAX: never */
 };
 
-struct kafka_txn_part { /* of one partition: txn_ending.c */
+struct kafka_txn_part { /* of one partition: txn_complete.c */
     _Atomic int64_t due_ms; /* when the tick has to look here; changed under the partition's lock */
     int32_t epoch;          /* of the leadership at which it last did, or -1; on worker 0, as ... */
     uint64_t resume_us;     /* ... the time from which it takes up endings again */
@@ -211,7 +211,7 @@ void kafka_reply_drop(struct kafka_reply *r);
 /* ---- answers that wait for the log -------------------------------------------------------------------- */
 /* Before the reply is begun: holds the connection's output back until this log is committed up to `end`; `mark` is that of its guard. */
 void kafka_hold_for(struct kafka_session *s, struct log *l, int64_t end, uint64_t mark);
-/* For several logs, to be armed (log/hold.h). */
+/* For several logs, to be armed (log/held_replies.h). */
 struct log_hold *kafka_hold_new(struct kafka_session *s);
 /* An armed one ends with ERR_TIMEOUT after so long. */
 void kafka_hold_at_most(struct kafka_session *s, struct log_hold *h, uint32_t ms);
@@ -258,7 +258,7 @@ int kafka_enter(struct kafka_session *s, uint32_t partition, struct partition_gu
 const struct topology *kafka_view(const struct kafka_session *s);
 bool kafka_topic_name_ok(struct slice name);
 bool kafka_topic_is_reserved(struct slice name);
-const struct topo_topic *kafka_topic_collision(const struct topology *v, struct slice name); /* NULL: none; collide.c */
+const struct topo_topic *kafka_topic_collision(const struct topology *v, struct slice name); /* NULL: none; topic_collision.c */
 uint64_t kafka_segment_bytes(const struct kafka_front *f, const struct topo_topic *t); /* 0: the store's */
 struct stream_place kafka_stream_place(const struct kafka_front *f, uint64_t topic_id, struct slice name, uint32_t index, uint64_t segment_bytes);
 /* An open stream with a reference, or NULL: *ret_code is the protocol's error, or 0 with the place added to

@@ -2,7 +2,7 @@
  * own, never the whole request's. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
-#include "protocols/kafka/broker_configs.h"
+#include "protocols/kafka/admin/broker_configs.h"
 
 #include <stdlib.h>
 
@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/defaults.h"
+#include "cluster/topology/topic_defaults.h"
 #include "cluster/topology/redis_stream.h"
 
 #define PARTITIONS_MAX 100000

@@ -1,5 +1,5 @@
 /* What happens by itself on a background thread: the producers' snapshots, retention and forgotten groups. */
-#include "protocols/kafka/txn.h"
+#include "protocols/kafka/coordinator/txn.h"
 
 #include "base/check.h"
 #include "base/clock.h"

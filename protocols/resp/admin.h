@@ -4,7 +4,7 @@
 #define GM_RESP_ADMIN_H
 
 #include "base/buf.h"
-#include "cluster/topology/audit.h"
+#include "cluster/topology/acl/audit.h"
 #include "io/worker.h"
 
 struct resp_admin_call {

@@ -4,11 +4,11 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "protocols/resp/acl.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/number.h"
-#include "protocols/resp/retell.h"
+#include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/tracking.h"
 #include "protocols/resp/wait.h"

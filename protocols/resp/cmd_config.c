@@ -5,10 +5,10 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
-#include "cluster/topology/audit.h"
-#include "protocols/resp/acl.h"
+#include "cluster/topology/acl/audit.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/parameters.h"
+#include "protocols/resp/admin/parameters.h"
 
 /* ---- GET ---- */
 

@@ -2,11 +2,11 @@
  * CLIENT's walks are in cmd_client.c. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "protocols/resp/acl.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/monitor.h"
+#include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/tracking.h"
 #include "protocols/resp/transaction.h"

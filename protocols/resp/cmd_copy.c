@@ -5,7 +5,7 @@
 #include "protocols/resp/databases.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
-#include "protocols/resp/topic_key.h"
+#include "protocols/resp/streams/topic_key.h"
 
 static void rename_key(struct exec *x, bool only_new)
 {

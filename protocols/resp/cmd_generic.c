@@ -4,13 +4,13 @@
 
 #include "base/err.h"
 #include "protocols/resp/blocked.h"
-#include "protocols/resp/captured.h"
+#include "protocols/resp/cdc_check.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/expiry.h"
-#include "protocols/resp/feed.h"
+#include "protocols/resp/replication/replica_feed.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
-#include "protocols/resp/retell.h"
+#include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/tracking.h"
 
 void cmd_del(struct exec *x)

@@ -3,7 +3,7 @@
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
-#include "protocols/resp/retell.h"
+#include "protocols/resp/replication/propagate.h"
 
 static const char *push_event(enum kv_end end)
 {

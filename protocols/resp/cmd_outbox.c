@@ -2,10 +2,10 @@
 #include "protocols/resp/cmd_outbox.h"
 
 #include "base/mem.h"
-#include "cluster/topology/audit.h"
+#include "cluster/topology/acl/audit.h"
 #include "cluster/topology/redis_stream.h"
-#include "cluster/topology/user_scope.h"
-#include "protocols/resp/acl.h"
+#include "cluster/topology/acl/user_scope.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 

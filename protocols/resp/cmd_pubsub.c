@@ -5,9 +5,9 @@
  * subscribers too. The number PUBLISH answers counts this node's subscribers, as Redis has it. */
 #include "base/budget.h"
 #include "base/err.h"
-#include "cluster/topology/events.h"
+#include "cluster/topology/events/events.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/events.h"
+#include "protocols/resp/admin/topology_events.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/pubsub.h"
 

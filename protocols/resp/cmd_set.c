@@ -4,7 +4,7 @@
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
-#include "protocols/resp/retell.h"
+#include "protocols/resp/replication/propagate.h"
 
 static void reply_count(struct exec *x, int err, uint64_t n)
 {

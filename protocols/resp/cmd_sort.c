@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "protocols/resp/acl.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
 

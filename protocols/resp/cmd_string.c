@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "protocols/resp/aside.h"
+#include "protocols/resp/offload.h"
 #include "protocols/resp/compare.h"
 #include "protocols/resp/expiry.h"
 #include "protocols/resp/handlers.h"

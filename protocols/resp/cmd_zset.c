@@ -5,7 +5,7 @@
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
-#include "protocols/resp/retell.h"
+#include "protocols/resp/replication/propagate.h"
 
 static void reply_count(struct exec *x, int err, uint64_t n)
 {

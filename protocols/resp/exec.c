@@ -7,22 +7,22 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
-#include "protocols/resp/acl.h"
-#include "protocols/resp/aside.h"
+#include "protocols/resp/acl/acl.h"
+#include "protocols/resp/offload.h"
 #include "protocols/resp/blocked.h"
-#include "protocols/resp/busy.h"
-#include "protocols/resp/captured.h"
+#include "protocols/resp/scripting/busy.h"
+#include "protocols/resp/cdc_check.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/debugger.h"
-#include "protocols/resp/feed.h"
-#include "protocols/resp/latency.h"
-#include "protocols/resp/migrate.h"
-#include "protocols/resp/monitor.h"
+#include "protocols/resp/scripting/debugger.h"
+#include "protocols/resp/replication/replica_feed.h"
+#include "protocols/resp/admin/latency.h"
+#include "protocols/resp/replication/migrate.h"
+#include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/notify.h"
-#include "protocols/resp/retell.h"
+#include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/run.h"
 #include "protocols/resp/slowlog.h"
-#include "protocols/resp/topic_key.h"
+#include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/tracking.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
@@ -484,7 +484,7 @@ uint64_t exec_call(struct exec *x, uint64_t began)
     return ended;
 }
 
-/* ---- what many handlers need; arguments.c and room.c have more ---- */
+/* ---- what many handlers need; arguments.c and size_limits.c have more ---- */
 
 bool exec_has_level(struct exec *x, enum effect_kind kind)
 {

@@ -1,7 +1,7 @@
 #include "protocols/resp/gather.h"
 
 #include "base/mem.h"
-#include "protocols/resp/away.h"
+#include "protocols/resp/scripting/nested_loop.h"
 
 struct gather *gather_new(void)
 {

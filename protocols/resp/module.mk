@@ -1,30 +1,30 @@
 noinst_LIBRARIES += libresp.a
 libresp_a_SOURCES = \
-	%D%/acl.c \
-	%D%/acl.h \
-	%D%/acl_face.c \
-	%D%/acl_log.c \
-	%D%/acl_rules.c \
-	%D%/acl_rules.h \
+	%D%/acl/acl.c \
+	%D%/acl/acl.h \
+	%D%/acl/acl_convert.c \
+	%D%/acl/acl_log.c \
+	%D%/acl/acl_rules.c \
+	%D%/acl/acl_rules.h \
 	%D%/admin.h \
 	%D%/arguments.c \
-	%D%/aside.c \
-	%D%/aside.h \
-	%D%/away.c \
-	%D%/away.h \
+	%D%/offload.c \
+	%D%/offload.h \
+	%D%/scripting/nested_loop.c \
+	%D%/scripting/nested_loop.h \
 	%D%/blocked.c \
 	%D%/blocked.h \
-	%D%/script_watchdog.c %D%/script_watchdog.h %D%/busy.c \
-	%D%/busy.h \
-	%D%/change.c \
-	%D%/change.h \
+	%D%/scripting/script_watchdog.c %D%/scripting/script_watchdog.h %D%/scripting/busy.c \
+	%D%/scripting/busy.h \
+	%D%/topology_change.c \
+	%D%/topology_change.h \
 	%D%/cluster.c \
 	%D%/cluster.h \
-	%D%/cmd_acl.c \
-	%D%/cmd_admin.c \
+	%D%/acl/cmd_acl.c \
+	%D%/admin/cmd_admin.c \
 	%D%/cmd_outbox.c %D%/cmd_outbox.h \
-	%D%/captured.c \
-	%D%/captured.h \
+	%D%/cdc_check.c \
+	%D%/cdc_check.h \
 	%D%/cmd_bitmap.c \
 	%D%/cmd_client.c \
 	%D%/cmd_cluster.c \
@@ -33,35 +33,35 @@ libresp_a_SOURCES = \
 	%D%/cmd_config.c \
 	%D%/cmd_connection.c \
 	%D%/cmd_copy.c \
-	%D%/cmd_debug.c \
-	%D%/cmd_dump.c \
+	%D%/admin/cmd_debug.c \
+	%D%/replication/cmd_dump.c \
 	%D%/cmd_elements.c \
-	%D%/cmd_function.c \
+	%D%/scripting/cmd_function.c \
 	%D%/cmd_generic.c \
 	%D%/cmd_geo.c \
 	%D%/cmd_hash.c \
-	%D%/cmd_hash_times.c \
+	%D%/cmd_hash_expire.c \
 	%D%/cmd_hll.c \
 	%D%/cmd_keys.c \
 	%D%/cmd_lcs.c \
 	%D%/cmd_list.c \
-	%D%/cmd_memory.c \
-	%D%/cmd_migrate.c \
+	%D%/admin/cmd_memory.c \
+	%D%/replication/cmd_migrate.c \
 	%D%/cmd_pubsub.c \
-	%D%/cmd_role.c \
+	%D%/replication/cmd_role.c \
 	%D%/cmd_server.c \
 	%D%/cmd_set.c \
 	%D%/cmd_setops.c \
 	%D%/cmd_sort.c \
-	%D%/cmd_stream.c \
+	%D%/streams/cmd_stream.c \
 	%D%/cmd_string.c \
-	%D%/cmd_sync.c \
+	%D%/replication/cmd_sync.c \
 	%D%/cmd_tracking.c \
-	%D%/cmd_xdelex.c \
-	%D%/cmd_xgroup.c \
-	%D%/cmd_xinfo.c \
-	%D%/cmd_xpending.c \
-	%D%/cmd_xread.c \
+	%D%/streams/cmd_xdelex.c \
+	%D%/streams/cmd_xgroup.c \
+	%D%/streams/cmd_xinfo.c \
+	%D%/streams/cmd_xpending.c \
+	%D%/streams/cmd_xread.c \
 	%D%/cmd_zrange.c \
 	%D%/cmd_zset.c \
 	%D%/cmd_zsetops.c \
@@ -73,31 +73,31 @@ libresp_a_SOURCES = \
 	%D%/commands.def \
 	%D%/databases.c \
 	%D%/databases.h \
-	%D%/debugger.c \
-	%D%/debugger.h \
-	%D%/debugger_commands.c \
-	%D%/debugger_fork.c \
-	%D%/debugger_private.h \
-	%D%/debugger_show.c \
-	%D%/debugger_wire.c \
-	%D%/dump.h \
-	%D%/dump_stream.c \
+	%D%/scripting/debugger.c \
+	%D%/scripting/debugger.h \
+	%D%/scripting/debugger_commands.c \
+	%D%/scripting/debugger_fork.c \
+	%D%/scripting/debugger_private.h \
+	%D%/scripting/debugger_print.c \
+	%D%/scripting/debugger_wire.c \
+	%D%/replication/dump.h \
+	%D%/replication/dump_stream.c \
 	%D%/error.c \
 	%D%/errors.def \
-	%D%/events.c \
-	%D%/events.h \
+	%D%/admin/topology_events.c \
+	%D%/admin/topology_events.h \
 	%D%/exec.c \
 	%D%/exec.h \
-	%D%/feed.c \
-	%D%/feed.h \
+	%D%/replication/replica_feed.c \
+	%D%/replication/replica_feed.h \
 	%D%/expiry.h \
-	%D%/figures.c \
-	%D%/figures.h \
+	%D%/admin/stats.c \
+	%D%/admin/stats.h \
 	%D%/front.c \
-	%D%/functions.c \
-	%D%/library_trial.c \
-	%D%/library_trial.h \
-	%D%/functions.h \
+	%D%/scripting/functions.c \
+	%D%/scripting/library_check.c \
+	%D%/scripting/library_check.h \
+	%D%/scripting/functions.h \
 	%D%/gather.c \
 	%D%/gather.h \
 	%D%/geo.c \
@@ -105,36 +105,36 @@ libresp_a_SOURCES = \
 	%D%/handlers.h \
 	%D%/hll.c \
 	%D%/hll.h \
-	%D%/hold.c %D%/holdups.c %D%/holdups.h \
+	%D%/hold.c %D%/admin/write_status.c %D%/admin/write_status.h \
 	%D%/info.c \
 	%D%/info.h \
 	%D%/keys.h \
-	%D%/latency.c \
-	%D%/latency.h \
-	%D%/lua_cmsgpack.c \
-	%D%/lua_redis.c \
-	%D%/lua_reply.c \
-	%D%/lua_state.c \
-	%D%/lua_state.h \
-	%D%/lua_struct.c \
-	%D%/maintenance.c \
-	%D%/migrate.h \
-	%D%/maxmemory.c %D%/maxmemory.h %D%/monitor.c \
-	%D%/monitor.h \
+	%D%/admin/latency.c \
+	%D%/admin/latency.h \
+	%D%/scripting/lua_cmsgpack.c \
+	%D%/scripting/lua_redis.c \
+	%D%/scripting/lua_reply.c \
+	%D%/scripting/lua_state.c \
+	%D%/scripting/lua_state.h \
+	%D%/scripting/lua_struct.c \
+	%D%/admin/maint_notifications.c \
+	%D%/replication/migrate.h \
+	%D%/admin/maxmemory.c %D%/admin/maxmemory.h %D%/admin/monitor.c \
+	%D%/admin/monitor.h \
 	%D%/notify.c \
 	%D%/notify.h \
 	%D%/number.c \
 	%D%/number.h \
-	%D%/parameters.c \
-	%D%/parameters.def \
-	%D%/parameters.h \
-	%D%/key_write.c \
-	%D%/key_write.h \
-	%D%/pause.c \
-	%D%/pause.h \
+	%D%/admin/parameters.c \
+	%D%/admin/parameters.def \
+	%D%/admin/parameters.h \
+	%D%/sink_write.c \
+	%D%/sink_write.h \
+	%D%/admin/pause.c \
+	%D%/admin/pause.h \
 	%D%/pubsub.c \
 	%D%/pubsub.h \
-	%D%/refusal.c \
+	%D%/precheck.c \
 	%D%/reply.c \
 	%D%/reply.h \
 	%D%/request.c \
@@ -142,33 +142,33 @@ libresp_a_SOURCES = \
 	%D%/request_parser.h \
 	%D%/request_slow.c \
 	%D%/resp.h \
-	%D%/retell.c \
-	%D%/retell.h \
-	%D%/retell_effects.c \
-	%D%/role.h \
-	%D%/room.c \
+	%D%/replication/propagate.c \
+	%D%/replication/propagate.h \
+	%D%/replication/propagate_effects.c \
+	%D%/replication/role.h \
+	%D%/size_limits.c \
 	%D%/run.h \
-	%D%/saves.c \
-	%D%/saves.h \
-	%D%/script.c \
-	%D%/script.h \
-	%D%/script_keys.c \
+	%D%/admin/saves.c \
+	%D%/admin/saves.h \
+	%D%/scripting/script.c \
+	%D%/scripting/script.h \
+	%D%/scripting/script_keys.c \
 	%D%/session.c \
 	%D%/session.h \
 	%D%/slowlog.c \
 	%D%/slowlog.h \
-	%D%/streams.c \
-	%D%/streams.h \
+	%D%/streams/streams.c \
+	%D%/streams/streams.h \
 	%D%/strmap.c \
 	%D%/strmap.h \
-	%D%/topic_key.c \
-	%D%/topic_key.h \
-	%D%/topic_key_add.c \
-	%D%/topic_key_multi.c \
-	%D%/topic_key_private.h \
-	%D%/topic_key_read.c \
-	%D%/topic_key_wait.c \
-	%D%/topic_streams.h \
+	%D%/streams/topic_key.c \
+	%D%/streams/topic_key.h \
+	%D%/streams/topic_key_add.c \
+	%D%/streams/topic_key_multi.c \
+	%D%/streams/topic_key_private.h \
+	%D%/streams/topic_key_read.c \
+	%D%/streams/topic_key_wait.c \
+	%D%/streams/topic_streams.h \
 	%D%/tracking.c \
 	%D%/tracking.h \
 	%D%/transaction.c \

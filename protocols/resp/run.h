@@ -14,10 +14,10 @@ enum exec_outcome run_one(struct session *s, const struct request *q, const stru
 
 #define LARGE_COMMAND (64u << 10) /* from here on it is looked at whether the log takes it */
 
-/* Everything that is refused before a handler runs (refusal.c). True: an error was written, or the command
+/* Everything that is refused before a handler runs (precheck.c). True: an error was written, or the command
  * is parked. */
 bool exec_refuse(struct exec *x);
-/* As exec_refuse_large, for a command whose keys and size are known (room.c). */
+/* As exec_refuse_large, for a command whose keys and size are known (size_limits.c). */
 bool exec_refuse_bytes(struct exec *x, const struct command_keys *keys, uint64_t bytes);
 
 #endif

@@ -18,12 +18,12 @@
 #include "base/rand.h"
 #include "cluster/login/login.h"
 #include "io/conn.h"
-#include "log/hold.h"
+#include "log/held_replies.h"
 #include "metrics/metrics.h"
 #include "partition/partition.h"
 #include "protocols/resp/command.h"
 #include "protocols/resp/info.h"
-#include "protocols/resp/maxmemory.h"
+#include "protocols/resp/admin/maxmemory.h"
 #include "protocols/resp/reply.h"
 #include "protocols/resp/request.h"
 #include "protocols/resp/resp.h"
@@ -76,10 +76,10 @@ struct session {
     struct buf *exec_reply;    /* borrowed from it: what an EXEC in pieces has answered; NULL mostly */
     struct blocked *blocked;   /* counted elsewhere: see blocked.c */
     struct keys_job *keys;       /* owned: a KEYS under way; NULL mostly */
-    struct aside *aside;         /* a long write under way on another thread (aside.c); NULL mostly */
+    struct aside *aside;         /* a long write under way on another thread (offload.c); NULL mostly */
     struct migration *migration; /* owned: a MIGRATE under way (migrate.h); NULL mostly */
     struct sync_job *sync;       /* a SYNC under way (cmd_sync.c); NULL mostly */
-    struct follower *follower;   /* counted: it said SYNC and gets all changes (feed.h); NULL mostly */
+    struct follower *follower;   /* counted: it said SYNC and gets all changes (replica_feed.h); NULL mostly */
     struct cluster_retry *retry; /* owned: waits for a partition that is being opened; NULL mostly */
     struct writes *writes;       /* owned: what WAIT covers; NULL until something was written in a cluster */
     struct topic_keys *topic_keys; /* owned: it has used a topic as a stream (topic_key.h); NULL mostly */
@@ -195,7 +195,7 @@ struct resp_front {
     uint64_t slow_us;                  /* atomic; slowlog-log-slower-than, UINT64_MAX: never */
     uint64_t latency_ms;               /* atomic; latency-monitor-threshold, 0: off */
     uint32_t pause_mode;               /* atomic; enum pause_mode, and PAUSE_HELD */
-    uint32_t away, sleepers;           /* atomic; workers within a long command, and those in DEBUG SLEEP (away.h) */
+    uint32_t away, sleepers;           /* atomic; workers within a long command, and those in DEBUG SLEEP (nested_loop.h) */
     uint32_t busy_count;               /* atomic; busy.h */
     uint32_t debug_children;           /* atomic; debugger_fork.c */
     uint32_t min_replicas;             /* atomic; min-replicas-to-write */

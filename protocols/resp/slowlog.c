@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "cluster/topology/audit.h"
+#include "cluster/topology/acl/audit.h"
 #include "protocols/resp/handlers.h"
 
 enum { ARGS_MAX = 32, ARG_BYTES_MAX = 128, DEFAULT_MAX = 128 };

@@ -4,17 +4,17 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "protocols/resp/acl.h"
-#include "protocols/resp/aside.h"
-#include "protocols/resp/captured.h"
+#include "protocols/resp/acl/acl.h"
+#include "protocols/resp/offload.h"
+#include "protocols/resp/cdc_check.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/databases.h"
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/pause.h"
-#include "protocols/resp/retell.h"
-#include "protocols/resp/script.h"
+#include "protocols/resp/admin/pause.h"
+#include "protocols/resp/replication/propagate.h"
+#include "protocols/resp/scripting/script.h"
 
 /* A key watched already is not watched again, as far as that is found quickly; twice does no harm. */
 #define WATCH_LOOK_MAX 128
@@ -794,7 +794,7 @@ static void run_pieces(struct exec *x, struct transaction *tx)
 
 /* ---- EXEC beside the worker ----
  *
- * Long values are copied into keyspace and log on a background thread, as those of single commands (aside.h). Only
+ * Long values are copied into keyspace and log on a background thread, as those of single commands (offload.h). Only
  * with commands that need the keyspace alone. */
 
 static bool runs_beside(const struct exec *x, const struct transaction *tx)

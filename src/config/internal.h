@@ -39,7 +39,7 @@ extern const unsigned option_count;
 
 enum { CONFIG_ERRORS_MAX = 20, CONFIG_FILE_MAX = 1 << 20 };
 
-enum source_kind { SOURCE_DEFAULT, SOURCE_FILE, SOURCE_COMMAND_LINE, SOURCE_RUNTIME, SOURCE_SEEDS /* reach.c */ };
+enum source_kind { SOURCE_DEFAULT, SOURCE_FILE, SOURCE_COMMAND_LINE, SOURCE_RUNTIME, SOURCE_SEEDS /* default_listen.c */ };
 
 struct config_source {
     enum source_kind kind;
@@ -87,7 +87,7 @@ bool config_changed_running(const struct config *cfg, unsigned index, union valu
 /* As it stands in a file. */
 void config_print_value(const struct option *o, const union value *v, struct buf *out);
 
-/* reach.c: listeners that nobody set, of a node whose seeds are other machines. */
+/* default_listen.c: listeners that nobody set, of a node whose seeds are other machines. */
 void config_reach(struct config *cfg);
 
 /* yaml.c: reads text into cfg. Errors are lines in `errors`, counted in *count. */

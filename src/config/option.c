@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/near.h"
+#include "base/suggest.h"
 #include "config/internal.h"
 
 #define TYPE_BOOL OPT_BOOL, NULL

@@ -16,7 +16,7 @@
 #include "cluster/backup/restore.h"
 #include "cluster/backup/steps.h"
 #include "ctl/backup_nodes.h"
-#include "ctl/client.h"
+#include "ctl/client/client.h"
 #include "ctl/progress.h"
 
 #define MIB (1024.0 * 1024.0)

@@ -2,7 +2,7 @@
 #ifndef GM_CTL_BACKUP_H
 #define GM_CTL_BACKUP_H
 
-#include "ctl/line.h"
+#include "ctl/command_line.h"
 
 /* argv: the words behind the verb, as they were typed. */
 int backup_main(const struct ctl_options *o, int argc, char *const *argv);

@@ -9,7 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/backup/steps.h"
-#include "ctl/client.h"
+#include "ctl/client/client.h"
 
 enum { NODES_MAX = 1024, TOUCH_US = BACKUP_IDLE_MS * 1000 / 6 };
 

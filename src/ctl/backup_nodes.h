@@ -4,7 +4,7 @@
 #define GM_CTL_BACKUP_NODES_H
 
 #include "cluster/backup/manifest.h"
-#include "ctl/line.h"
+#include "ctl/command_line.h"
 
 struct backup_nodes;
 

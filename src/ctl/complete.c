@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "ctl/client.h"
+#include "ctl/client/client.h"
 
 enum { ASK_MS = 500 };
 

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "ctl/client.h"
+#include "ctl/client/client.h"
 
 static int say_failed(const char *file)
 {

@@ -2,7 +2,7 @@
 #ifndef GM_CTL_DEFINITIONS_H
 #define GM_CTL_DEFINITIONS_H
 
-#include "ctl/line.h"
+#include "ctl/command_line.h"
 
 /* argv: "definitions", "export" or "import", the file ("-": standard output or input), and maybe a
  * vhost. Returns the exit code. */

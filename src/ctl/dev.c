@@ -34,7 +34,7 @@
 #include "base/port_holder.h"
 #include "base/rand.h"
 #include "base/thread.h"
-#include "ctl/authority.h"
+#include "ctl/certificate_authority.h"
 #include "ctl/render.h"
 #include "ctl/verbs.h"
 

@@ -4,7 +4,7 @@
 
 #include "base/slice.h"
 #include "config/size.h"
-#include "ctl/slips.h"
+#include "ctl/argument_warnings.h"
 
 static bool take_size(const struct flag *f, const char *text)
 {

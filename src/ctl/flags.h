@@ -2,7 +2,7 @@
 #ifndef GM_CTL_FLAGS_H
 #define GM_CTL_FLAGS_H
 
-#include "ctl/line.h"
+#include "ctl/command_line.h"
 #include "ctl/verbs.h"
 
 enum flag_kind { FLAG_COUNT, FLAG_TIME, FLAG_TEXT, FLAG_SIZE, FLAG_SWITCH };

@@ -8,9 +8,9 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/thread.h"
-#include "ctl/client.h"
+#include "ctl/client/client.h"
 #include "ctl/progress.h"
-#include "ctl/slips.h"
+#include "ctl/argument_warnings.h"
 
 enum { STILL_MS = 60000, ASK_AGAIN_MS = 200, STEP = 1000 /* what one move counts in the bar */ };
 

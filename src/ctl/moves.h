@@ -3,7 +3,7 @@
 #ifndef GM_CTL_MOVES_H
 #define GM_CTL_MOVES_H
 
-#include "ctl/line.h"
+#include "ctl/command_line.h"
 
 bool moves_has_verb(const char *words);
 /* argv: the verb's two words, then its arguments and options but for --wait. Returns the exit code. */

@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "ctl/line.h"
+#include "ctl/command_line.h"
 #include "ctl/verbs.h"
 
 static const struct {

@@ -6,7 +6,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "ctl/client.h"
+#include "ctl/client/client.h"
 
 enum { ASK_AGAIN_US = 20000 };
 

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include "ctl/line.h"
+#include "ctl/command_line.h"
 
 /* argv: keys lag TOPIC. Returns the exit code, and says why unless that is EXIT_DONE. */
 int sink_wait(const struct ctl_options *o, int argc, char **argv, uint64_t until_us);

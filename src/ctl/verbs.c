@@ -4,9 +4,9 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/near.h"
+#include "base/suggest.h"
 #include "base/terminal.h"
-#include "ctl/line.h"
+#include "ctl/command_line.h"
 
 static const struct verb verbs[] = {
 #define X(words, arguments, min, max, shape, columns, help)                                                  \

@@ -22,7 +22,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "io/internal.h"
-#include "io/places.h"
+#include "io/connection_limit.h"
 
 enum { ACCEPTS_A_TURN = 64, BACKLOG = 4096, EMFILE_PAUSE_MS = 100, PEER_SOCKETS_MIN = 8 };
 

@@ -15,7 +15,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "io/stranger.h"
+#include "io/protocol_mismatch.h"
 #include "io/tls_private.h"
 
 enum {

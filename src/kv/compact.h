@@ -12,7 +12,7 @@ struct compact {
     uint32_t count; /* items */
     uint32_t len;   /* bytes */
     uint32_t cap : 31;
-    uint32_t other : 1; /* the owner's: a set that has seen a member that is no integer; a hash with the mark of times.h */
+    uint32_t other : 1; /* the owner's: a set that has seen a member that is no integer; a hash with the mark of field_ttl.h */
     uint8_t data[];
 };
 

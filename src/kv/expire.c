@@ -1,5 +1,5 @@
 /* Active expiry: samples keys with a TTL as Redis does (expire.c: twenty a round, again while more than a tenth of them were expired) and removes
- * those that are due as one effect of up to 1,000 names. Fields of hashes that are due are known: times.c. */
+ * those that are due as one effect of up to 1,000 names. Fields of hashes that are due are known: field_ttl.c. */
 #include "kv/state.h"
 
 #define SAMPLE 20

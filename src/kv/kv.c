@@ -2,7 +2,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/origins.h"
+#include "kv/snapshot_origins.h"
 #include "kv/stream_state.h"
 
 const char *kv_type_name(enum kv_type t)

@@ -214,7 +214,7 @@ static inline int kv_set_each(struct kv_ctx *c, struct slice key, kv_element_fn 
     return kv_elements_each(c, key, KV_SET, fn, arg);
 }
 
-/* ---- times to live of a hash's fields: kv/times.c -------------------------------------------------------------------- */
+/* ---- times to live of a hash's fields: kv/field_ttl.c -------------------------------------------------------------------- */
 enum kv_when { KV_WHEN_ALWAYS, KV_WHEN_NONE, KV_WHEN_ANY, KV_WHEN_LATER, KV_WHEN_SOONER }; /* by the time it has */
 /* What became of a field, as HEXPIRE and HPERSIST answer it. */
 enum kv_timed { KV_TIMED_MISSING = -2, KV_TIMED_NONE = -1, KV_TIMED_REFUSED = 0, KV_TIMED_SET = 1, KV_TIMED_GONE = 2 };

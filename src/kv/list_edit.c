@@ -2,7 +2,7 @@
  * records only the positions (KV_LIST_REMOVE, KV_LIST_INSERT). Where kv_may_log_move forbids that, the shifted
  * elements are logged again. */
 #include "base/budget.h"
-#include "kv/origins.h"
+#include "kv/snapshot_origins.h"
 
 struct matches {
     struct slice value;

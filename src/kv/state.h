@@ -12,7 +12,7 @@
 #include "kv/kv.h"
 #include "kv/table.h"
 #include "kv/tap.h"
-#include "kv/times.h"
+#include "kv/field_ttl.h"
 
 #define KV_DB_COUNT (KV_DATABASES + 1)
 #define KV_FREE_LATER 64 /* objects with more elements are freed in the background */
@@ -22,7 +22,7 @@ struct kv_db {
     struct table expires; /* those of them with a TTL, borrowed */
     uint64_t expire_cursor;
     uint64_t bytes; /* what the entries take */
-    struct table timed; /* times.c: of hashes by key, owned */
+    struct table timed; /* field_ttl.c: of hashes by key, owned */
     struct due_heap timed_due;
 };
 
@@ -250,7 +250,7 @@ void members_element_parts(const void *element, bool pairs, struct slice *ret_na
 void members_parts(const struct members *m, const void *element, struct slice *ret_name, struct slice *ret_value);
 
 /* elements.c */
-/* A hash with fields that have a time to live: see times.h. */
+/* A hash with fields that have a time to live: see field_ttl.h. */
 static inline bool elements_timed(const struct kv_entry *e)
 {
     if (entry_type(e) != KV_HASH)

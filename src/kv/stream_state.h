@@ -7,7 +7,7 @@
 #ifndef GM_KV_STREAM_STATE_H
 #define GM_KV_STREAM_STATE_H
 
-#include "kv/ids.h"
+#include "kv/stream_id_map.h"
 #include "kv/state.h"
 #include "kv/stream_lent.h"
 
@@ -62,7 +62,7 @@ struct kv_group {
     int64_t entries_read;
     struct ids pending; /* struct pending */
     struct names consumers;
-    struct ids ages;   /* stream_ages.c */
+    struct ids ages;   /* stream_idle_index.c */
     uint64_t last_age; /* the greatest that was given; 0: nobody has asked for that order */
 };
 struct pending {
@@ -96,7 +96,7 @@ void lent_walk(const struct kv_lent *l, struct kv_stream_id from, struct kv_stre
 struct kv_stream_id lent_last(const struct kv_lent *l);
 int64_t lent_lag(const struct kv_lent *l, struct kv_stream_id read);
 
-/* ---- stream_ages.c ---- */
+/* ---- stream_idle_index.c ---- */
 void pending_deliver(struct kv_group *g, struct pending *p, int64_t delivered_ms);
 void pending_age_drop(struct kv_group *g, struct pending *p); /* it is about to go */
 void stream_ages_forget(struct kv_stream *s);                 /* entries may come under ids that had gone */

@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/order.h"
+#include "kv/zset_order.h"
 #include "kv/state.h"
 
 /* ---- scores: 8 bytes, big endian, the bits of a double

@@ -412,7 +412,7 @@ static void new_epoch(struct log *l, int32_t epoch)
 }
 
 /* A kill may come in the midst of a memcpy, and some begin at the end: one batch after the other, so that nothing
- * sound lies behind what is torn (torn.c). */
+ * sound lies behind what is torn (torn_tail.c). */
 void log_copy_run(uint8_t *to, const uint8_t *data, size_t len)
 {
     struct batch_header h;

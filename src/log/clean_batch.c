@@ -6,7 +6,7 @@
  * after a restart, and owes nothing to the clock of a client. */
 #include "base/crc32c.h"
 #include "log/clean_private.h"
-#include "log/senders.h"
+#include "log/trimmed_producers.h"
 
 #define RETENTION_MAX_MS (1000ll * 365 * 86400000) /* records' times are differences to the horizon */
 

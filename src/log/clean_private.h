@@ -5,7 +5,7 @@
  *   clean_keys.c    the last offset of each key
  *   clean_batch.c   what becomes of one batch; fillers
  *   clean_swap.c    the new file, and how it takes the place of the old ones
- *   sparse.c        passes over the logs of queues */
+ *   queue_compaction.c        passes over the logs of queues */
 #ifndef GM_LOG_CLEAN_PRIVATE_H
 #define GM_LOG_CLEAN_PRIVATE_H
 

@@ -15,7 +15,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
-#include "log/lookout.h"
+#include "log/detect_deleted.h"
 #include "log/private.h"
 
 #define UNMAP_STEP (1u << 20) /* a large munmap holds the address space's lock for long (P12) */

@@ -76,7 +76,7 @@ bool log_store_may_grow(const struct log_store *s);
 bool log_store_engine_may_grow(const struct log_store *s, enum engine e);
 /* log_store_disk_left, or what is left of the engine's disk budget if that is less. */
 uint64_t log_store_engine_disk_left(const struct log_store *s, enum engine e);
-/* Before anything of a data directory is opened: on a full disk it gives back the space that is kept for that (spare.c). */
+/* Before anything of a data directory is opened: on a full disk it gives back the space that is kept for that (spare_space.c). */
 void log_spare_give(const char *data_dir);
 /* Whether a follower may copy so many bytes: half of the reserve stays. */
 bool log_store_may_copy(const struct log_store *s, uint64_t bytes);
@@ -335,7 +335,7 @@ int log_append_replica(struct log *l, const uint8_t *data, size_t len, int64_t *
  * and by LOG_NEWS_CUT when the log was cut. Any thread. */
 #define LOG_NEWS_CUT (1ull << 40)
 uint64_t log_txn_news(const struct log *l);
-/* A batch of a leader that is too long to be sent or appended in one piece (arrive.c). It gathers in a file of its own beside the log, whose end does not move before all of it is there; then that file is a segment.
+/* A batch of a leader that is too long to be sent or appended in one piece (chunked_append.c). It gathers in a file of its own beside the log, whose end does not move before all of it is there; then that file is a segment.
  * `header`: the batch's first BATCH_HEADER_SIZE bytes as the leader has them. ERR_MALFORMED, ERR_NOSPACE, ERR_IO. */
 struct log_arrival;
 int log_arrival_begin(struct log *l, const uint8_t *header, struct log_arrival **ret);

@@ -89,7 +89,7 @@ struct segment {
     uint32_t crc; /* of the whole file, when SEG_SUMMED */
     uint32_t flags;
     uint32_t written, written_crc; /* its first bytes, as far as this process wrote them by system calls, and their sum */
-    uint32_t measured;       /* sparse.c: the records that were needed when it was last read, plus one; 0: never */
+    uint32_t measured;       /* queue_compaction.c: the records that were needed when it was last read, plus one; 0: never */
     struct segfile *file;    /* counted; NULL: not open */
     struct log_index *index; /* owned; may be NULL */
 };
@@ -538,12 +538,12 @@ int salvage_logs(struct log_store *s); /* into an empty table, before there are 
  * them from what a killed process made: an error when one stays. */
 int salvage_nothing(struct log_store *s);
 
-/* torn.c: whether sound batches follow the unsound one at `pos`, which should have had the offset `expected`. ERR_IO. */
+/* torn_tail.c: whether sound batches follow the unsound one at `pos`, which should have had the offset `expected`. ERR_IO. */
 int log_goes_on_behind(int fd, uint64_t pos, uint64_t size, int64_t expected, bool *ret);
 /* Its identity file was written before them: if that is damaged, no kill did it. */
 bool log_dir_holds_batches(const struct log_store *s, const char *dir);
 
-/* spare.c */
+/* spare_space.c */
 void spare_look(struct log_store *s); /* once a second, by the prefault thread */
 
 /* sync.c */
@@ -588,7 +588,7 @@ struct epoch_entry epochs_at(const struct log *l, uint32_t i);
 struct epoch_entry epochs_find(const struct log *l, int64_t offset); /* the one that holds it; below the log's start the first */
 void epochs_clear(struct log *l);
 
-/* senders.c */
+/* trimmed_producers.c */
 struct log_sender;
 void senders_load(struct log *l, const struct log_sender *sender); /* from the ledger */
 void senders_list(struct buf *b, const struct log *l);             /* as its entries; under the store's mutex */

@@ -3,7 +3,7 @@
  * What is known: from the ledger the sealed segments with their sizes, the holes between them and the sync mark (offset, segment, position); from the directory the
  * files. Segments that the ledger knows and that lie below the mark are taken by their size; every other file is read whole: batch by batch it must have the next
  * offset exactly, an epoch that does not go back (below the mark: the one that the ledger has for it), and its CRC. The first batch that does not ends the log. Below the mark that is corruption, and so it is where sound
- * batches follow (torn.c); else a torn tail: cut there, and files behind it go. When the machine was restarted in between (VERDICT_CUT) the page cache is gone and anything may have been written back in any order: the
+ * batches follow (torn_tail.c); else a torn tail: cut there, and files behind it go. When the machine was restarted in between (VERDICT_CUT) the page cache is gone and anything may have been written back in any order: the
  * log is cut exactly at its mark. */
 #include <dirent.h>
 #include <errno.h>
@@ -174,7 +174,7 @@ static int list_files(struct log *l, int64_t **ret, size_t *ret_n)
         long long base;
 
         if (strlen(e->d_name) == 25 && strcmp(e->d_name + 20, ".part") == 0)
-            (void)unlinkat(fd, e->d_name, 0); /* a batch that was on its way here (arrive.c) */
+            (void)unlinkat(fd, e->d_name, 0); /* a batch that was on its way here (chunked_append.c) */
         if (strlen(e->d_name) != 24 || strcmp(e->d_name + 20, ".log") != 0)
             continue;
         base = strtoll(e->d_name, &end, 10);

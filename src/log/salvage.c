@@ -17,7 +17,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "log/keep.h"
+#include "log/pin.h"
 #include "log/private.h"
 
 #define DEPTH_MAX 4

@@ -1,6 +1,6 @@
 /* The lanes of an outbox; see outbox.h.
  *
- * A target knows an intent by its offset and its time (queue/receive.c). Within a lane offsets count up by
+ * A target knows an intent by its offset and its time (queue/dead_letter_receive.c). Within a lane offsets count up by
  * one, so that a topic gets long batches. A lane that was empty begins at the offset that the main log has
  * reached. Each intent takes an offset there, too, so that is above all that the lane ever had, and an empty
  * lane needs no key. A log that has lost its tail uses offsets again, but at a later time. */

@@ -8,7 +8,7 @@
  *
  * Lanes are keys of KV_DB_INTERNAL, so snapshots, replicas and backups have them, and no client reaches them:
  *
- *   outbox:LANE    a list of intents, each a letter (queue/letters.h); LANE is be64 id | be32 index | uuid
+ *   outbox:LANE    a list of intents, each a letter (queue/dead_letters.h); LANE is be64 id | be32 index | uuid
  *   outbox:lanes   the set of every LANE that has intents
  *   outbox:full    the set of those that have reached the bound
  *

@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "kv/snapshot.h"
 #include "kv/tap.h"
-#include "partition/memory.h"
+#include "partition/memory_accounting.h"
 #include "partition/private.h"
 
 

@@ -21,7 +21,7 @@ struct retelling;
 enum partition_state { PARTITION_CLOSED, PARTITION_RECOVERING, PARTITION_OPEN, PARTITION_FAILED };
 
 #define PARTITION_KEEP_NONE 1
-#define PARTITION_PROPORTIONAL UINT64_MAX /* as snapshot_log_bytes or snapshot_keep_bytes: by the size of the keys (space.c) */
+#define PARTITION_PROPORTIONAL UINT64_MAX /* as snapshot_log_bytes or snapshot_keep_bytes: by the size of the keys (snapshot_triggers.c) */
 struct partitions_options {
     uint32_t count; /* 1..16384 */
     struct log_store *store;
@@ -103,7 +103,7 @@ struct partition_guard {
     bool background;
     bool stale; /* only reads */
     bool in_set;
-    bool keys_reserved; /* by a suspended command (reserve.h): leaving does not touch Redis keys */
+    bool keys_reserved; /* by a suspended command (key_reservation.h): leaving does not touch Redis keys */
     bool followed; /* partitions_options.left will be told */
     size_t retold; /* for who follows: how much of the batch it has dealt with ... */
     struct retelling *retelling; /* ... and what it has made of the visit; its own, NULL at first */
@@ -111,7 +111,7 @@ struct partition_guard {
 };
 
 /* Passed as `db` by a caller that neither changes nor reveals Redis keys or the outbox: it does not wait
- * for a long script (reserve.h). Its kv context is for KV_DB_INTERNAL. */
+ * for a long script (key_reservation.h). Its kv context is for KV_DB_INTERNAL. */
 #define PARTITION_NO_KEYS UINT32_MAX
 
 /* 0: entered. ERR_PARKED: the park is registered (park == NULL: ERR_BUSY instead). ERR_READ_ONLY / ERR_CORRUPT / ERR_IO: the partition has failed. ERR_AGAIN: still recovering. `db` goes

@@ -28,7 +28,7 @@ struct parking {
     uint64_t total;      /* atomic */
 };
 
-/* memory.c; all atomic */
+/* memory_accounting.c; all atomic */
 struct partition_memory {
     struct kv_memory now; /* as last seen under the lock */
     uint64_t reported_keys, reported_internal, reported_led; /* its part of the node's totals */
@@ -46,7 +46,7 @@ struct partition {
     bool quorum_missing; /* atomic: fewer than min_insync replicas are in sync */
     bool queues_stirred; /* under the lock: leaving has queues to flush */
     bool expiry_behind;  /* under the lock: who writes removes expired keys, too (maintenance.c) */
-    bool reserved;       /* atomic, changed under the lock: the keys belong to a long command (reserve.h) */
+    bool reserved;       /* atomic, changed under the lock: the keys belong to a long command (key_reservation.h) */
     struct kv *kv;
     struct log *main;
     int64_t floor_ms; /* under the lock: while this node leads, no effect of the main log is younger (rule 10) */
@@ -146,7 +146,7 @@ struct partitions {
     uint32_t expiry_off; /* atomic: EXPIRY_… */
     uint32_t snapshot_delay_us; /* atomic */
     uint64_t snapshot_written;  /* atomic: bytes of snapshots that are not published yet */
-    uint64_t log_bytes_seen; /* of all main logs at the last look of space.c; the maintenance thread only */
+    uint64_t log_bytes_seen; /* of all main logs at the last look of snapshot_triggers.c; the maintenance thread only */
     bool disk_short; /* atomic: no log is kept for who lags */
     uint32_t jobs; /* background jobs under way */
     struct freeing *freeing; /* counted: what is freed in the background may outlive this */
@@ -165,7 +165,7 @@ struct partitions {
     uint64_t evict_bar;    /* how ripe a key has to be to go */
     bool evict_woken;      /* the thread was woken, and has not begun its round */
 
-    /* memory.c; all atomic */
+    /* memory_accounting.c; all atomic */
     uint64_t led_limit, report_step;
     char padding[64]; /* every write reads the fields above */
     int64_t led_bytes;
@@ -291,7 +291,7 @@ void maintenance_due(struct partitions *ps, int64_t at_ms);
 struct outbox_lane;
 void partition_wake_outbox(struct partition *p, const struct outbox_lane *lane);
 
-/* memory.c */
+/* memory_accounting.c */
 void partition_note_memory(struct partition *p); /* under the lock */
 void partition_release_memory(struct partition *p);
 
@@ -304,7 +304,7 @@ void partition_evict_along(struct partition_guard *g);
 bool partitions_evict_round(struct partitions *ps, bool waits);
 void maintenance_stop(struct partitions *ps);
 
-/* space.c. True: there is little space left or the logs grow fast, look again soon. */
+/* snapshot_triggers.c. True: there is little space left or the logs grow fast, look again soon. */
 bool snapshots_start_due(struct partitions *ps, uint64_t now_us);
 /* What a snapshot would write, about. */
 uint64_t partition_data_bytes(struct partition *p);

@@ -10,7 +10,7 @@
  *
  *   4   "GMQC"
  *   4   CRC32C of everything behind it
- *   1   version: 3 with the last section, else 2; from level 3 on plus 128 when a message had a priority (rank.c)
+ *   1   version: 3 with the last section, else 2; from level 3 on plus 128 when a message had a priority (priority.c)
  *   8   queue id
  *       uvarint S: the offset the next record gets
  *       uvarint M: the last reservation (rule 8)
@@ -21,7 +21,7 @@
  *           form 1: 256 bytes, bit i of byte i/8 set: live
  *           form 2: uvarint k, k x (uvarint gap, uvarint count) of live offsets, from the chunk's start
  *       uvarint n, n x producer: 8 id; 2 incarnation; 4 number of its last batch (rule 16). Version 1 ends before this
- *       dead letters, counts of returns, times of expiry: extra.c
+ *       dead letters, counts of returns, times of expiry: optional_state.c
  *       the keys of filters, if there are any (duplicates.c)
  *
  * Deleting goes by what was live at S, never by what was settled since: those acknowledgements may yet be
@@ -33,7 +33,7 @@
 #include "base/crc32c.h"
 #include "base/diag.h"
 #include "base/fileio.h"
-#include "queue/extra.h"
+#include "queue/optional_state.h"
 
 #define CHECKPOINT_VERSION 3
 #define HAD_PRIORITY 0x80
@@ -688,7 +688,7 @@ void queue_checkpoint_renew(struct queue *q)
 }
 
 /* With log.fsync: never a power cut may take what is recent. But the end of a log of delays may have
- * the only copies of old messages (gather.c), whose originals the checkpoint says to be settled. */
+ * the only copies of old messages (compact_delayed.c), whose originals the checkpoint says to be settled. */
 static bool waits_for_sync(const struct queue *q)
 {
     const struct queue_table_options *o = &q->table->options;

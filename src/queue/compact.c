@@ -1,4 +1,4 @@
-/* Compaction of durable queues, so that a few live messages do not keep whole segments (log/sparse.h).
+/* Compaction of durable queues, so that a few live messages do not keep whole segments (log/queue_compaction.h).
  *
  * The durable checkpoint file decides what is needed, as it does for dropping segments (rule 7,
  * checkpoints). So a pass needs nothing of the queue's memory, runs without the partition's lock, and is
@@ -12,8 +12,8 @@
  * A process runs one job at a time, which leaves the other background threads free. */
 #include "base/diag.h"
 #include "log/ref.h"
-#include "log/sparse.h"
-#include "queue/extra.h"
+#include "log/queue_compaction.h"
+#include "queue/optional_state.h"
 
 enum { DELAY_MS = 3000, BUSY_MS = 50, ROUNDS = 3, RECLAIM_BYTES = 32 << 10 };
 

@@ -2,7 +2,7 @@
  * each in turn, as RabbitMQ deals them) without deciding which message, and it wakes no more consumers than
  * there are messages. */
 #include "base/fence.h"
-#include "queue/extra.h"
+#include "queue/optional_state.h"
 
 static uint32_t room_of(const struct queue_consumer *c)
 {

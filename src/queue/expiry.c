@@ -4,7 +4,7 @@
  * the earliest time among them. When that comes, the span is read, what is due expires, and the span waits
  * for the earliest of the rest. A time that is too early only costs a look, so followers never raise one.
  * x-message-ttl needs no spans: by it the head expires first (ready.c). */
-#include "queue/extra.h"
+#include "queue/optional_state.h"
 
 #define SPAN_OFFSETS 64
 #define SPAN_BYTES (64u << 10)

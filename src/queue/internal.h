@@ -18,7 +18,7 @@
 #include "base/mutex.h"
 #include "log/batch.h"
 #include "log/effect.h"
-#include "queue/absent.h"
+#include "queue/consumer_grace.h"
 #include "queue/ackmap.h"
 #include "queue/heap.h"
 #include "queue/memory.h"
@@ -74,7 +74,7 @@ struct queue_frozen;
 /* Since it was opened. */
 enum queue_use {
     QUEUE_UNTOUCHED,
-    QUEUE_BEQUEATHED, /* the same, and had_consumer is the word of the leader before (absent.h) */
+    QUEUE_BEQUEATHED, /* the same, and had_consumer is the word of the leader before (consumer_grace.h) */
     QUEUE_TOUCHED,    /* declared, consumed from or asked for a message */
 };
 
@@ -89,7 +89,7 @@ struct queue {
     uint8_t use;        /* enum queue_use */
     bool lagging;       /* a consumer was paused since the queue was last empty */
     bool had_priority;  /* some message had one; followers and checkpoints know it, too */
-    bool adjusting;     /* to new limits, by ticks: respec.c */
+    bool adjusting;     /* to new limits, by ticks: reconfigure.c */
     bool bytes_inexact; /* ready_bytes cannot be trusted */
     bool wrote;         /* appended since the last queue_table_flush */
     bool wait_cold;     /* waiter waits for a cold read, not for a reservation */
@@ -103,13 +103,13 @@ struct queue {
     bool forwarding;    /* between queue_forward_begin and _end, or queue_whole_begin and _end: one batch, whatever its size */
     _Atomic bool hw_wanted; /* somebody waits for what lies above the high watermark */
     int failed;
-    uint32_t spared_until_s; /* it does not end by itself before, by the steady clock (absent.h); 0: it may */
+    uint32_t spared_until_s; /* it does not end by itself before, by the steady clock (consumer_grace.h); 0: it may */
     struct queue_table *table;
     struct queue *hash_next;
 
     /* What queue_info reads stands before the id in `spec`: queue_foresee fetches no more. */
     struct ackmap acks;
-    struct queue_extra *extra;     /* owned; NULL: it needs none (extra.h) */
+    struct queue_extra *extra;     /* owned; NULL: it needs none (optional_state.h) */
     struct queue_heap heap;        /* requeued */
     struct queue_ring *rings; /* max_priority + 1 of them for a priority queue, whose cursor is always at the
                                  end; else NULL */
@@ -232,7 +232,7 @@ struct queue_table {
     struct mutex files_mutex;  /* a leaf, held over a sync: writing checkpoints, above all those that were begun while this node led */
     struct list followed;  /* of struct queue, by follow_node, under it */
     struct mutex shelf_mutex; /* before a log's own locks */
-    struct list shelf;     /* of struct queue_shelved: queues in memory that are not open (carry.c) */
+    struct list shelf;     /* of struct queue_shelved: queues in memory that are not open (transient_handover.c) */
     struct mutex compact_mutex;   /* before a log's own locks */
     struct list compactions;      /* requests (compact.c), under it */
     _Atomic int64_t reclaim_ms;   /* when idle queues are next looked for */
@@ -326,10 +326,10 @@ void queue_requeue(struct queue *q, const struct queue_handle *h); /* it is read
 /* publish.c */
 void queue_bound_length(struct queue *q); /* drops what is over x-max-length, once consumers have had their share */
 
-/* rank.c */
+/* priority.c */
 void queue_rank(struct queue *q); /* gives it rings, if that is quick */
 
-/* respec.c */
+/* reconfigure.c */
 void queue_adjust(struct queue *q); /* one step towards its limits; ticks do the rest */
 
 /* consumer.c */
@@ -387,7 +387,7 @@ void queue_openings_cancel(struct queue_table *t);
 void queue_openings_tick(struct queue_table *t);
 void queue_openings_free(struct queue_table *t);
 
-/* carry.c */
+/* transient_handover.c */
 void queue_shelve(struct queue *q); /* a queue in memory closes: takes its log, unless it is empty */
 int queue_unshelve(struct queue *q); /* ... is opened: gives it log and state. ERR_NOT_FOUND: there is none; another error: it is of no use */
 

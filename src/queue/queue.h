@@ -82,7 +82,7 @@ struct queue_table_options {
      * its last leader. True: they are being asked, and queue_claims_told follows. Under the lock; may
      * only post. NULL: nobody can hold any. */
     bool (*ask_claims)(void *arg, uint64_t queue_id, uint64_t opened);
-    /* A queue has dead letters to be routed or carried (letters.h). Not again for this opening of it until
+    /* A queue has dead letters to be routed or carried (dead_letters.h). Not again for this opening of it until
      * queue_letters_rest. Under the lock; may only post. */
     void (*letters)(void *arg, uint64_t queue_id, uint64_t opened, bool exclusive);
     /* queue_table_next_tick has come forward to this time. Under the lock; may only wake. NULL: nobody sleeps. */
@@ -145,7 +145,7 @@ void queue_unfollow(struct queue_table *t, uint64_t id);
 /* Whoever replaces checkpoints or cuts as a follower waits for one that is being written since this node led; those that were not begun will not be. Background. */
 void queue_await_writers(struct queue_table *t);
 
-/* ---- carrying (carry.c): queues in memory go along with a planned change of leader (rule 18) ------------
+/* ---- carrying (transient_handover.c): queues in memory go along with a planned change of leader (rule 18) ------------
  * The leader's, under the lock: appends pieces of about `max` bytes of what the successor lacks. `first`: of
  * a new successor; `last`: nothing changes any more, so what is live goes, too. True: there is more. */
 bool queue_carry(struct queue_table *t, bool first, bool last, size_t max, struct buf *out);
@@ -195,7 +195,7 @@ struct queue_spec {
     bool single_active;   /* x-single-active-consumer */
     bool yields;          /* ... who gives way to one of a higher priority, once it has settled what it holds */
     uint8_t max_priority; /* x-max-priority; 0: not a priority queue */
-    bool ranks_on_demand; /* ... of a durable one: not before a message has a priority (rank.c) */
+    bool ranks_on_demand; /* ... of a durable one: not before a message has a priority (priority.c) */
     uint8_t (*priority_of)(struct slice properties); /* of a message whose record has none. Any thread. NULL: 0 */
     enum queue_overflow overflow;
     bool overshoots; /* QUEUE_REJECT_PUBLISH takes the message that crosses max_length_bytes: a quorum queue */
@@ -203,7 +203,7 @@ struct queue_spec {
     int64_t expires_ms;       /* x-expires; -1 none */
     int64_t max_length;       /* x-max-length, ready messages; -1 none */
     int64_t max_length_bytes; /* x-max-length-bytes, bodies of ready messages; -1 none */
-    bool dead_letters;         /* what is rejected, expires or is dropped goes on (letters.h) */
+    bool dead_letters;         /* what is rejected, expires or is dropped goes on (dead_letters.h) */
     bool dead_letters_refused; /* and what QUEUE_REJECT_PUBLISH refuses */
     bool counts_returns;       /* the next three need it */
     uint8_t retry;             /* QUEUE_RETRY_*: the returns that wait before they are ready again */

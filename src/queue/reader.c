@@ -2,7 +2,7 @@
  * how far into a batch it came, so taking 64 messages of a large batch at a time does not walk its beginning
  * again. */
 #include "base/diag.h"
-#include "log/sparse.h"
+#include "log/queue_compaction.h"
 #include "queue/internal.h"
 
 #define FETCH_MIN 128u /* bytes of a record; the processor foresees shorter ones, and the rest of longer ones */

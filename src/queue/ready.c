@@ -1,5 +1,5 @@
 /* Which message is next, and leaving the ready ones: taken, dropped, expired. */
-#include "queue/extra.h"
+#include "queue/optional_state.h"
 
 #define LOOK_MS 100
 

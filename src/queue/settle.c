@@ -1,5 +1,5 @@
 /* Settling deliveries, and purging. */
-#include "queue/extra.h"
+#include "queue/optional_state.h"
 
 #define RUN_MIN 4 /* fewer are quicker one by one */
 

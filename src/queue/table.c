@@ -1,5 +1,5 @@
 /* The table: queues by id, what is dirty, what is timed. */
-#include "queue/extra.h"
+#include "queue/optional_state.h"
 
 #include <stdio.h>
 #include <sys/stat.h>

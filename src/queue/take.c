@@ -1,5 +1,5 @@
 /* Delivering: consumers' takes and basic.get. */
-#include "queue/extra.h"
+#include "queue/optional_state.h"
 
 #define READ_MIN (8u << 10)
 #define READ_MAX (256u << 10)

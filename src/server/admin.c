@@ -10,17 +10,17 @@
 #include "base/mutex.h"
 #include "base/thread.h"
 #include "cluster/topology/stream_queue.h"
-#include "cluster/topology/user_scope.h"
-#include "server/admin_backup.h"
-#include "server/admin_moves.h"
-#include "server/admin_outbox.h"
+#include "cluster/topology/acl/user_scope.h"
+#include "server/admin/admin_backup.h"
+#include "server/admin/admin_moves.h"
+#include "server/admin/admin_outbox.h"
 #include "server/api/api.h"
 #include "server/capture/capture.h"
-#include "server/groups.h"
+#include "server/status/groups.h"
 #include "server/internal.h"
 #include "server/redis_streams.h"
 #include "server/sink/sink.h"
-#include "server/vitals.h"
+#include "server/status/node_stats.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
 

@@ -12,9 +12,9 @@
 #include "base/rand.h"
 #include "cluster/login/verifiers.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/guard.h"
+#include "cluster/topology/precondition.h"
 #include "cluster/topology/object.h"
-#include "protocols/resp/acl_rules.h"
+#include "protocols/resp/acl/acl_rules.h"
 #include "protocols/resp/resp.h"
 #include "server/internal.h"
 

@@ -12,9 +12,9 @@
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
-#include "server/doctor_access.h"
+#include "server/admin/doctor_access.h"
 #include "server/internal.h"
-#include "server/limits.h"
+#include "server/system_limits.h"
 
 enum level { OK, WARN, BAD };
 
@@ -333,7 +333,7 @@ static void check_limits(struct server *s, json_t *out)
         find(out, "limits", OK, "", "file descriptors, mappings and backlog suffice");
 }
 
-/* Options that the cluster keeps for all nodes (shared.c). */
+/* Options that the cluster keeps for all nodes (cluster_options.c). */
 static void check_shared(struct server *s, json_t *out)
 {
     for (unsigned i = 0; i < config_option_count(); i++) {

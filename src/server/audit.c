@@ -1,4 +1,4 @@
-/* The audit thread: takes the lines of the audit stream (cluster/topology/audit.h) to the file and
+/* The audit thread: takes the lines of the audit stream (cluster/topology/acl/audit.h) to the file and
  * to the topic. Each of the two has a bounded backlog, so that one that fails costs the other nothing.
  *
  * The topic has a partition in each of the cluster's, and a node appends to the first that it leads,
@@ -17,7 +17,7 @@
 #include "base/mutex.h"
 #include "base/rand.h"
 #include "base/thread.h"
-#include "cluster/topology/audit.h"
+#include "cluster/topology/acl/audit.h"
 #include "cluster/topology/commands.h"
 #include "metrics/metrics.h"
 #include "server/internal.h"

@@ -4,8 +4,8 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "metrics/metrics.h"
-#include "partition/memory.h"
-#include "protocols/resp/maxmemory.h"
+#include "partition/memory_accounting.h"
+#include "protocols/resp/admin/maxmemory.h"
 #include "server/internal.h"
 
 enum {

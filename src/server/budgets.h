@@ -4,7 +4,7 @@
 
 #include <jansson.h>
 
-#include "base/reserve.h"
+#include "base/engine_reserve.h"
 
 struct server;
 

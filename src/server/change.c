@@ -7,11 +7,11 @@
 #include "base/mem.h"
 #include "cluster/member/member.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/guard.h"
+#include "cluster/topology/precondition.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/resp/resp.h"
-#include "queue/letters.h"
+#include "queue/dead_letters.h"
 #include "server/capture/capture.h"
 #include "server/internal.h"
 #include "server/monitor/monitor.h"
@@ -101,7 +101,7 @@ static void ended_done(struct topology_proposal *p)
 }
 
 /* The proposal may arrive long after this node's lease has ended, when the queue is in use at another leader.
- * False: that is known already; the next leader decides then (protocols/amqp/bequest.h).
+ * False: that is known already; the next leader decides then (protocols/amqp/auto_delete_handoff.h).
  * An exclusive queue is its connection's, whoever leads. */
 static bool guard_leadership(struct server *s, uint64_t queue_id, uint32_t partition, struct buf *out)
 {

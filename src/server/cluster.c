@@ -21,7 +21,7 @@
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
-#include "cluster/replicate/seed.h"
+#include "cluster/replicate/catchup_progress.h"
 #include "cluster/topology/identity.h"
 #include "cluster/topology/moves.h"
 #include "log/effect.h"

@@ -11,8 +11,8 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "cluster/topology/commands.h"
-#include "protocols/amqp/event_exchange.h"
-#include "protocols/resp/events.h"
+#include "protocols/amqp/exchanges/event_exchange.h"
+#include "protocols/resp/admin/topology_events.h"
 
 enum {
     BATCH_EVENTS = 512,
@@ -39,7 +39,7 @@ static const struct {
     const char *type, *name;
 } types[] = {
 #define X(NAME, type, name) [EVENT_##NAME] = {type, name},
-#include "cluster/topology/events.def"
+#include "cluster/topology/events/events.def"
 #undef X
 };
 

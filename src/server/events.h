@@ -1,11 +1,11 @@
 /* Pushing topology events (gomsg-events(7)) to the clients of the three protocols. Private to src/server.
  *
- * One thread reads the ring of cluster/topology/events.h. Each way out has a cursor of its own, which is
+ * One thread reads the ring of cluster/topology/events/events.h. Each way out has a cursor of its own, which is
  * only moved on while nobody listens there: then no event is encoded. */
 #ifndef GM_SERVER_EVENTS_H
 #define GM_SERVER_EVENTS_H
 
-#include "cluster/topology/events.h"
+#include "cluster/topology/events/events.h"
 #include "server/internal.h"
 
 /* ---- events.c ---- */

@@ -1,4 +1,4 @@
-/* When Redis clients are told of changed leaders (protocols/resp/maintenance.c has the words).
+/* When Redis clients are told of changed leaders (protocols/resp/admin/maint_notifications.c has the words).
  *
  * A client loads the whole map of slots for each notification, and a drain moves partition by partition.
  * So changes are gathered until there is a pause. The sequence number is the index of the last entry that
@@ -7,7 +7,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "protocols/resp/events.h"
+#include "protocols/resp/admin/topology_events.h"
 #include "server/events.h"
 
 enum {

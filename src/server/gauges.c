@@ -7,9 +7,9 @@
 #include "partition/partition.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
-#include "server/admin_outbox.h"
+#include "server/admin/admin_outbox.h"
 #include "server/internal.h"
-#include "server/vitals.h"
+#include "server/status/node_stats.h"
 
 static double up(void *arg)
 {

@@ -72,7 +72,7 @@ struct server {
     const void *spared_nodes, *spared_table; /* spare_full_nodes; compared only */
     bool disk_full;
     uint64_t unapplied, unapplied_us;
-    /* ... and the settings of the topology that it followed last (shared.c) */
+    /* ... and the settings of the topology that it followed last (cluster_options.c) */
     const void *shared_root;
     uint32_t shared_factor, shared_min_insync;
     uint64_t shared_settled_us;
@@ -126,7 +126,7 @@ void server_set_logins(struct server *s);     /* of the configuration; any threa
 enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopback, struct slice user,
                                     struct slice password);
 
-/* ---- shared.c: options that all nodes have alike ----------------------------------------------------------------------- */
+/* ---- cluster_options.c: options that all nodes have alike ----------------------------------------------------------------------- */
 void server_follow_shared(struct server *s); /* on the control worker, when the view is a new one, before others look at it */
 int server_share_option(void *arg, const char *name, const char *value, struct buf *why); /* a config_share_fn; any thread */
 
@@ -141,7 +141,7 @@ void server_audit_reopen(struct server *s);
 void server_audit_leave(struct server *s); /* the topic gets no more: before the partitions stop */
 void server_audit_stop(struct server *s);
 
-/* ---- damage.c ----------------------------------------------------------------------------------------------------------- */
+/* ---- corruption.c ----------------------------------------------------------------------------------------------------------- */
 typedef void server_damage_fn(void *arg, const char *what); /* a sentence; `fn` may call nothing of a log */
 /* Tells of what is out of service since its data is damaged and there is no other copy; how many there are. `v`: pinned. */
 unsigned server_damage(struct server *s, const struct topology *v, server_damage_fn *fn, void *arg);

@@ -1,31 +1,31 @@
 noinst_LIBRARIES += libserver.a
 libserver_a_SOURCES = \
-	%D%/admin.c %D%/admin_cluster.c %D%/admin_change.c %D%/admin_doctor.c %D%/admin_member.c %D%/admin_recover.c %D%/admin_show.c %D%/budgets.c %D%/budgets.h %D%/change.c %D%/cluster.c %D%/damage.c %D%/gauges.c %D%/internal.h %D%/limits.c %D%/limits.h %D%/notify.c %D%/notify.h %D%/shared.c \
-	%D%/admin_jobs.c %D%/admin_outbox.c %D%/admin_outbox.h %D%/admin_moves.c %D%/admin_moves.h \
-	%D%/admin_acl.c %D%/admin_policy.c %D%/audit.c %D%/doctor_access.c %D%/doctor_access.h \
+	%D%/admin.c %D%/admin_cluster.c %D%/admin_change.c %D%/admin_doctor.c %D%/admin_member.c %D%/admin/admin_recover.c %D%/admin_show.c %D%/budgets.c %D%/budgets.h %D%/change.c %D%/cluster.c %D%/status/corruption.c %D%/gauges.c %D%/internal.h %D%/system_limits.c %D%/system_limits.h %D%/notify.c %D%/notify.h %D%/cluster_options.c \
+	%D%/admin/admin_jobs.c %D%/admin/admin_outbox.c %D%/admin/admin_outbox.h %D%/admin/admin_moves.c %D%/admin/admin_moves.h \
+	%D%/admin/admin_acl.c %D%/admin/admin_policy.c %D%/audit.c %D%/admin/doctor_access.c %D%/admin/doctor_access.h \
 	%D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c \
 	%D%/sink/sink.h %D%/sink/sink_admin.c %D%/sink/sink_apply.c %D%/sink/sink_private.h \
-	%D%/sink/sink_pump.c %D%/sink/sink_store.c %D%/sink/sink_window.c %D%/sink/sinks.c \
-	%D%/admin_groups.c %D%/groups.c %D%/groups.h %D%/admin_check.c %D%/admin_why.c %D%/vitals.c %D%/vitals.h \
-	%D%/admin_backup.c %D%/admin_backup.h %D%/backup_cut.c %D%/backup_cut.h %D%/snapshot_sizes.c %D%/snapshot_sizes.h \
-	%D%/policies.c %D%/queues.c %D%/redis_streams.c %D%/redis_streams.h %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin_tls.c
+	%D%/sink/sink_reader.c %D%/sink/sink_store.c %D%/sink/sink_window.c %D%/sink/sinks.c \
+	%D%/admin/admin_groups.c %D%/status/groups.c %D%/status/groups.h %D%/admin/admin_check.c %D%/admin/admin_why.c %D%/status/node_stats.c %D%/status/node_stats.h \
+	%D%/admin/admin_backup.c %D%/admin/admin_backup.h %D%/backup_point.c %D%/backup_point.h %D%/snapshot_sizes.c %D%/snapshot_sizes.h \
+	%D%/policies.c %D%/queues.c %D%/redis_streams.c %D%/redis_streams.h %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin/admin_tls.c
 libserver_a_SOURCES += \
 	%D%/monitor/kafka.c %D%/monitor/lag.c %D%/monitor/monitor.h %D%/monitor/page.c \
-	%D%/monitor/rabbitmq.c %D%/monitor/redis.c %D%/monitor/survey.c
+	%D%/monitor/rabbitmq.c %D%/monitor/redis.c %D%/monitor/collector.c
 libserver_a_SOURCES += \
-	%D%/capture/capture.h %D%/capture/image.c %D%/capture/keeper.c %D%/capture/private.h %D%/capture/record.c \
-	%D%/capture/snapshot.c %D%/capture/steps.c %D%/capture/tap.c %D%/capture/verbs.c
+	%D%/capture/capture.h %D%/capture/image.c %D%/capture/manager.c %D%/capture/private.h %D%/capture/record.c \
+	%D%/capture/snapshot.c %D%/capture/deltas.c %D%/capture/tap.c %D%/capture/subcommands.c
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 libserver_a_SOURCES += \
-	%D%/api/api.h %D%/api/binding.c %D%/api/by_id.c %D%/api/by_id.h %D%/api/changes.c %D%/api/clients.c %D%/api/counts.c \
-	%D%/api/console.c %D%/api/console.h %D%/api/console_keys.c %D%/api/console_pulse.c \
-	%D%/api/console_topics.c %D%/api/origin.c \
+	%D%/api/api.h %D%/api/binding.c %D%/api/queue_index.c %D%/api/queue_index.h %D%/api/mutations.c %D%/api/clients.c %D%/status/queue_counts.c \
+	%D%/api/console/console.c %D%/api/console/console.h %D%/api/console/console_keys.c %D%/api/console/console_stats.c \
+	%D%/api/console/console_topics.c %D%/api/console/origin_check.c \
 	%D%/api/dispatch.c %D%/api/exchange.c %D%/api/export.c %D%/api/health.c %D%/api/import.c \
-	%D%/api/listing.c %D%/api/listing.h %D%/api/matches.c %D%/api/matches.h %D%/api/row.c %D%/api/row.h \
+	%D%/api/listing.c %D%/api/listing.h %D%/api/policy_cache.c %D%/api/policy_cache.h %D%/api/json_row.c %D%/api/json_row.h \
 	%D%/api/message.c %D%/api/node.c %D%/api/overview.c \
-	%D%/api/parameter.c %D%/api/permission.c %D%/api/queue.c %D%/api/reports.c %D%/api/reports.h \
-	%D%/api/request.c %D%/api/request.h %D%/api/routes.def %D%/api/tables.c %D%/api/user.c \
-	%D%/api/flows.c %D%/api/notes.c %D%/api/rates.c %D%/api/rates.h %D%/api/vhost.c
+	%D%/api/parameter.c %D%/api/permission.c %D%/api/queue.c %D%/status/node_query.c %D%/status/node_query.h \
+	%D%/api/request.c %D%/api/request.h %D%/api/routes.def %D%/api/field_tables.c %D%/api/user.c \
+	%D%/status/exchange_stats.c %D%/status/samples.c %D%/api/rates.c %D%/api/rates.h %D%/api/vhost.c
 
 sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c

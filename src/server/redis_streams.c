@@ -4,9 +4,9 @@
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/redis_stream.h"
-#include "partition/reserve.h"
+#include "partition/key_reservation.h"
 #include "protocols/kafka/session.h"
-#include "protocols/resp/topic_streams.h"
+#include "protocols/resp/streams/topic_streams.h"
 #include "stream/entries.h"
 
 /* A log in another partition than the key's would be a second one, which no reader finds. */

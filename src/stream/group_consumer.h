@@ -34,7 +34,7 @@ enum {
 enum consumer_assignor { ASSIGNOR_ANY, ASSIGNOR_UNIFORM, ASSIGNOR_RANGE };
 const char *consumer_assignor_name(enum consumer_assignor a);
 
-/* ---- sets of topic partitions: group_shares.c ---- */
+/* ---- sets of topic partitions: partition_set.c ---- */
 
 #define SHARE_INDEX_BITS 20
 static inline uint64_t share_of(uint64_t topic_id, uint32_t index)

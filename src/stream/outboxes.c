@@ -1,4 +1,4 @@
-/* Outboxes are producers that a trim must not make a topic forget: see log/senders.h.
+/* Outboxes are producers that a trim must not make a topic forget: see log/trimmed_producers.h.
  *
  * The log is told of a batch when that is committed or trimmed, not before: it would take the place of an
  * earlier one, and may yet be lost. Until then it waits in `arrivals`. */
@@ -6,7 +6,7 @@
 
 #include <stdlib.h>
 
-#include "log/senders.h"
+#include "log/trimmed_producers.h"
 
 _Static_assert(LOG_FIRST_OF_LETTERS == PRODUCER_OF_LETTERS(0) &&
                    LOG_FIRST_OF_OUTBOXES == PRODUCER_OF_LETTERS(PRODUCER_OUTBOXES),

@@ -38,7 +38,7 @@ def every_function_has_a_caller_elsewhere() -> None:
     found = libraries()
     assert len(found) > 15, found
     table = subprocess.check_output(["nm", "-A", *found], text=True)
-    others = [TOP / "src" / "main.c", *TOP.glob("src/ctl/*.c"), *TOP.glob("tests/**/*.[ch]")]
+    others = [TOP / "src" / "main.c", *TOP.glob("src/ctl/**/*.c"), *TOP.glob("tests/**/*.[ch]")]
     words = {word for path in others for word in re.findall(r"\w+", path.read_text(errors="replace"))}
     alone = {s: f for s, f in uncalled(table).items() if s not in words and not FROM_ROWS.fullmatch(s)}
     assert not alone, "only their own files call: %s" % alone

@@ -37,7 +37,7 @@ def calls(library: Path) -> list[tuple[str, str, str]]:
 
 def each_file_calls_those_before_it() -> None:
     order = " ".join(ROW.findall(HEADER.read_text())).split()
-    files = {path.stem for path in HEADER.parent.glob("*.c")}
+    files = {path.stem for path in HEADER.parent.rglob("*.c")}
     assert sorted(order) == sorted(files), sorted(files ^ set(order))
     for user, symbol, other in calls(archive()):
         assert order.index(other) < order.index(user), f"{user}.c calls {symbol} of {other}.c"

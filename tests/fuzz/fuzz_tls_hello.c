@@ -14,7 +14,7 @@
 #include "base/diag.h"
 #include "base/fileio.h"
 #include "base/mem.h"
-#include "ctl/authority.h"
+#include "ctl/certificate_authority.h"
 #include "io/listener.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -156,7 +156,7 @@ check_PROGRAMS += fuzz-tls_hello
 if !FUZZ
 TESTS += fuzz-tls_hello
 endif
-fuzz_tls_hello_SOURCES = %D%/fuzz_tls_hello.c src/ctl/authority.c $(FUZZ_MAIN)
+fuzz_tls_hello_SOURCES = %D%/fuzz_tls_hello.c src/ctl/certificate_authority.c $(FUZZ_MAIN)
 fuzz_tls_hello_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"tls_hello\"
 fuzz_tls_hello_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 fuzz_tls_hello_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """One set of rules for all protocols (docs/security/authorization.md).
 
-The matrix is made from cluster/topology/resources.def: for each operation of each kind of resource a user who is
+The matrix is made from cluster/topology/acl/resources.def: for each operation of each kind of resource a user who is
 allowed only that and one who is denied only that, each held against every request that asks for an operation.
 """
 
@@ -18,7 +18,7 @@ from node import BUILD, Node, eventually, run_tests
 from wire import AmqpClosed, Resp, RespError, batch, longstr, shortstr
 
 TOP = Path(__file__).resolve().parents[2]
-TABLE = (TOP / "cluster/topology/resources.def").read_text()
+TABLE = (TOP / "cluster/topology/acl/resources.def").read_text()
 NUMBERS = {word: int(n) for n, word in re.findall(r'^OPERATION\(\w+, (\d+), "(.+)"', TABLE, re.MULTILINE)}
 KINDS = {
     word: [name.lower().replace("_", "-") for name in re.findall(r"MAY_(\w+)", rest)]

@@ -24,7 +24,7 @@ from wire import Amqp, Kafka, Resp, RespError, batch
 
 TABLE = Path(__file__).parents[2] / "protocols/resp/commands.def"
 HELD_S = 0.15
-LARGE = b"x" * (2 << 20)  # ASIDE_BYTES
+LARGE = b"x" * (2 << 20)  # OFFLOAD_BYTES
 FAR = 4102444800
 
 # A word with @ is a key, another one in each case. This is what it holds at first; @new does not exist.

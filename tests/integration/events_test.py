@@ -334,7 +334,7 @@ def failovers_leave_no_gap():
 
 
 def the_manual_has_every_type():
-    types = re.findall(r'^X\(\w+, "([^"]+)"', (TOP / "cluster/topology/events.def").read_text(), re.MULTILINE)
+    types = re.findall(r'^X\(\w+, "([^"]+)"', (TOP / "cluster/topology/events/events.def").read_text(), re.MULTILINE)
     page = (TOP / "man/gomsg-events.7").read_text()
     listed = " , ".join(re.findall(r"^\.It Cm (.*)", page, re.MULTILINE)).split(" , ")
     assert types and sorted(types) == sorted(listed)

@@ -3,10 +3,10 @@
 #include <stdio.h>
 
 #include "base/address.h"
-#include "protocols/amqp/census.h"
+#include "protocols/amqp/stats/client_list.h"
 #include "protocols/amqp/policy.h"
 #include "server/api/listing.h"
-#include "server/api/reports.h"
+#include "server/status/node_query.h"
 
 enum { NAME_MAX_BYTES = 300 };
 

@@ -1,7 +1,7 @@
 /* /api/exchanges. */
 #include "protocols/amqp/policy.h"
 #include "server/api/listing.h"
-#include "server/api/reports.h"
+#include "server/status/node_query.h"
 
 struct exchanges {
     struct listing listing;

@@ -1,8 +1,8 @@
 /* GET /api/definitions: RabbitMQ's file, of one version of the topology. It has no exclusive queues,
  * and none of the exchanges that every vhost has. That of one vhost does not name it. */
-#include "cluster/topology/parameter.h"
-#include "protocols/amqp/census.h"
-#include "server/api/reports.h"
+#include "cluster/topology/policy/parameter.h"
+#include "protocols/amqp/stats/client_list.h"
+#include "server/status/node_query.h"
 
 struct exporting {
     struct api_request *request;

@@ -1,8 +1,8 @@
 /* /api/health/checks and /api/aliveness-test: 200 with {"status":"ok"}, or 503 with the reason. */
 #include "base/clock.h"
-#include "io/places.h"
+#include "io/connection_limit.h"
 #include "io/tls.h"
-#include "server/vitals.h"
+#include "server/status/node_stats.h"
 
 /* `failure` NULL: it passes. Takes `more`, which may be NULL. */
 static void verdict(struct api_request *r, const char *failure, json_t *more)

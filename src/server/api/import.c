@@ -4,7 +4,7 @@
  *
  * A change waits for a sync, so many are under way at once: proposals by api_changes_begin, and
  * declarations on several visits, which take them in turn. */
-#include "cluster/topology/parameter.h"
+#include "cluster/topology/policy/parameter.h"
 #include "server/api/request.h"
 
 enum { VISITS = 32 };

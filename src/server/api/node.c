@@ -9,7 +9,7 @@
 #include "base/clock.h"
 #include "metrics/metrics.h"
 #include "server/api/listing.h"
-#include "server/api/reports.h"
+#include "server/status/node_query.h"
 
 static const struct {
     const char *name;

@@ -1,8 +1,8 @@
 /* Policies, operator policies, limits, parameters and global parameters: all are parameters of the
- * topology (cluster/topology/parameter.h), and each has its own form in JSON. */
-#include "cluster/topology/parameter.h"
+ * topology (cluster/topology/policy/parameter.h), and each has its own form in JSON. */
+#include "cluster/topology/policy/parameter.h"
 
-#include "cluster/topology/policy.h"
+#include "cluster/topology/policy/policy.h"
 #include "server/api/listing.h"
 
 json_t *api_parameter_json(const struct topo_parameter *p, bool in_own_form)

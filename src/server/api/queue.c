@@ -3,7 +3,7 @@
 #include "protocols/amqp/policy.h"
 #include "queue/queue.h"
 #include "server/api/listing.h"
-#include "server/api/reports.h"
+#include "server/status/node_query.h"
 
 enum { AHEAD = PMAP_AT_ONCE, ROWS_A_PIN = 32 * AHEAD, NAME_AHEAD = 64, NODES_KEPT = 16, PLACES_KEPT = 256 };
 

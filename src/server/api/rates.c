@@ -3,13 +3,13 @@
 
 static const char *const names[AMQP_EVENTS] = {
 #define X(NAME, text) text,
-#include "protocols/amqp/events.def"
+#include "protocols/amqp/stats/events.def"
 #undef X
 };
 
 static const char *const details[AMQP_EVENTS] = {
 #define X(NAME, text) text "_details",
-#include "protocols/amqp/events.def"
+#include "protocols/amqp/stats/events.def"
 #undef X
 };
 

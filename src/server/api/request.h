@@ -15,8 +15,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/audit.h"
-#include "protocols/amqp/visit.h"
+#include "cluster/topology/acl/audit.h"
+#include "protocols/amqp/internal_session.h"
 #include "server/api/api.h"
 
 #define SHOWN(s) (int)MIN_OF((s).len, (size_t)255), (s).len == 0 ? "" : (const char *)(s).data
@@ -100,7 +100,7 @@ bool api_is_name(struct api_request *r, struct slice name); /* it fits AMQP's sh
 /* Tags come as a list or with commas between them; this gives the list. NULL: neither. */
 json_t *api_tags_of(const json_t *tags);
 
-/* ---- changes.c ---- */
+/* ---- mutations.c ---- */
 bool api_propose(struct api_request *r, struct buf *command); /* takes it */
 /* A command with a guard, which is made again when the guard fails. */
 struct api_guarded {
@@ -121,7 +121,7 @@ bool api_visit_failed(struct api_request *r, const struct amqp_visit *v);
 /* One method in the vhost of the path, and its answer. Takes the method. */
 bool api_amqp(struct api_request *r, struct buf *method);
 
-/* ---- tables.c ---- */
+/* ---- field_tables.c ---- */
 json_t *api_table_json(struct slice table);
 bool api_table_of(struct api_request *r, const json_t *object, struct buf *out); /* NULL is empty */
 

@@ -1,9 +1,9 @@
 /* /api/vhosts. Description, tags and the default type of queues are a parameter of the vhost. */
 #include "cluster/topology/commands.h"
-#include "cluster/topology/guard.h"
-#include "cluster/topology/parameter.h"
+#include "cluster/topology/precondition.h"
+#include "cluster/topology/policy/parameter.h"
 #include "server/api/listing.h"
-#include "server/api/reports.h"
+#include "server/status/node_query.h"
 
 #define PROTECTED "protected_from_deletion"
 

@@ -2,13 +2,13 @@
  * in the batch of the change itself. So it is committed, replicated and lost with that change and never
  * alone, and the outbox's courier carries it once (partition/outbox.h). docs/bridges/cdc.md has the format.
  *
- *   keeper.c    follows the topology's captures; a thread for their targets and snapshots
+ *   manager.c    follows the topology's captures; a thread for their targets and snapshots
  *   tap.c       which keys a visit of a partition changes, and what they held
  *   record.c    the envelope, and its way into the outbox
  *   image.c     values as JSON
- *   steps.c     changes of large values, by element
+ *   deltas.c     changes of large values, by element
  *   snapshot.c  the keys that were there before
- *   verbs.c     GOMSG cdc, and the option kv.captures */
+ *   subcommands.c     GOMSG cdc, and the option kv.captures */
 #ifndef GM_SERVER_CAPTURE_CAPTURE_H
 #define GM_SERVER_CAPTURE_CAPTURE_H
 

@@ -51,7 +51,7 @@ struct captures {
     pthread_t thread;
 };
 
-/* ---- keeper.c ---- */
+/* ---- manager.c ---- */
 
 struct capture_set *capture_set_ref(struct captures *all);
 void capture_set_unref(struct capture_set *set);
@@ -130,7 +130,7 @@ uint32_t records_copies(const struct capture_tap *t, const struct capture *c, st
 /* True: the outbox takes no record of this key now, which `why` is told. */
 bool records_refused(struct capture_tap *t, const struct capture *c, struct slice key, struct buf *why);
 
-/* ---- steps.c ---- */
+/* ---- deltas.c ---- */
 
 void steps_begin(struct change *ch, bool from_nothing);
 void steps_of_effect(struct change *ch, const struct effect *e);
@@ -158,7 +158,7 @@ void capture_snapshots_sweep(struct captures *all);
 /* Any thread that may wait: of the partitions with a copy here, those whose keys are all told. */
 uint32_t capture_snapshot_count(struct captures *all, const struct capture *c, uint32_t *ret_copies);
 
-/* ---- verbs.c ---- */
+/* ---- subcommands.c ---- */
 
 /* Of kv.captures: only reads it, or enables those that are missing. False: a sentence is in `why`. */
 bool captures_declare(struct server *s, bool enabling, struct buf *why);

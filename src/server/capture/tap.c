@@ -3,7 +3,7 @@
  * the effects in the batch say whether it has changed, and the keyspace still has what it became. */
 #include "base/hash.h"
 #include "base/mem.h"
-#include "protocols/resp/retell.h"
+#include "protocols/resp/replication/propagate.h"
 #include "server/capture/private.h"
 
 /* Of a visit. Beyond it records repeat nothing that was not written, or a long transaction on one key would

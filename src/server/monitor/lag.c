@@ -1,10 +1,10 @@
-/* kafka_consumergroup_*: a node tells of the groups that it coordinates (protocols/kafka/group_census.h),
+/* kafka_consumergroup_*: a node tells of the groups that it coordinates (protocols/kafka/coordinator/group_list.h),
  * and asks the leaders of their topic partitions where those end. */
 #include <stdlib.h>
 
 #include "metrics/text.h"
-#include "protocols/kafka/group_census.h"
-#include "server/groups.h"
+#include "protocols/kafka/coordinator/group_list.h"
+#include "server/status/groups.h"
 #include "server/monitor/monitor.h"
 
 enum { COMMITTED, LAG, COLUMNS };

@@ -13,7 +13,7 @@
 /* ---- page.c ---- */
 void monitor_render(void *arg, struct buf *out); /* an http_options.metrics; arg is the server */
 
-/* ---- survey.c ---- */
+/* ---- collector.c ---- */
 /* Appends a survey: a new one if it is through in time, else the last. On the page's thread. */
 void monitor_survey(struct server *s, struct buf *out);
 /* Behind http_stop, before the management API's. */

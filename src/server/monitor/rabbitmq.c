@@ -4,9 +4,9 @@
 #include "base/clock.h"
 #include "cluster/topology/identity.h"
 #include "metrics/text.h"
-#include "protocols/amqp/census.h"
-#include "protocols/amqp/usage.h"
-#include "server/api/reports.h"
+#include "protocols/amqp/stats/client_list.h"
+#include "protocols/amqp/stats/publish_counters.h"
+#include "server/status/node_query.h"
 #include "server/monitor/monitor.h"
 
 static double counted(enum metric id)

@@ -4,8 +4,8 @@
 #include "base/mem.h"
 #include "metrics/metrics.h"
 #include "metrics/text.h"
-#include "protocols/resp/figures.h"
-#include "protocols/resp/maxmemory.h"
+#include "protocols/resp/admin/stats.h"
+#include "protocols/resp/admin/maxmemory.h"
 #include "server/monitor/monitor.h"
 
 static void put_commands(struct buf *out)

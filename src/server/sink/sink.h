@@ -7,7 +7,7 @@
  * So a record is applied once, and none before an earlier one of its topic partition and key.
  *
  *   sinks.c         the settings in the topology; which pumps run here
- *   sink_pump.c     the life of a window
+ *   sink_reader.c     the life of a window
  *   sink_window.c   records into shares
  *   sink_apply.c    a share at the leader of its keys
  *   sink_store.c    marks, progress and counts in the internal database

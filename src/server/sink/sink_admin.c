@@ -7,7 +7,7 @@
 #include <inttypes.h>
 
 #include "cluster/topology/capture.h"
-#include "server/api/reports.h"
+#include "server/status/node_query.h"
 #include "server/sink/sink_private.h"
 
 /* ---- this node's report ---- */

@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "cluster/topology/redis_stream.h"
 #include "cluster/topology/stream_queue.h"
-#include "protocols/resp/key_write.h"
+#include "protocols/resp/sink_write.h"
 #include "server/sink/sink.h"
 
 enum { SINK_LEVEL = 6, SINK_PATTERN_MAX = 256 };
@@ -155,7 +155,7 @@ void sink_apply_cancel(struct applying *a);
 void sink_apply_listen(struct sinks *all);
 void sink_apply_stop(struct sinks *all);
 
-/* ---- sink_pump.c ---- */
+/* ---- sink_reader.c ---- */
 struct pump *pump_new(struct sinks *all, const struct sink_setting *setting, uint32_t index);
 void pump_end(struct pump *p);                            /* frees it, now or soon */
 void pump_look(struct pump *p, const struct topology *v); /* leaders may have changed */

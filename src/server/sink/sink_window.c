@@ -1,7 +1,7 @@
 /* Records of a topic partition become shares: what each means, and which partition has its key. A record
  * that means nothing travels all the same, so that it is counted once. */
-#include "protocols/amqp/stream_record.h"
-#include "protocols/amqp/stream_scan.h"
+#include "protocols/amqp/streams/stream_record.h"
+#include "protocols/amqp/streams/stream_scan.h"
 #include "server/sink/sink_private.h"
 
 #define HEADER_PREFIX "redis-"

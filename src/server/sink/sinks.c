@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/topology/commands.h"
-#include "cluster/topology/defaults.h"
+#include "cluster/topology/topic_defaults.h"
 #include "metrics/metrics.h"
 #include "server/sink/sink_private.h"
 

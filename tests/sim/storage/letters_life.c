@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "fake_workers.h"
-#include "queue/letters.h"
+#include "queue/dead_letters.h"
 #include "storage.h"
 
 enum { SOURCE = 0xc1, TARGET = 0xc2, MESSAGES_MAX = 30000 };

@@ -4,7 +4,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "protocols/amqp/selector.h"
+#include "protocols/amqp/exchanges/jms_selector.h"
 #include "protocols/amqp/table.h"
 
 #define STR(s) "<<\"" s "\">>"

@@ -1,4 +1,4 @@
-#include "base/reserve.h"
+#include "base/engine_reserve.h"
 
 #include <criterion/criterion.h>
 

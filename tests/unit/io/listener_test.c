@@ -17,7 +17,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "harness.h"
-#include "io/stranger.h"
+#include "io/protocol_mismatch.h"
 
 Test(address, texts_are_parsed_or_refused)
 {

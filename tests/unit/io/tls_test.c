@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
-#include "ctl/authority.h"
+#include "ctl/certificate_authority.h"
 #include "harness.h"
 
 static char dir[] = "/tmp/gomsg-unit-XXXXXX";

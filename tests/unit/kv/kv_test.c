@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "kv/order.h"
+#include "kv/zset_order.h"
 #include "kv/state.h"
 #include "kv/stream.h"
 #include "model.h"

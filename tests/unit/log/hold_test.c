@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "fake_workers.h"
-#include "log/hold.h"
+#include "log/held_replies.h"
 #include "rig.h"
 
 static unsigned open_holds; /* a bit each */

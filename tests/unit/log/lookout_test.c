@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "log/lookout.h"
+#include "log/detect_deleted.h"
 #include "rig.h"
 
 #define DIR "p-0001/topic/a-0"

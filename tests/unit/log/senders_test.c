@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "log/discard.h"
-#include "log/senders.h"
+#include "log/trimmed_producers.h"
 #include "rig.h"
 
 #define DIR "p-0000/topic/t-0"

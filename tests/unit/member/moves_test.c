@@ -1,6 +1,6 @@
 #include <criterion/criterion.h>
 
-#include "cluster/member/forecast.h"
+#include "cluster/member/move_forecast.h"
 #include "cluster/topology/moves.h"
 #include "world.h"
 

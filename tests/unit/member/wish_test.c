@@ -1,7 +1,7 @@
 /* The controller follows an administrator's wish for a partition's replicas (rule 23, reassignments). */
 #include <criterion/criterion.h>
 
-#include "cluster/topology/wish.h"
+#include "cluster/topology/reassignment.h"
 #include "world.h"
 
 static struct topo_wish wish;

@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "fixture.h"
-#include "queue/absent.h"
+#include "queue/consumer_grace.h"
 
 static struct fixture f;
 

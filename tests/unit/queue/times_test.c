@@ -3,7 +3,7 @@
 
 #include "base/err.h"
 #include "fixture.h"
-#include "queue/extra.h"
+#include "queue/optional_state.h"
 
 static struct fixture f;
 static struct queue_spec spec;

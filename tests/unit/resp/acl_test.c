@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "cluster/topology/topology.h"
-#include "protocols/resp/acl_rules.h"
+#include "protocols/resp/acl/acl_rules.h"
 #include "rig.h"
 
 /* ---- rules ---- */

@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
-#include "protocols/resp/pause.h"
+#include "protocols/resp/admin/pause.h"
 #include "rig.h"
 
 enum { THREADS = 2, PATIENCE_US = 10000000 };

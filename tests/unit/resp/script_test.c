@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "protocols/resp/command.h"
-#include "protocols/resp/script.h"
+#include "protocols/resp/scripting/script.h"
 
 static bool keeps(const char *script)
 {

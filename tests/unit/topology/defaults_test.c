@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 
-#include "cluster/topology/defaults.h"
-#include "cluster/topology/refound.h"
+#include "cluster/topology/topic_defaults.h"
+#include "cluster/topology/from_backup.h"
 #include "cluster/topology/state.h"
 
 static void apply(struct topo_state *s, struct buf *command)

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "cluster/topology/commands.h"
-#include "cluster/topology/events.h"
+#include "cluster/topology/events/events.h"
 #include "cluster/topology/state.h"
 
 enum { KEPT = 32768 };

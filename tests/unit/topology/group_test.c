@@ -15,7 +15,7 @@
 #include "cluster/bus/bus.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/identity.h"
-#include "cluster/topology/parameter.h"
+#include "cluster/topology/policy/parameter.h"
 #include "cluster/topology/private.h"
 #include "log/effect.h"
 #include "tests/unit/raft/faulty_disk.h"

@@ -1,8 +1,8 @@
 #include <criterion/criterion.h>
 
 #include "base/err.h"
-#include "cluster/topology/pattern.h"
-#include "cluster/topology/policy.h"
+#include "cluster/topology/regex.h"
+#include "cluster/topology/policy/policy.h"
 #include "cluster/topology/state.h"
 #include "log/effect.h"
 

@@ -6,10 +6,10 @@
 
 #include "base/crc32c.h"
 #include "base/err.h"
-#include "cluster/topology/parameter.h"
+#include "cluster/topology/policy/parameter.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/redis_stream.h"
-#include "cluster/topology/rule.h"
+#include "cluster/topology/acl/rule.h"
 #include "cluster/topology/state.h"
 #include "cluster/topology/stream_queue.h"
 #include "log/effect.h"

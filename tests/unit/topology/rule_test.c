@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "cluster/topology/access.h"
+#include "cluster/topology/acl/access.h"
 #include "cluster/topology/state.h"
 #include "log/effect.h"
 

@@ -1,0 +1,120 @@
+/* A move must not turn what was on a disk into what is only in a page cache (rule 12d).
+ *
+ * The former replica is dropped as soon as the new one is in sync. So a replica that is being added joins the
+ * in-sync set only when it has synced what was committed when it caught up.
+ *
+ * With a replication factor of 1 that is not enough: either of the two copies may be the only one a moment
+ * later. Then a copy counts only as far as it is synced, for the high watermark too (watermark.c).
+ *
+ * With log.fsync: always or flush.messages an answer says that the leader's disk has the write. Any other
+ * replica may be dropped, so that must hold of the next leader, too (rule 12e): before a handover, and after
+ * a failover before the former leader is forgotten.
+ *
+ * After a power cut, rule 19 ranks the last known copies by last epoch and end. That finds what was committed
+ * only if none of them has other records in its place. So such a log commits nothing while a last known replica
+ * may have a tail of its own (rule 12f). */
+#include "cluster/replicate/private.h"
+#include "cluster/topology/reassignment.h"
+
+enum {
+    SYNCED_LEVEL = 5,     /* an older follower syncs only by its own clock */
+    LOOK_AGAIN_US = 5000, /* a sync is reported log by log, and a look walks all logs */
+};
+
+void synced_follow_topology(struct replication *r)
+{
+    const struct topology *v = topology_view(r->o.topology);
+
+    r->seeds_sync = v->level >= SYNCED_LEVEL;
+    r->single_copies = r->seeds_sync && topo_effective_factor(v, v->replication_factor) == 1;
+}
+
+void synced_request(struct rlog *l)
+{
+    const struct replication *r = l->part->r;
+    bool awaited = r->single_copies || (l->part->rec.adding != 0 && seed_is(l->part, r->node_id));
+
+    if (awaited && log_durable(l->log) < log_end(l->log))
+        log_request_sync(l->log);
+}
+
+void synced_appended(struct rlog *l)
+{
+    struct replication *r = l->part->r;
+    const struct topo_topic *t = l->key.kind == LOG_TOPIC ? record_topic(r, l->key.id) : NULL;
+
+    if (t != NULL)
+        log_store_sync_within(r->o.logs, topo_topic_flush_ms(t));
+}
+
+bool synced_may_look(const struct follower *f, uint64_t now)
+{
+    return now - f->sync_look_us >= LOOK_AGAIN_US;
+}
+
+bool synced_enough(struct rpart *part, struct follower *f, uint64_t now)
+{
+    const struct replication *r = part->r;
+    bool enough = true;
+
+    if (!r->single_copies && !(r->seeds_sync && seed_is(part, f->node_id)))
+        return true;
+    LIST_FOREACH (node, &part->logs) {
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+        struct rpos *pos;
+
+        if (l->log == NULL || l->pos == NULL || log_failed(l->log) != 0)
+            continue;
+        pos = &l->pos[f - part->followers];
+        if (f->sync_look_us == 0 || r->single_copies)
+            pos->sync_goal = log_hw(l->log);
+        enough &= pos->durable >= pos->sync_goal;
+    }
+    f->sync_look_us = enough ? 0 : now;
+    return enough;
+}
+
+bool synced_is_promised(const struct rlog *l)
+{
+    struct replication *r = l->part->r;
+    const struct topo_topic *t = l->key.kind == LOG_TOPIC ? record_topic(r, l->key.id) : NULL;
+
+    return log_store_sync_always(r->o.logs) || (t != NULL && topo_topic_config(t, "flush.messages").len != 0);
+}
+
+static int64_t durable_at(const struct rlog *l, uint32_t node)
+{
+    for (unsigned i = 0; i < l->part->follower_count; i++) {
+        if (l->part->followers[i].node_id == node)
+            return l->pos[i].known ? l->pos[i].durable : 0;
+    }
+    return log_durable(l->log);
+}
+
+bool synced_lacks(struct rpart *part, uint32_t node)
+{
+    LIST_FOREACH (at, &part->logs) {
+        const struct rlog *l = LIST_ENTRY(at, struct rlog, node);
+
+        if (l->log == NULL || l->pos == NULL || log_failed(l->log) != 0)
+            continue;
+        if (durable_at(l, node) < log_end(l->log) && synced_is_promised(l))
+            return true;
+    }
+    return false;
+}
+
+/* The watermark waits for members of the in-sync set anyway. A copy that has failed says that it is empty. */
+bool synced_fears_a_tail(const struct rlog *l)
+{
+    struct rpart *part = l->part;
+    uint32_t outside = part->rec.last_known & ~part->rec.insync;
+
+    for (unsigned i = 0; l->pos != NULL && i < part->follower_count; i++) {
+        bool is_prefix = l->pos[i].known && l->pos[i].end > 0;
+
+        if ((outside >> part->followers[i].member & 1) && !is_prefix)
+            return synced_is_promised(l);
+    }
+    return false;
+}

@@ -1,0 +1,631 @@
+#include "cluster/topology/acl/access.h"
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "cluster/topology/acl/audit.h"
+#include "cluster/topology/events/events.h"
+#include "cluster/topology/acl/key_bridge.h"
+#include "cluster/topology/object.h"
+#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/acl/user_scope.h"
+
+enum { CACHED_USERS_MAX = 4096 };
+
+/* A rule, made ready to be asked. */
+struct entry {
+    struct topo_rule *rule; /* owned */
+    uint32_t operations;    /* with those that follow from them */
+    uint32_t selector;      /* 0: in all */
+    bool of_permission;     /* its vhost is one, though that be called "*" */
+    bool of_anonymous;      /* a denial for ANONYMOUS that a public user inherits */
+    /* Every name that matches begins with `fixed`, and the test says what must hold beyond that. */
+    struct slice fixed;
+    enum { WHOLE, BEGINNING, GLOB, REGEX, NEVER } test;
+    struct rule_regex *regex; /* owned */
+    struct rule_hosts hosts;
+};
+
+struct entries {
+    struct entry *items; /* owned */
+    uint32_t count, cap;
+};
+
+struct access_rights {
+    struct slice user; /* owned */
+    enum topo_rights tagged;
+    struct user_scope scope;
+    bool confined;        /* created by the management API or by definitions */
+    bool redis_protected; /* user_redis_is_protected */
+    struct entries denied[RULE_KINDS], allowed[RULE_KINDS];
+};
+
+/* ---- gathering ---- */
+
+/* As in Kafka, whoever may do something with a resource may know of it, and denials imply nothing. */
+static uint32_t with_implied(const struct topo_rule *r)
+{
+    uint32_t may = r->operations;
+
+    if (may & MAY_ALL)
+        return UINT32_MAX;
+    if (!r->deny && (may & (MAY_READ | MAY_WRITE | MAY_DELETE | MAY_ALTER)))
+        may |= MAY_DESCRIBE;
+    if (!r->deny && (may & MAY_ALTER_CONFIGS))
+        may |= MAY_DESCRIBE_CONFIGS;
+    return may;
+}
+
+/* What stands before the first character of a glob that is not itself. */
+static struct slice fixed_part(struct slice glob)
+{
+    size_t n = 0;
+
+    while (n < glob.len && memchr("*?[\\", glob.data[n], 4) == NULL)
+        n++;
+    return slice_of(glob.data, n);
+}
+
+static void prepare_name(struct entry *e, struct slice user)
+{
+    const struct topo_rule *r = e->rule;
+
+    e->fixed = r->name;
+    if (r->form == RULE_REGEX) {
+        e->fixed.len = 0;
+        e->regex = rule_regex_new(r->name, user, r->vhost, NULL);
+        e->test = e->regex != NULL ? REGEX : NEVER;
+    } else if (r->form == RULE_GLOB) {
+        e->fixed = fixed_part(r->name);
+        e->test = e->fixed.len == r->name.len                                            ? WHOLE
+                  : e->fixed.len + 1 == r->name.len && r->name.data[e->fixed.len] == '*' ? BEGINNING
+                                                                                         : GLOB;
+    } else if (r->form == RULE_LITERAL && slice_eq(r->name, RULE_ANY) &&
+               !(e->of_permission && r->kind == RULE_VHOST)) {
+        e->fixed.len = 0;
+        e->test = BEGINNING;
+    } else {
+        e->test = r->form == RULE_PREFIX ? BEGINNING : WHOLE;
+    }
+}
+
+static void add(struct access_rights *r, const struct topo_rule *rule, uint32_t selector, bool of_permission)
+{
+    struct entries *list = rule->deny ? &r->denied[rule->kind] : &r->allowed[rule->kind];
+    struct entry e = {.operations = with_implied(rule), .selector = selector, .of_permission = of_permission};
+
+    if (!rule_hosts_read(rule->host, &e.hosts))
+        return;
+    e.rule = topo_rule_copy(rule);
+    e.of_anonymous = r->scope.is_public && slice_eq(rule->user, ACCESS_NOBODY_OF_KAFKA);
+    prepare_name(&e, r->user);
+    if (list->count == list->cap) {
+        list->cap = list->cap == 0 ? 2 : list->cap * 2;
+        list->items = mem_realloc(list->items, list->cap * sizeof(e));
+    }
+    list->items[list->count++] = e;
+}
+
+void access_rights_give(struct access_rights *r, const struct topo_rule *rule, uint32_t selector)
+{
+    add(r, rule, selector, false);
+}
+
+static bool take_of_permission(const struct topo_rule *rule, void *arg)
+{
+    add(arg, rule, 0, true);
+    return true;
+}
+
+static bool take(const struct topo_rule *rule, void *arg)
+{
+    struct access_rights *r = arg;
+
+    if (!rule->deny || r->tagged != TOPO_ADMINISTERS)
+        add(r, rule, 0, false);
+    return true;
+}
+
+static bool take_kafka_denial(const struct topo_rule *rule, void *arg)
+{
+    if (rule->deny && rule_kinds[rule->kind].face == FACE_KAFKA)
+        add(arg, rule, 0, false);
+    return true;
+}
+
+static bool take_permission(struct slice key, void *value, void *arg)
+{
+    (void)key;
+    topo_permission_rules(value, take_of_permission, arg);
+    return true;
+}
+
+struct access_rights *access_rights_new(const struct topology *v, struct slice user)
+{
+    struct access_rights *r = mem_zalloc(sizeof(*r));
+    const struct topo_user *u;
+    struct buf key = {0};
+
+    r->user = slice_of(mem_strdup_slice(user), user.len);
+    if (v == NULL)
+        return r;
+    u = topo_user_find(v, user);
+    /* A tag on such a name would make an administrator of everybody. */
+    if (u != NULL && !slice_eq(user, ACCESS_NOBODY_OF_KAFKA) && !slice_eq(user, ACCESS_NOBODY_OF_REDIS)) {
+        r->tagged = topo_user_rights(u);
+        r->confined = u->confined;
+    }
+    r->scope = user_scope_of(v, r->user);
+    r->redis_protected = user_redis_is_protected(v);
+    if (r->scope.is_public)
+        topo_each_rule_of(v, ACCESS_NOBODY_OF_KAFKA, take_kafka_denial, r);
+    topo_key_permission(&key, user, SLICE_NONE);
+    pmap_each_prefix(&v->permissions, buf_slice(&key), take_permission, r);
+    buf_fini(&key);
+    topo_each_rule_of(v, r->user, take, r);
+    topo_each_rule_of(v, RULE_ANY, take, r);
+    return r;
+}
+
+static void entries_fini(struct entries *list)
+{
+    for (uint32_t i = 0; i < list->count; i++) {
+        rule_regex_free(list->items[i].regex);
+        mem_free(list->items[i].rule);
+    }
+    mem_free(list->items);
+}
+
+void access_rights_free(struct access_rights *r)
+{
+    if (r == NULL)
+        return;
+    for (unsigned i = 0; i < RULE_KINDS; i++) {
+        entries_fini(&r->denied[i]);
+        entries_fini(&r->allowed[i]);
+    }
+    mem_free((void *)r->user.data);
+    mem_free(r);
+}
+
+bool access_rights_deny_some(const struct access_rights *r, enum rule_kind kind)
+{
+    return r->denied[kind].count != 0;
+}
+
+const struct user_scope *access_scope(const struct access_rights *r)
+{
+    return &r->scope;
+}
+
+/* ---- deciding ---- */
+
+/* A name on which the pattern gives up is denied, and not allowed. */
+static bool regex_matches(const struct entry *e, struct slice name)
+{
+    enum pattern_result found = rule_regex_match(e->regex, name);
+
+    return found == PATTERN_MATCHES || (found == PATTERN_GAVE_UP && e->rule->deny);
+}
+
+static inline bool name_matches(const struct entry *e, struct slice name)
+{
+    if (!slice_begins_with(name, e->fixed))
+        return false;
+    if (e->test == BEGINNING)
+        return true;
+    if (e->test == GLOB)
+        return slice_glob(e->rule->name, name, false);
+    if (e->test == REGEX)
+        return regex_matches(e, name);
+    return e->test == WHOLE && name.len == e->fixed.len;
+}
+
+/* Redis allows a pattern that a rule has as it stands. A denial holds as soon as one name might
+ * match both. */
+static bool pattern_matches(const struct entry *e, struct slice pattern)
+{
+    struct slice fixed = fixed_part(pattern);
+
+    if (!e->rule->deny)
+        return slice_eq(e->rule->name, pattern) || slice_eq(e->rule->name, RULE_ANY);
+    if (e->test == WHOLE)
+        return slice_glob(pattern, e->fixed, false);
+    return slice_begins_with(fixed, e->fixed) || slice_begins_with(e->fixed, fixed);
+}
+
+/* The words of a binding's key before its first * or #, without the dot that # may take away. */
+static bool has_wildcard(struct slice key, struct slice *ret_before)
+{
+    for (size_t at = 0; at < key.len; at++) {
+        if ((key.data[at] == '*' || key.data[at] == '#') && (at == 0 || key.data[at - 1] == '.') &&
+            (at + 1 == key.len || key.data[at + 1] == '.')) {
+            *ret_before = slice_of(key.data, at == 0 ? 0 : at - 1);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the name, which is not the denial's, might yet lead to one that is. */
+static bool might_match(const struct entry *e, const struct access_question *q)
+{
+    struct slice before;
+
+    /* The dot of a regular expression matches no zero, and the * of a binding does. */
+    if (e->test == REGEX && q->name.len != 0 && memchr(q->name.data, 0, q->name.len) != NULL)
+        return true;
+    if (q->kind != RULE_ROUTING_KEY || !(q->operations & MAY_READ) || !has_wildcard(q->name, &before))
+        return false;
+    if (e->test != WHOLE && slice_begins_with(before, e->fixed))
+        return true;
+    return slice_begins_with(e->fixed, before) &&
+           (before.len == 0 || before.len == e->fixed.len || e->fixed.data[before.len] == '.');
+}
+
+static bool is_within(const struct entry *e, const struct access_question *q)
+{
+    const struct topo_rule *r = e->rule;
+
+    return (slice_eq(r->vhost, q->vhost) || (slice_eq(r->vhost, RULE_ANY) && !e->of_permission)) &&
+           (slice_eq(r->exchange, q->exchange) || slice_eq(r->exchange, RULE_ANY));
+}
+
+static inline bool applies(const struct entry *e, const struct access_question *q)
+{
+    return (e->selector == 0 || e->selector == q->selector) && (q->vhost.len == 0 || is_within(e, q)) &&
+           (e->hosts.bits == 0 || rule_hosts_have(&e->hosts, q->host)) &&
+           (q->is_pattern ? pattern_matches(e, q->name)
+                          : name_matches(e, q->name) || (e->rule->deny && might_match(e, q)));
+}
+
+static struct access_verdict because(bool allowed, const char *why)
+{
+    return (struct access_verdict){.allowed = allowed, .why = why};
+}
+
+static bool is_audit_topic(const struct access_question *q)
+{
+    return q->kind == RULE_TOPIC && slice_eq(q->name, AUDIT_TOPIC);
+}
+
+/* Declaring a stream queue over a topic that has none would be a way to any topic. */
+static bool is_use_of_queue(const struct topology *v, const struct access_question *q)
+{
+    return q->by_queue && (topo_topic_find(v, q->name) == NULL || topo_stream_queue(v, q->name) != NULL);
+}
+
+struct client {
+    const struct access_rights *rights;
+    const uint8_t *host;
+};
+
+static bool denies_keys(struct slice glob, const void *arg)
+{
+    const struct client *c = arg;
+    const struct entries *denied = &c->rights->denied[RULE_KEY];
+    struct access_question q = {
+        .kind = RULE_KEY, .name = glob, .host = c->host, .is_pattern = fixed_part(glob).len != glob.len};
+
+    for (uint32_t i = 0; i < denied->count; i++)
+        if (applies(&denied->items[i], &q))
+            return true;
+    return false;
+}
+
+/* Whether the topic or exchange carries keys that Redis might refuse this user. */
+static bool exposes_keys(const struct access_rights *r, const struct topology *v,
+                         const struct access_question *q)
+{
+    if (r->scope.keys_closed)
+        return key_bridge_any(v, q, NULL, NULL);
+    return r->denied[RULE_KEY].count != 0 && key_bridge_any(v, q, denies_keys, &(struct client){r, q->host});
+}
+
+/* What a user needs of Kafka's resources to use a key, a queue or a topic that it was granted. */
+static bool follows_from_grant(const struct access_rights *r, const struct topology *v,
+                               const struct access_question *q)
+{
+    const struct topo_queue *queue;
+
+    if (is_use_of_queue(v, q))
+        return true;
+    if (r->confined)
+        return false;
+    if (q->kind == RULE_GROUP || q->kind == RULE_TRANSACTIONAL_ID)
+        return r->allowed[RULE_TOPIC].count != 0 && !(q->operations & ~(MAY_READ | MAY_WRITE | MAY_DESCRIBE));
+    queue = q->kind == RULE_TOPIC ? topo_stream_queue(v, q->name) : NULL;
+    return q->by_redis || (queue != NULL && queue->owns_topic); /* access_decide asks the queue's rules */
+}
+
+static struct access_verdict usual_of_kafka(const struct access_rights *r, const struct topology *v,
+                                            const struct access_question *q)
+{
+    if (r->tagged == TOPO_ADMINISTERS)
+        return because(true, "the user is an administrator");
+    if (is_audit_topic(q))
+        return because(false, "the audit topic is for administrators and users allowed by a rule");
+    if (topo_rules_name(v, q->kind, q->name))
+        return because(false, "rules name the resource, and none of them allows this");
+    if (r->scope.kafka_closed && !follows_from_grant(r, v, q))
+        return because(
+            false, r->confined
+                       ? "the user was created through the management API, and has no rule and no tag kafka"
+                       : "the user is restricted in Redis or AMQP, and has no rule and no tag kafka");
+    if (q->kind == RULE_TOPIC && (q->by_queue || (q->operations & ~(MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS))) &&
+        exposes_keys(r, v, q))
+        return because(false,
+                       "the topic carries Redis keys, which needs a rule or unrestricted access to Redis");
+    /* Whoever alters the cluster writes rules and sets passwords, and so may do everything. */
+    if (q->kind == RULE_CLUSTER && (q->operations & MAY_ALTER) &&
+        !(slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) && q->local))
+        return because(false, "this needs an administrator, or a rule that allows it");
+    return because(true, "no rule names the resource");
+}
+
+/* As in RabbitMQ, a user's first topic permission on an exchange ends the freedom there. */
+static struct access_verdict usual_of_routing_keys(const struct access_rights *r,
+                                                   const struct access_question *q)
+{
+    const struct entries *list = &r->allowed[RULE_ROUTING_KEY];
+
+    for (uint32_t i = 0; i < list->count; i++)
+        if (is_within(&list->items[i], q))
+            return because(false, "the user has rules for this exchange, and none of them allows this");
+    return because(true, "the user has no rule that allows routing keys on this exchange");
+}
+
+/* 127.0.0.1 is open to every account of the machine: it may look after the node, but not make
+ * itself an administrator, who also gets in from outside. */
+static struct access_verdict usual_of_verbs(const struct access_rights *r, const struct access_question *q)
+{
+    if (r->tagged >= (q->verb == ACCESS_LOOKS ? TOPO_MONITORS : TOPO_ADMINISTERS))
+        return because(true, "the user has the required tag");
+    if (q->local && r->scope.restricted != 0 && !q->by_redis &&
+        (q->verb != ACCESS_LOOKS || (r->redis_protected && !slice_eq(r->user, ACCESS_NOBODY_OF_REDIS))))
+        return because(false, "a restricted user needs a tag or a rule, on the server's machine too");
+    if (q->verb != ACCESS_GRANTS && q->local)
+        return because(true, "the client is on the server's machine");
+    return because(false, q->verb == ACCESS_LOOKS ? "this needs the tag monitoring or administrator"
+                                                  : "this needs the tag administrator");
+}
+
+static struct access_verdict usual(const struct access_rights *r, const struct topology *v,
+                                   const struct access_question *q)
+{
+    if (rule_kinds[q->kind].face == FACE_KAFKA)
+        return usual_of_kafka(r, v, q);
+    if (q->kind == RULE_ROUTING_KEY)
+        return usual_of_routing_keys(r, q);
+    return q->kind == RULE_VERB ? usual_of_verbs(r, q) : because(false, "no rule allows it");
+}
+
+/* A permission for all exchanges is no grant for the keys that a capture sends to one of them. */
+static bool is_too_general(const struct access_rights *r, const struct topology *v, const struct entry *e,
+                           const struct access_question *q)
+{
+    return q->kind == RULE_EXCHANGE && (q->operations & MAY_READ) && e->of_permission &&
+           (e->test == BEGINNING || permission_pattern_matches_all(e->rule->name)) && exposes_keys(r, v, q);
+}
+
+static struct access_verdict decide(const struct access_rights *r, const struct topology *v,
+                                    const struct access_question *q)
+{
+    const struct entries *denied = &r->denied[q->kind], *allowed = &r->allowed[q->kind];
+    uint32_t reading = MAY_READ | MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS, missing = q->operations;
+    bool needs_own_rule = false;
+
+    if (is_audit_topic(q) && (q->operations & ~reading) &&
+        (r->tagged != TOPO_ADMINISTERS || (q->operations & (MAY_WRITE | MAY_CREATE))))
+        return because(false, "only the server writes the audit topic, and only administrators change it");
+    for (uint32_t i = 0; i < denied->count; i++) {
+        if ((denied->items[i].operations & q->operations) && applies(&denied->items[i], q)) {
+            if (!denied->items[i].of_anonymous)
+                return (struct access_verdict){.rule = denied->items[i].rule};
+            needs_own_rule = true;
+        }
+    }
+    /* No rule lets a user hand out rights, or it could give itself all others. */
+    for (uint32_t i = 0; i < allowed->count && q->verb != ACCESS_GRANTS; i++) {
+        const struct entry *e = &allowed->items[i];
+        /* In Redis' line one pattern has to allow all that a command does with a key. */
+        bool helps = e->selector != 0 ? (e->operations & q->operations) == q->operations
+                                      : (e->operations & missing) != 0;
+
+        if (!helps || !applies(e, q))
+            continue;
+        if ((needs_own_rule && slice_eq(e->rule->user, RULE_ANY)) || is_too_general(r, v, e, q))
+            continue;
+        missing &= ~e->operations;
+        if (missing == 0)
+            return (struct access_verdict){.allowed = true, .rule = e->rule};
+    }
+    return usual(r, v, q);
+}
+
+static bool queue_allows(const struct access_rights *r, const struct topo_queue *queue, uint32_t operation,
+                         const uint8_t *host)
+{
+    struct access_question entry = {
+        .kind = RULE_VHOST, .operations = MAY_USE, .name = queue->vhost, .host = host};
+    struct access_question q = {.kind = RULE_QUEUE,
+                                .operations = operation,
+                                .name = queue->name,
+                                .vhost = queue->vhost,
+                                .host = host};
+
+    return decide(r, NULL, &entry).allowed && decide(r, NULL, &q).allowed;
+}
+
+/* A topic that was made for a stream queue is no way around that queue's rules. Those who may alter the
+ * cluster without a rule are not asked: they could give themselves one. */
+static bool stream_queue_allows(const struct access_rights *r, const struct topology *v,
+                                const struct access_question *q)
+{
+    const struct topo_queue *queue = topo_stream_queue(v, q->name);
+    uint32_t looking = MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS;
+
+    if (queue == NULL || !queue->owns_topic || r->tagged == TOPO_ADMINISTERS ||
+        (q->local && r->scope.restricted == 0 &&
+         (slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) || slice_eq(r->user, ACCESS_NOBODY_OF_REDIS))))
+        return true;
+    if ((q->operations & ~looking) == 0)
+        return queue_allows(r, queue, MAY_READ, q->host) || queue_allows(r, queue, MAY_WRITE, q->host) ||
+               queue_allows(r, queue, MAY_CONFIGURE, q->host);
+    return (!(q->operations & MAY_READ) || queue_allows(r, queue, MAY_READ, q->host)) &&
+           (!(q->operations & MAY_WRITE) || queue_allows(r, queue, MAY_WRITE, q->host)) &&
+           (!(q->operations & ~(looking | MAY_READ | MAY_WRITE)) ||
+            queue_allows(r, queue, MAY_CONFIGURE, q->host));
+}
+
+bool access_allows_events(const struct access_rights *r, const uint8_t *host, bool local)
+{
+    struct access_question q = {
+        .kind = RULE_VERB, .operations = MAY_RUN, .name = ACCESS_EVENTS_VERB, .host = host, .local = local};
+
+    return decide(r, NULL, &q).allowed;
+}
+
+/* NULL, or why not. */
+static const char *events_topic_refusal(const struct access_rights *r, const struct access_question *q)
+{
+    if (q->operations & (MAY_WRITE | MAY_CREATE))
+        return "only the server writes the events topic";
+    if ((q->operations & ~(MAY_READ | MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS)) && r->tagged != TOPO_ADMINISTERS)
+        return "only administrators change the events topic";
+    return access_allows_events(r, q->host, q->local) ? NULL
+                                                      : "events need permission for verb:cluster.events";
+}
+
+struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
+                                    const struct access_question *q)
+{
+    struct access_verdict d = decide(r, v, q);
+    const char *why;
+
+    if (q->kind == RULE_TOPIC && d.allowed && slice_eq(q->name, EVENTS_TOPIC) &&
+        (why = events_topic_refusal(r, q)) != NULL)
+        return because(false, why);
+    if (q->kind == RULE_TOPIC && d.allowed && !q->by_queue && !stream_queue_allows(r, v, q))
+        return because(false, "the topic belongs to a stream queue whose rules do not allow this");
+    return d;
+}
+
+bool access_allows_redis_stream(const struct access_rights *r, const struct topology *v, struct slice name,
+                                const uint8_t *host, bool local)
+{
+    struct access_question key = {
+        .kind = RULE_KEY, .operations = MAY_READ | MAY_WRITE, .name = name, .host = host, .local = local};
+    struct access_question cluster = {.kind = RULE_CLUSTER,
+                                      .operations = MAY_ALTER,
+                                      .name = RULE_CLUSTER_NAME,
+                                      .host = host,
+                                      .local = local};
+    const struct topo_user *u = topo_user_find(v, r->user);
+    struct access_verdict of_key = decide(r, v, &key);
+
+    if (r->scope.keys_closed)
+        return access_is_granted(r, v, &cluster);
+    return decide(r, v, &cluster).allowed ||
+           (u != NULL && u->rules.len == 0 && !u->confined && (of_key.allowed || of_key.rule == NULL));
+}
+
+void access_digest_of_keys(const struct access_rights *r, uint32_t selector, struct access_digest *ret)
+{
+    const struct entries *denied = &r->denied[RULE_KEY], *allowed = &r->allowed[RULE_KEY];
+
+    ret->count = 0;
+    if (denied->count >= ARRAY_LEN(ret->rows))
+        return;
+    for (uint32_t i = 0; i < denied->count; i++)
+        ret->rows[ret->count++] =
+            (struct access_beginning){denied->items[i].fixed, denied->items[i].operations, true};
+    for (uint32_t i = 0; i < allowed->count && ret->count < ARRAY_LEN(ret->rows); i++) {
+        const struct entry *e = &allowed->items[i];
+
+        if (e->test == BEGINNING && e->hosts.bits == 0 && (e->selector == 0 || e->selector == selector))
+            ret->rows[ret->count++] = (struct access_beginning){e->fixed, e->operations, false};
+    }
+}
+
+/* Tries a name for each rule that allows, and one that only a rule for all names matches. */
+bool access_allows_some(const struct access_rights *r, const struct topology *v,
+                        const struct access_question *q)
+{
+    const struct entries *allowed = &r->allowed[q->kind];
+    struct access_question one = *q;
+
+    for (uint32_t i = 0; i < allowed->count; i++) {
+        uint8_t name[RULE_TEXT_MAX + 1] = {0};
+        const struct entry *e = &allowed->items[i];
+
+        memcpy(name, e->fixed.data, e->fixed.len);
+        one.name = slice_of(name, e->fixed.len + (e->test == BEGINNING));
+        if (access_decide(r, v, &one).allowed)
+            return true;
+    }
+    one.name = SLICE_LIT("");
+    return access_decide(r, v, &one).allowed;
+}
+
+bool access_is_granted(const struct access_rights *r, const struct topology *v,
+                       const struct access_question *q)
+{
+    struct access_verdict d = access_decide(r, v, q);
+
+    return d.allowed && (d.rule != NULL || r->tagged == TOPO_ADMINISTERS);
+}
+
+static bool allows_user(const struct topology *v, struct slice user, const struct access_question *q)
+{
+    struct access_rights *r = access_rights_new(v, user);
+    bool allowed = access_decide(r, v, q).allowed;
+
+    access_rights_free(r);
+    return allowed;
+}
+
+bool access_allows_as_in_kafka(const struct topology *v, struct slice user, const struct access_question *q)
+{
+    return allows_user(v, user, q) ||
+           (slice_eq(user, ACCESS_NOBODY_OF_REDIS) && q->local && allows_user(v, ACCESS_NOBODY_OF_KAFKA, q));
+}
+
+bool access_is_redis_option(struct slice name)
+{
+    return slice_glob(SLICE_LIT("resp.*"), name, true) || slice_glob(SLICE_LIT("kv.*"), name, true);
+}
+
+/* ---- a worker's cache ---- */
+
+static bool free_cached(struct slice key, void *value, void *arg)
+{
+    (void)key;
+    (void)arg;
+    access_rights_free(value);
+    return true;
+}
+
+void access_cache_fini(struct access_cache *c)
+{
+    pmap_each_prefix(&c->users, SLICE_NONE, free_cached, NULL);
+    pmap_free(&c->users);
+    *c = (struct access_cache){0};
+}
+
+const struct access_rights *access_cache_get(struct access_cache *c, const struct topology *v,
+                                             struct slice user)
+{
+    struct access_rights *r = c->rights_index == v->rights_index ? pmap_get(&c->users, user) : NULL;
+    struct pmap_retired replaced = {0};
+
+    if (GM_LIKELY(r != NULL))
+        return r;
+    if (c->rights_index != v->rights_index || c->users.count == CACHED_USERS_MAX)
+        access_cache_fini(c);
+    c->rights_index = v->rights_index;
+    r = access_rights_new(v, user);
+    (void)pmap_put(&c->users, user, r, &replaced);
+    pmap_retired_free(&replaced);
+    return r;
+}

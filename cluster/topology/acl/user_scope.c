@@ -1,0 +1,217 @@
+#include "cluster/topology/acl/user_scope.h"
+
+#include <stdio.h>
+
+#include "cluster/topology/acl/access.h"
+#include "cluster/topology/object.h"
+
+/* ---- Redis ACLs, in the form that ACL LIST shows ---- */
+
+static bool acl_contains(const struct topo_user *u, const char *text)
+{
+    return u->rules.len != 0 && memmem(u->rules.data, u->rules.len, text, strlen(text)) != NULL;
+}
+
+/* Channels do not count: ACL SETUSER gives a new user none, even with "~* +@all". */
+static bool acl_is_restricted(const struct topo_user *u)
+{
+    const uint8_t *selectors;
+    size_t len = u->rules.len;
+
+    if (len == 0)
+        return u->confined && !slice_eq(u->name, ACCESS_NOBODY_OF_REDIS);
+    selectors = memmem(u->rules.data, len, " (", 2);
+    if (selectors != NULL) /* they only add rights */
+        len = (size_t)(selectors - u->rules.data);
+    return !topo_user_has_rule(u, SLICE_LIT("~*")) || !topo_user_has_rule(u, SLICE_LIT("+@all")) ||
+           memmem(u->rules.data, len, " -", 2) != NULL;
+}
+
+bool user_acl_names_subcommand(const struct topology *v, struct slice name, struct slice subcommand)
+{
+    const struct topo_user *u = topo_user_find(v, name);
+    char word[64];
+
+    snprintf(word, sizeof(word), "+gomsg|%.*s", (int)subcommand.len, (const char *)subcommand.data);
+    return u != NULL && topo_user_has_rule(u, slice_str(word));
+}
+
+/* ---- permissions and rules ---- */
+
+bool permission_pattern_matches_all(struct slice pattern)
+{
+    if (pattern.len != 0 && pattern.data[0] == '^')
+        pattern = slice_of(pattern.data + 1, pattern.len - 1);
+    if (pattern.len != 0 && pattern.data[pattern.len - 1] == '$')
+        pattern.len--;
+    return slice_eq(pattern, SLICE_LIT(".*")) || slice_eq(pattern, SLICE_LIT(".+"));
+}
+
+bool permission_is_restricted(const struct topo_permission *p)
+{
+    return !permission_pattern_matches_all(p->configure) || !permission_pattern_matches_all(p->write) ||
+           !permission_pattern_matches_all(p->read);
+}
+
+struct summary {
+    unsigned restricted;
+    bool has_kafka_rules, has_other_grants, has_default_vhost;
+};
+
+static bool add_permission(struct slice key, void *value, void *arg)
+{
+    const struct topo_permission *p = value;
+    struct summary *s = arg;
+
+    (void)key;
+    s->has_other_grants = true;
+    if (permission_is_restricted(p))
+        s->restricted |= RESTRICTED_IN_AMQP;
+    else if (slice_eq(p->vhost, SLICE_LIT("/")))
+        s->has_default_vhost = true;
+    return true;
+}
+
+static bool add_rule(const struct topo_rule *rule, void *arg)
+{
+    static const unsigned restrictions[] = {[FACE_KAFKA] = RESTRICTED_IN_KAFKA,
+                                            [FACE_REDIS] = RESTRICTED_IN_REDIS,
+                                            [FACE_RABBITMQ] = RESTRICTED_IN_AMQP,
+                                            [FACE_OWN] = 0};
+    enum rule_face face = rule_kinds[rule->kind].face;
+    struct summary *s = arg;
+
+    s->has_kafka_rules |= face == FACE_KAFKA;
+    s->has_other_grants |= face != FACE_KAFKA && !rule->deny;
+    /* A topic permission refuses all routing keys that it does not match. */
+    if (rule->deny || (rule->kind == RULE_ROUTING_KEY && !permission_pattern_matches_all(rule->name)))
+        s->restricted |= restrictions[face];
+    return true;
+}
+
+static struct summary summarize(const struct topology *v, struct slice name)
+{
+    const struct topo_user *u = topo_user_find(v, name);
+    struct summary s = {.restricted = u != NULL && acl_is_restricted(u) ? RESTRICTED_IN_REDIS : 0};
+    struct buf key = {0};
+
+    if (name.len == 0)
+        return s;
+    topo_key_permission(&key, name, SLICE_NONE);
+    pmap_each_prefix(&v->permissions, buf_slice(&key), add_permission, &s);
+    buf_fini(&key);
+    if (s.has_default_vhost) /* it has what users begin with, and other permissions only add to that */
+        s.restricted &= ~RESTRICTED_IN_AMQP;
+    else if (s.has_other_grants && u != NULL && u->rules.len == 0 &&
+             topo_vhost_find(v, SLICE_LIT("/")) != NULL)
+        s.restricted |= RESTRICTED_IN_AMQP; /* it was limited to other vhosts */
+    topo_each_rule_of(v, name, add_rule, &s);
+    return s;
+}
+
+/* ---- kinds of users ---- */
+
+static bool default_needs_password(const struct topology *v)
+{
+    const struct topo_user *u = topo_user_find(v, ACCESS_NOBODY_OF_REDIS);
+
+    return u != NULL && u->rules.len != 0 &&
+           (!topo_user_has_rule(u, SLICE_LIT("nopass")) || topo_user_has_rule(u, SLICE_LIT("off")));
+}
+
+bool user_redis_is_protected(const struct topology *v)
+{
+    return default_needs_password(v) ||
+           (summarize(v, ACCESS_NOBODY_OF_REDIS).restricted & RESTRICTED_IN_REDIS);
+}
+
+static bool is_builtin_guest(const struct topology *v, struct slice name)
+{
+    const struct topo_user *u = slice_eq(name, SLICE_LIT("guest")) ? topo_user_find(v, name) : NULL;
+
+    return u != NULL && topo_user_password_ok(u, SLICE_LIT("guest"));
+}
+
+bool user_is_barred_from_redis(const struct topology *v, struct slice name)
+{
+    return is_builtin_guest(v, name) && user_redis_is_protected(v);
+}
+
+bool user_is_of_kafka(const struct topo_user *u)
+{
+    struct reader r = reader_of(u == NULL ? SLICE_NONE : u->verifiers);
+
+    for (struct topo_verifier verifier; topo_verifier_next(&r, &verifier);)
+        if (verifier.of.len == 0)
+            return true;
+    /* After gomsgctl has replaced the password, only the ACL tells. */
+    return u != NULL && u->verifiers.len != 0 && slice_eq(u->rules, SLICE_LIT(USER_ACL_OF_KAFKA));
+}
+
+bool user_has_kafka_rules(const struct topology *v, struct slice name)
+{
+    return summarize(v, name).has_kafka_rules;
+}
+
+bool user_has_rights_beyond_kafka(const struct topology *v, struct slice name)
+{
+    const struct topo_user *u = topo_user_find(v, name);
+
+    return slice_eq(name, ACCESS_NOBODY_OF_REDIS) || summarize(v, name).has_other_grants ||
+           (u != NULL && (u->tags.len != 0 || u->rules.len == 0 || acl_contains(u, " +")));
+}
+
+/* ---- the scope ---- */
+
+struct sender_search {
+    const struct topology *view;
+    bool keys_closed;
+};
+
+static bool check_sender(const struct topo_user *u, void *arg)
+{
+    struct sender_search *s = arg;
+
+    s->keys_closed = !slice_eq(u->name, USER_OF_LETTERS) && summarize(s->view, u->name).has_other_grants &&
+                     user_scope_of(s->view, u->name).keys_closed;
+    return !s->keys_closed;
+}
+
+/* A dead letter may come from any AMQP user, so it writes keys only if all of them may. */
+static struct user_scope scope_of_letters(const struct topology *v)
+{
+    struct sender_search s = {.view = v};
+
+    topo_each_user(v, check_sender, &s);
+    return (struct user_scope){.keys_closed = s.keys_closed};
+}
+
+struct user_scope user_scope_of(const struct topology *v, struct slice name)
+{
+    const struct topo_user *u = topo_user_find(v, name);
+    bool is_default = slice_eq(name, ACCESS_NOBODY_OF_REDIS);
+    struct user_scope scope = {0};
+
+    if (u == NULL && slice_eq(name, USER_OF_LETTERS))
+        return scope_of_letters(v);
+    if (slice_eq(name, ACCESS_NOBODY_OF_KAFKA) || (u == NULL && !is_default))
+        return (struct user_scope){.keys_closed = user_redis_is_protected(v)};
+    if (!is_default && topo_user_rights(u) == TOPO_ADMINISTERS)
+        return scope;
+    scope.restricted = summarize(v, name).restricted;
+    scope.kafka_closed = (scope.restricted & ~RESTRICTED_IN_KAFKA) && !user_is_of_kafka(u);
+    if (!is_default && u->confined) {
+        scope.restricted |= RESTRICTED_IN_AMQP;
+        scope.kafka_closed = true;
+    }
+    if (u != NULL && topo_user_has_tag(u, "kafka"))
+        scope.kafka_closed = false;
+    if (is_builtin_guest(v, name)) {
+        scope.is_public = true;
+        scope.restricted |= user_redis_is_protected(v) ? RESTRICTED_IN_REDIS : 0;
+        scope.restricted |= summarize(v, ACCESS_NOBODY_OF_KAFKA).restricted & RESTRICTED_IN_KAFKA;
+    }
+    scope.is_public |= is_default && !default_needs_password(v);
+    scope.keys_closed = (scope.restricted & RESTRICTED_IN_REDIS) != 0;
+    return scope;
+}

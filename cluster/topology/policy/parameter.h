@@ -1,0 +1,74 @@
+/* RabbitMQ's runtime parameters: JSON values by component, scope and name.
+ *
+ *   component         scope    name      value
+ *   policy            vhost    any       {"pattern", "definition", "priority", "apply-to"}: policy.h
+ *   operator_policy   vhost    any       the same
+ *   vhost-limits      vhost    limits    {"max-connections", "max-queues"}
+ *   user-limits       user     limits    {"max-connections", "max-channels"}
+ *   vhost-metadata    vhost    metadata  {"description", "tags", "default_queue_type", ...}
+ *   global            empty    any       anything
+ *   any other         vhost    any       anything: kept and shown, without effect
+ *
+ * A parameter goes with its vhost or user. All functions are pure and for any thread; one that is no
+ * worker reads between topology_pin and topology_unpin, and proposes by topology_propose_wait. */
+#ifndef GM_CLUSTER_TOPOLOGY_POLICY_PARAMETER_H
+#define GM_CLUSTER_TOPOLOGY_POLICY_PARAMETER_H
+
+#include <jansson.h>
+
+#include "cluster/topology/topology.h"
+
+#define PARAMETER_POLICY SLICE_LIT("policy")
+#define PARAMETER_OPERATOR_POLICY SLICE_LIT("operator_policy")
+#define PARAMETER_VHOST_LIMITS SLICE_LIT("vhost-limits")
+#define PARAMETER_USER_LIMITS SLICE_LIT("user-limits")
+#define PARAMETER_VHOST_METADATA SLICE_LIT("vhost-metadata")
+#define PARAMETER_GLOBAL SLICE_LIT("global")
+#define PARAMETER_NAME_OF_LIMITS SLICE_LIT("limits")
+#define PARAMETER_NAME_OF_METADATA SLICE_LIT("metadata")
+
+enum { PARAMETER_VALUE_MAX = 256 << 10, PARAMETERS_MAX = 100000 };
+
+struct topo_parameter {
+    struct slice component, scope, name;
+    struct slice value; /* JSON */
+    /* Read from the value when the parameter enters the topology. Nothing changes them. */
+    json_t *json;          /* owned; NULL: the value is no JSON */
+    struct policy *policy; /* owned; NULL: it is none */
+};
+
+const struct topo_parameter *topo_parameter_find(const struct topology *v, struct slice component,
+                                                 struct slice scope, struct slice name);
+/* Ordered by name within a scope, until fn returns false. A component or scope with data NULL: all. */
+void topo_each_parameter(const struct topology *v, struct slice component, struct slice scope,
+                         bool (*fn)(const struct topo_parameter *p, void *arg), void *arg);
+json_t *parameter_value(const struct topo_parameter *p); /* a copy for the caller; JSON's null if none */
+/* Whether RabbitMQ lists the component under /api/parameters and as "parameters" in definitions. */
+bool parameter_is_listed(struct slice component);
+
+/* Checks a value and appends the command that puts it. False: RabbitMQ's text was appended to `why`.
+ * A policy may lack "priority" and "apply-to", which are filled in.
+ * Answers: ERR_NOT_FOUND (no such vhost or user), ERR_LIMIT, ERR_UNSUPPORTED (below level 3). */
+bool parameter_put(struct buf *out, struct slice component, struct slice scope, struct slice name,
+                   const json_t *value, struct buf *why);
+/* The same for one member of the limits or of the metadata of a scope; the others stay as `v` has them.
+ * A NULL value takes the member out. The command has a guard (precondition.h); `out` is of no use after false. */
+bool parameter_put_member(struct buf *out, const struct topology *v, struct slice component,
+                          struct slice scope, const char *member, const json_t *value, struct buf *why);
+/* The bare commands. A deletion's answer: ERR_NOT_FOUND. */
+void topo_cmd_parameter_put(struct buf *out, const struct topo_parameter *p);
+void topo_cmd_parameter_delete(struct buf *out, struct slice component, struct slice scope,
+                               struct slice name);
+
+/* One of the limits of a vhost or user, such as "max-queues"; -1: there is none. */
+int64_t topo_limit(const struct topology *v, struct slice component, struct slice scope, const char *limit);
+/* "quorum" or "stream"; NULL: classic, or none was set. */
+const char *topo_default_queue_type(const struct topology *v, struct slice vhost);
+
+/* For the files of this folder. */
+void parameter_key(struct buf *out, struct slice component, struct slice scope, struct slice name);
+void parameter_fields_put(struct buf *out, const struct topo_parameter *p);
+void parameter_fields_read(struct reader *r, struct topo_parameter *ret); /* strings are borrowed */
+void parameter_write_term(struct buf *out, const json_t *value);          /* as Erlang prints it */
+
+#endif

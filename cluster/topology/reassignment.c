@@ -1,0 +1,86 @@
+/* See reassignment.h. The setting "replicas.<partition>" has two sets, each a u8 count and be32 nodes. */
+#include "cluster/topology/reassignment.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "cluster/topology/partition.h"
+
+enum { FACTOR_DEFAULT = 3, NAME_SIZE = 24 };
+
+static bool count_node(const struct topo_node *n, void *count)
+{
+    *(unsigned *)count += n->state != TOPO_NODE_JOINING && !topo_node_leaves(n);
+    return true;
+}
+
+unsigned topo_effective_factor(const struct topology *v, unsigned asked)
+{
+    unsigned nodes = 0;
+
+    topo_each_node(v, count_node, &nodes);
+    return MIN_OF(MAX_OF(nodes, 1u), asked != 0 ? asked : (unsigned)FACTOR_DEFAULT);
+}
+
+static const char *setting_of(uint32_t partition, char name[NAME_SIZE])
+{
+    snprintf(name, NAME_SIZE, "replicas.%u", partition);
+    return name;
+}
+
+static void read_nodes(struct reader *r, struct topo_replica_set *set)
+{
+    set->count = 0;
+    for (unsigned n = reader_u8(r); n > 0; n--)
+        (void)topo_set_add(set, reader_be32(r));
+}
+
+static void put_nodes(struct buf *out, const struct topo_replica_set *set)
+{
+    buf_put_u8(out, set->count);
+    for (unsigned i = 0; i < set->count; i++)
+        buf_put_be32(out, set->nodes[i]);
+}
+
+bool topo_wish_get(const struct topology *v, uint32_t partition, unsigned factor, struct topo_wish *ret)
+{
+    char name[NAME_SIZE];
+    struct slice value = v->configs.count == 0 ? SLICE_NONE : topo_config(v, setting_of(partition, name));
+    struct reader r;
+
+    if (value.data == NULL)
+        return false;
+    r = reader_of(value);
+    read_nodes(&r, &ret->replicas);
+    read_nodes(&r, &ret->origin);
+    for (unsigned i = 0; i < ret->replicas.count; i++) {
+        const struct topo_node *n = topo_node_find(v, ret->replicas.nodes[i]);
+
+        if (n == NULL || topo_node_leaves(n))
+            return false;
+    }
+    return !r.bad && ret->replicas.count == factor;
+}
+
+bool topo_set_same_order(const struct topo_replica_set *a, const struct topo_replica_set *b)
+{
+    return a->count == b->count && memcmp(a->nodes, b->nodes, a->count * sizeof(a->nodes[0])) == 0;
+}
+
+bool topo_wish_is_met(const struct topo_wish *w, const struct topo_partition *p)
+{
+    struct topo_replica_set replicas = topo_replicas(p);
+
+    return p->adding_count == 0 && topo_set_same_order(&replicas, &w->replicas);
+}
+
+void topo_cmd_wish(struct buf *out, uint32_t partition, const struct topo_wish *w)
+{
+    char name[NAME_SIZE];
+    struct buf value = {0};
+
+    put_nodes(&value, &w->replicas);
+    put_nodes(&value, &w->origin);
+    topo_cmd_config_put(out, slice_str(setting_of(partition, name)), buf_slice(&value));
+    buf_fini(&value);
+}

@@ -1,0 +1,138 @@
+/* A parcel of letters reaches its target. Nothing waits here but for the commit: whatever stands in the way
+ * is an error, and the courier comes again. */
+#include "base/mem.h"
+#include "cluster/bus/bus.h"
+#include "metrics/metrics.h"
+#include "protocols/amqp/deadletter/letters.h"
+#include "protocols/amqp/exchanges/plugins.h"
+
+void amqp_parcel_begin(struct buf *out, uint64_t target, uint64_t source, bool may_drop)
+{
+    buf_put_be64(out, target);
+    buf_put_be64(out, source);
+    buf_put_u8(out, may_drop);
+}
+
+int amqp_letters_enter(const struct amqp_front *f, uint32_t partition, bool exclusive,
+                       struct partition_guard *g)
+{
+    struct partition *p = partitions_get(f->o.partitions, partition);
+
+    return exclusive && f->o.bus != NULL ? partition_enter_upkeep(p, NULL, g)
+                                         : partition_enter(p, PARTITION_NO_KEYS, NULL, g);
+}
+
+/* An id that this view has not given out yet is of a queue to come. */
+static bool is_gone(const void *view, uint64_t id)
+{
+    const struct topology *v = view;
+
+    return id < v->next_id && topo_queue_by_id(v, id) == NULL;
+}
+
+static const struct queue_filter *filter_of(const void *view, uint64_t id, struct slice properties,
+                                            struct queue_filter *space)
+{
+    return amqp_filter_of(view, id, properties, space);
+}
+
+int amqp_parcel_take(const struct amqp_front *f, struct worker *w, struct slice request,
+                     struct log_commit *commit, int64_t *ret_end)
+{
+    const struct topology *v = topology_view(f->o.topology);
+    struct reader r = reader_of(request);
+    const struct topo_queue *target = topo_queue_by_id(v, reader_be64(&r));
+    struct queue_receipt receipt = {
+        .source = reader_be64(&r), .gone = is_gone, .filter_of = filter_of, .arg = v};
+    struct partition_guard g;
+    struct queue *q;
+    int err, left;
+
+    receipt.may_drop = reader_u8(&r) != 0;
+    receipt.letters = slice_of(r.p, reader_left(&r));
+    if (r.bad)
+        return ERR_MALFORMED;
+    if (target == NULL || target->stream)
+        return ERR_NOT_FOUND;
+    if (target->exclusive && target->owner_node != topology_node_id(f->o.topology))
+        return ERR_NOT_LEADER;
+    err = amqp_letters_enter(f, target->partition, target->exclusive, &g);
+    if (err != 0)
+        return err;
+    q = amqp_queue_open(f, w, partition_queues(g.p), target->id, &err);
+    if (q != NULL && target->durable && !partition_quorum_ok(g.p))
+        err = ERR_NO_REPLICAS;
+    if (err == 0)
+        err = queue_parcel_take(q, &receipt, worker_wall_ms(w));
+    if (err == 0)
+        metrics_add(METRIC_LETTERS_DROPPED, receipt.dropped);
+    if (err == 0 && target->durable) /* a repeat, too: the first may not be committed yet */
+        log_commit_add(commit, queue_log(q), log_end(queue_log(q)));
+    left = partition_leave(&g);
+    if (left < 0)
+        log_commit_cancel(commit);
+    *ret_end = receipt.end;
+    return err != 0 ? err : left;
+}
+
+/* ---- from other nodes ---- */
+
+struct answer {
+    struct log_commit commit;
+    struct list node;
+    struct bus *bus;
+    struct bus_request *request;
+    int64_t end;
+};
+
+static void answer(struct log_commit *commit, int err)
+{
+    struct answer *a = CONTAINER_OF(commit, struct answer, commit);
+    uint8_t end[8];
+
+    be64_put(end, (uint64_t)a->end);
+    bus_reply(a->bus, a->request, err, err == 0 ? slice_of(end, sizeof(end)) : SLICE_NONE);
+    list_remove(&a->node);
+    mem_free(a);
+}
+
+static void on_parcel(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
+{
+    struct amqp_arrivals *all = arg;
+    const struct amqp_front *f = all->front;
+    struct answer *a;
+    int err;
+
+    (void)from;
+    if (r == NULL || all->stopped)
+        return;
+    a = mem_zalloc(sizeof(*a));
+    a->bus = f->o.bus;
+    a->request = r;
+    list_push_back(&all->waiting, &a->node);
+    log_commit_init(&a->commit, f->o.data, answer);
+    err = amqp_parcel_take(f, f->o.data, payload, &a->commit, &a->end);
+    if (err != 0 || log_commit_arm(&a->commit))
+        answer(&a->commit, err);
+}
+
+void amqp_arrivals_init(struct amqp_arrivals *a, struct amqp_front *f)
+{
+    a->front = f;
+    list_init(&a->waiting);
+    if (f->o.bus != NULL)
+        bus_handle(f->o.bus, BUS_QUEUE_LETTERS, on_parcel, a);
+}
+
+void amqp_arrivals_stop(struct amqp_arrivals *all)
+{
+    struct list *n;
+
+    all->stopped = true;
+    while ((n = list_pop_front(&all->waiting)) != NULL) {
+        struct answer *a = LIST_ENTRY(n, struct answer, node);
+
+        log_commit_cancel(&a->commit);
+        mem_free(a);
+    }
+}

@@ -1,0 +1,192 @@
+/* A dead letter is routed as a publish to the dead-letter exchange would be, with the arguments and policies
+ * that hold now. Nobody's permissions are asked: the queue's declaration needed them. */
+#include "base/diag.h"
+#include "metrics/metrics.h"
+#include "protocols/amqp/deadletter/letters.h"
+#include "protocols/amqp/policy.h"
+#include "protocols/amqp/route.h"
+
+enum { DROP_SINCE_LEVEL = 8 };
+
+struct sorting {
+    struct queue_routing routing; /* first */
+    const struct topology *view;
+    struct slice vhost, queue;
+    struct slice exchange, key; /* data NULL: none */
+    bool delayed;               /* the queue is that exchange's */
+    bool needs_route;           /* at-least-once */
+    uint32_t node;
+    int64_t now_ms;
+    uint64_t last_step; /* of amqp_route_steps, for this hold of the partition */
+    struct buf headers, properties, targets;
+};
+
+static struct slice text_arg(struct slice args, const char *name)
+{
+    struct amqp_value v;
+
+    if (!amqp_table_find(args, name, &v) || v.type != 'S' || v.bytes.len > 255)
+        return SLICE_NONE;
+    return v.bytes;
+}
+
+static bool is_cycle(const struct sorting *s, struct slice headers, const struct amqp_target *t)
+{
+    const struct topo_queue *q = s->delayed ? NULL : topo_queue_by_id(s->view, t->queue_id);
+
+    if (q == NULL || topo_queue_is_hidden(q) || !amqp_death_is_cycle(headers, q->name))
+        return false;
+    DIAG_EVERY(DIAG_WARN, "amqp: message dropped: dead-letter cycle without a rejection",
+               "vhost=\"%.*s\" from=\"%.*s\" to=\"%.*s\"", SLICE_FMT(s->vhost), SLICE_FMT(s->queue),
+               SLICE_FMT(q->name));
+    return true;
+}
+
+/* One intent for neighbours in the route that have one filter, which nearly always are all. */
+static void add_intents(struct sorting *s, const struct amqp_route *route, struct slice headers,
+                        const struct queue_message *m)
+{
+    uint64_t *ids = (uint64_t *)buf_reserve(&s->targets, route->count * sizeof(*ids) + 1);
+    size_t n = 0;
+
+    for (uint32_t i = 0; i < route->count; i++) {
+        const struct amqp_target *t = &route->targets[i];
+
+        if (!is_cycle(s, headers, t))
+            ids[n++] = t->queue_id;
+        if (n != 0 && (i + 1 == route->count || t[1].filter != t->filter)) {
+            queue_routing_add(&s->routing, ids, n, t->filter, m);
+            n = 0;
+        }
+    }
+}
+
+/* Makes *p and *letter what the targets get. */
+static void rewrite(struct sorting *s, const struct queue_message_view *m, enum queue_death reason,
+                    struct amqp_properties *p, struct queue_message *letter)
+{
+    buf_clear(&s->headers);
+    if (s->delayed) {
+        amqp_delay_over(p->headers, &s->headers);
+    } else {
+        amqp_death_headers(&(struct amqp_death){s->queue, reason, s->now_ms, s->key.data != NULL}, m, p,
+                           &s->headers);
+        p->flags &= (uint16_t)~AMQP_HAS_expiration;
+        letter->died = true;
+        letter->exchange = s->exchange;
+    }
+    if (s->key.data != NULL) {
+        letter->routing_key = s->key;
+        letter->blind_keys = SLICE_NONE;
+    }
+    p->flags |= AMQP_HAS_headers;
+    p->headers = buf_slice(&s->headers);
+    buf_clear(&s->properties);
+    amqp_properties_write(p, &s->properties);
+    letter->properties = buf_slice(&s->properties);
+    letter->expiration_ms = amqp_expiration_of(p);
+    if (letter->blind_keys.len != 0) { /* for routing alone */
+        amqp_table_put_array(&s->headers, "BCC", letter->blind_keys);
+        p->headers = buf_slice(&s->headers);
+    }
+}
+
+static bool route_one(struct queue_routing *r, const struct queue_message_view *m, enum queue_death reason)
+{
+    struct sorting *s = CONTAINER_OF(r, struct sorting, routing);
+    struct queue_message letter = queue_message_of(m);
+    struct amqp_route *route = NULL;
+    struct amqp_properties p;
+    size_t before = r->intents.len;
+    bool routed;
+
+    if (s->exchange.data == NULL || amqp_properties_read(m->properties, &p) != 0)
+        return true; /* its policy was taken away */
+    rewrite(s, m, reason, &p, &letter);
+    routed = amqp_route_message(s->view,
+                                &(struct amqp_routed){.vhost = s->vhost,
+                                                      .exchange = s->exchange,
+                                                      .routing_key = letter.routing_key,
+                                                      .properties = &p,
+                                                      .node = s->node,
+                                                      .inside = true},
+                                &route) == 0 &&
+             !route->unroutable;
+    r->enough = amqp_route_steps > s->last_step;
+    if (!routed && s->needs_route)
+        DIAG_EVERY(DIAG_WARN, "amqp: dead letters wait for a route",
+                   "vhost=\"%.*s\" queue=\"%.*s\" exchange=\"%.*s\"", SLICE_FMT(s->vhost),
+                   SLICE_FMT(s->queue), SLICE_FMT(s->exchange));
+    else if (route != NULL)
+        add_intents(s, route, p.headers, &letter);
+    amqp_route_free(route);
+    if (!routed && s->needs_route)
+        return false;
+    metrics_add(r->intents.len != before ? METRIC_LETTERS_ROUTED : METRIC_LETTERS_DROPPED, 1);
+    return true;
+}
+
+int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queue *q, struct queue_routing *r)
+{
+    struct sorting s = {.routing = *r,
+                        .view = topology_view(f->o.topology),
+                        .node = topology_node_id(f->o.topology),
+                        .now_ms = worker_wall_ms(w),
+                        .last_step = amqp_route_steps + AMQP_TURN_STEPS};
+    const struct topo_queue *declared = topo_queue_by_id(s.view, queue_id(q));
+    const struct topo_exchange *x = declared == NULL ? NULL : topo_delaying_exchange(s.view, declared);
+    struct buf space = {0};
+    int err;
+
+    if (declared == NULL && (declared = queue_letters_declared(q)) == NULL)
+        return ERR_NOT_FOUND;
+    if (x != NULL) {
+        s.delayed = true;
+        s.vhost = x->vhost;
+        s.exchange = x->name;
+    } else {
+        struct slice args = amqp_queue_effective(s.view, declared, &space).args;
+
+        s.vhost = declared->vhost;
+        s.queue = declared->name;
+        s.exchange = text_arg(args, "x-dead-letter-exchange");
+        s.key = text_arg(args, "x-dead-letter-routing-key");
+        s.needs_route = slice_eq(text_arg(args, "x-dead-letter-strategy"), SLICE_LIT("at-least-once"));
+    }
+    s.routing.route = route_one;
+    s.routing.version = s.view->index;
+    err = queue_route_dead(q, &s.routing, s.now_ms);
+    *r = s.routing;
+    buf_fini(&s.headers);
+    buf_fini(&s.properties);
+    buf_fini(&s.targets);
+    buf_fini(&space);
+    return err;
+}
+
+/* Without a strategy. Delayed messages are no dead letters: their publishers were promised a delivery. */
+static bool drops_by_default(const struct amqp_front *f, const struct topology *v, const struct topo_queue *q)
+{
+    uint8_t overflow = __atomic_load_n(&f->limits.dead_letter_overflow, __ATOMIC_RELAXED);
+
+    if (!q->durable || topo_queue_is_delays(q))
+        return !q->durable;
+    return overflow == AMQP_OVERFLOW_AUTO ? v->formed_level >= DROP_SINCE_LEVEL
+                                          : overflow == AMQP_OVERFLOW_DROP;
+}
+
+bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source)
+{
+    const struct topology *v = topology_view(f->o.topology);
+    const struct topo_queue *q = topo_queue_by_id(v, source);
+    struct buf space = {0};
+    struct slice strategy;
+    bool may;
+
+    if (q == NULL)
+        return true;
+    strategy = text_arg(amqp_queue_effective(v, q, &space).args, "x-dead-letter-strategy");
+    may = strategy.data == NULL ? drops_by_default(f, v, q) : slice_eq(strategy, SLICE_LIT("at-most-once"));
+    buf_fini(&space);
+    return may;
+}

@@ -1,0 +1,83 @@
+/* Exceptions (section 1.2): a handler marks that its channel or connection has failed; the frame loop, or the
+ * turn's end, carries it out (channel_close.c). From the mark on, nothing the client sends there counts but the end
+ * of the closing. */
+#include "base/diag.h"
+#include "base/mem.h"
+#include "protocols/amqp/session.h"
+
+static size_t reply_text(char text[256], unsigned code, const char *fmt, va_list ap)
+{
+    const char *name = amqp_reply_name(code);
+    char whole[1024];
+    int n = snprintf(whole, sizeof(whole), "%s - ", name == NULL ? "INTERNAL_ERROR" : name);
+
+    n += vsnprintf(whole + n, sizeof(whole) - (size_t)n, fmt, ap);
+    if (n > 255) {
+        memcpy(text, whole, 252);
+        memcpy(text + 252, "...", 4);
+        return 255;
+    }
+    memcpy(text, whole, (size_t)n + 1);
+    return (size_t)n;
+}
+
+static void mark(struct amqp_session *s, struct amqp_failure **failure, unsigned code, const char *text,
+                 size_t len)
+{
+    *failure = mem_alloc(sizeof(**failure));
+    **failure = (struct amqp_failure){.code = (uint16_t)code, .method = s->method, .len = (uint8_t)len};
+    memcpy((*failure)->text, text, len);
+    amqp_stats_error(code);
+    if (!list_linked(&s->failing))
+        list_push_back(&s->aw->failing, &s->failing);
+    worker_hook_once(s->aw->worker, &s->aw->hook);
+}
+
+static void connection_failed(struct amqp_session *s, unsigned code, const char *text, size_t len)
+{
+    if (s->conn == NULL || s->state >= AMQP_CLOSING)
+        return;
+    amqp_count(&s->aw->count.connection_errors, 1);
+    s->state = AMQP_CLOSING;
+    s->closing_since_us = worker_now_us(s->aw->worker);
+    mark(s, &s->failure, code, text, len);
+    diag_debug("amqp connection error", "conn=%llu code=%u text=\"%.*s\"", (unsigned long long)s->conn_id,
+               code, (int)len, text);
+}
+
+int amqp_connection_fail(struct amqp_session *s, unsigned code, const char *fmt, ...)
+{
+    char text[256];
+    va_list ap;
+    size_t n;
+
+    va_start(ap, fmt);
+    n = reply_text(text, code, fmt, ap);
+    va_end(ap);
+    connection_failed(s, code, text, n);
+    return 0;
+}
+
+int amqp_fail(struct amqp_channel *ch, unsigned code, const char *fmt, ...)
+{
+    struct amqp_session *s = ch->session;
+    char text[256];
+    va_list ap;
+    size_t n;
+
+    va_start(ap, fmt);
+    n = reply_text(text, code, fmt, ap);
+    va_end(ap);
+    if (amqp_reply_is_hard(code)) {
+        connection_failed(s, code, text, n);
+        return 0;
+    }
+    if (s->conn == NULL || ch->state != AMQP_CHANNEL_OPEN)
+        return 0;
+    amqp_count(&s->aw->count.channel_errors, 1);
+    ch->state = AMQP_CHANNEL_CLOSING;
+    mark(s, &ch->failure, code, text, n);
+    diag_debug("amqp channel error", "conn=%llu channel=%u code=%u text=\"%.*s\"",
+               (unsigned long long)s->conn_id, ch->number, code, (int)n, text);
+    return 0;
+}

@@ -1,0 +1,186 @@
+#include "protocols/amqp/internal_session.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "protocols/amqp/methods.h"
+
+/* Longer than a handler waits for the topology or for a queue's leader. */
+enum { PATIENCE_MS = 30000, READ_SIZE = 16 << 10, FRAME_ANY = 1 << 30 };
+
+/* Without a tick: a visit has no heartbeats and no login that could lapse. */
+#define VISIT_OPS(audit_name)                                                                                \
+    {                                                                                                        \
+        .protocol = CONN_AMQP, .name = (audit_name), .open = amqp_session_open, .input = amqp_session_input, \
+        .writable = amqp_session_writable, .closed = amqp_session_closed,                                    \
+        .input_max = (size_t)AMQP_VISIT_FRAME_MAX * 2, .output_hard_max = (size_t)1 << 31                    \
+    }
+static const struct conn_ops http_ops = VISIT_OPS("http"), ctl_ops = VISIT_OPS("ctl");
+
+struct arrival {
+    struct amqp_front *front;
+    const struct amqp_visitor *who;
+    int fd;
+};
+
+static void arrive(struct worker *w, void *arg)
+{
+    static const struct sockaddr_storage here = {.ss_family = AF_UNIX};
+    const struct arrival *a = arg;
+    const struct amqp_visitor *who = a->who;
+    struct amqp_session *s;
+    struct conn *c;
+
+    if (conn_adopt(w, a->fd, who->address != NULL ? &http_ops : &ctl_ops, a->front, &c) < 0)
+        return;
+    conn_speak_for(c, who->address != NULL ? who->address : &here);
+    s = c->session;
+    s->user = slice_of(mem_strdup_slice(who->user), who->user.len);
+    s->vhost = slice_of(mem_strdup_slice(who->vhost), who->vhost.len);
+    s->visit = true;
+    s->all_rights = who->all_rights;
+    s->frame_max = AMQP_VISIT_FRAME_MAX;
+    s->state = AMQP_RUNNING;
+    if (amqp_may_enter(s, s->vhost))
+        (void)amqp_channel_new(s, AMQP_VISIT_CHANNEL);
+    else
+        amqp_connection_fail(s, AMQP_ACCESS_REFUSED, "access to vhost '%.*s' refused for user '%.*s'",
+                             SLICE_FMT(s->vhost), SLICE_FMT(s->user));
+}
+
+static bool fail(struct amqp_visit *v, unsigned code, struct slice text)
+{
+    if (v->code == 0) {
+        v->code = (uint16_t)code;
+        snprintf(v->text, sizeof(v->text), "%.*s", SLICE_FMT(text));
+    }
+    return false;
+}
+
+void amqp_visit_begin(struct amqp_visit *v, struct amqp_front *f, const struct amqp_visitor *who)
+{
+    static unsigned turn;
+    unsigned index = __atomic_fetch_add(&turn, 1, __ATOMIC_RELAXED) % workers_client_count(f->o.workers);
+    int pair[2];
+
+    *v = (struct amqp_visit){.fd = -1};
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair) < 0) {
+        fail(v, AMQP_RESOURCE_ERROR, SLICE_LIT("the node is out of file descriptors"));
+        return;
+    }
+    v->fd = pair[0];
+    worker_run(workers_get(f->o.workers, index), arrive, &(struct arrival){f, who, pair[1]});
+}
+
+/* Behind a read or write that did nothing. False: it is of no use to try again. */
+static bool await(struct amqp_visit *v, ssize_t result, short events)
+{
+    if (result == 0 || (errno != EAGAIN && errno != EINTR))
+        return false;
+    return poll(&(struct pollfd){.fd = v->fd, .events = events}, 1, PATIENCE_MS) != 0;
+}
+
+/* When the session has stopped reading, what it said last tells why. */
+void amqp_visit_send(struct amqp_visit *v)
+{
+    for (size_t at = 0; at < v->out.len && v->code == 0;) {
+        ssize_t n = send(v->fd, v->out.data + at, v->out.len - at, MSG_NOSIGNAL);
+
+        if (n > 0)
+            at += (size_t)n;
+        else if (!await(v, n, POLLOUT))
+            break;
+    }
+    buf_clear(&v->out);
+}
+
+static bool read_frame(struct amqp_visit *v, struct amqp_frame *f)
+{
+    while (v->code == 0) {
+        uint8_t *room = buf_reserve(&v->in, READ_SIZE);
+        ssize_t n = amqp_frame_read(slice_of(v->in.data + v->taken, v->in.len - v->taken), FRAME_ANY, f);
+
+        if (n > 0) {
+            v->taken += (size_t)n;
+            return true;
+        }
+        CHECK(n == 0);
+        if (v->taken != 0) {
+            buf_consume(&v->in, v->taken);
+            v->taken = 0;
+            continue;
+        }
+        n = read(v->fd, room, READ_SIZE);
+        if (n > 0)
+            buf_advance(&v->in, (size_t)n);
+        else if (!await(v, n, POLLIN))
+            fail(v, AMQP_INTERNAL_ERROR, SLICE_LIT("no answer came: the outcome is unknown"));
+    }
+    return false;
+}
+
+static bool read_content(struct amqp_visit *v)
+{
+    struct slice properties;
+    struct amqp_frame f;
+    uint16_t class;
+    uint64_t size;
+
+    buf_clear(&v->content_fields);
+    buf_put_slice(&v->content_fields, v->fields);
+    v->fields = buf_slice(&v->content_fields);
+    if (!read_frame(v, &f))
+        return false;
+    CHECK(amqp_content_header_read(f.payload, &class, &size, &properties) == 0);
+    buf_clear(&v->properties);
+    buf_put_slice(&v->properties, properties);
+    for (buf_clear(&v->body); v->body.len < size; buf_put_slice(&v->body, f.payload))
+        if (!read_frame(v, &f))
+            return false;
+    return true;
+}
+
+/* channel.close and connection.close begin alike. */
+static bool closed(struct amqp_visit *v)
+{
+    struct reader r = reader_of(v->fields);
+    unsigned code = reader_be16(&r);
+    struct slice text = reader_slice(&r, reader_u8(&r));
+    const uint8_t *dash = text.len == 0 ? NULL : memmem(text.data, text.len, " - ", 3);
+
+    return fail(v, code, dash == NULL ? text : slice_of(dash + 3, text.len - (size_t)(dash + 3 - text.data)));
+}
+
+bool amqp_visit_hear(struct amqp_visit *v)
+{
+    struct amqp_frame f;
+
+    amqp_visit_send(v);
+    if (!read_frame(v, &f))
+        return false;
+    CHECK(f.type == AMQP_FRAME_METHOD && f.payload.len >= 4);
+    v->method = be32_get(f.payload.data);
+    v->fields = slice_of(f.payload.data + 4, f.payload.len - 4);
+    if (v->method == AMQP_ID_channel_close || v->method == AMQP_ID_connection_close)
+        return closed(v);
+    return (v->method != AMQP_ID_basic_get_ok && v->method != AMQP_ID_basic_return) || read_content(v);
+}
+
+bool amqp_visit_settle(struct amqp_visit *v)
+{
+    amqp_put_channel_close(&v->out, AMQP_VISIT_CHANNEL, &(struct amqp_channel_close){.reply_code = 200});
+    return amqp_visit_hear(v);
+}
+
+void amqp_visit_end(struct amqp_visit *v)
+{
+    if (v->fd >= 0)
+        close(v->fd);
+    buf_fini(&v->out);
+    buf_fini(&v->in);
+    buf_fini(&v->content_fields);
+    buf_fini(&v->properties);
+    buf_fini(&v->body);
+}

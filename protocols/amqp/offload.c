@@ -1,0 +1,192 @@
+/* Long messages are written into their queues' logs on a background thread: to copy 60 MB into a log takes up to a
+ * second, in which the worker's other connections would wait. The session's input waits as for a partition. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/thread.h"
+#include "protocols/amqp/batch.h"
+#include "protocols/amqp/block_publisher.h"
+#include "protocols/amqp/exchanges/plugins.h"
+
+#define AGAIN_US 200 /* somebody else has the partition */
+
+struct writing {
+    uint32_t op; /* of the batch */
+    uint64_t queue_id;
+    struct queue_message message;
+    struct queue_filter filter;
+    struct slice body;
+    bool needs_replicas; /* it is confirmed when enough have it */
+    int64_t offset;
+    int err;
+};
+
+struct amqp_aside {
+    struct bg_job job;
+    struct amqp_session *session;
+    struct partition *partition;
+    struct log_commit *commit; /* of the batch's round; NULL: nobody waits */
+    int64_t now_ms;
+    bool ended;
+    bool nothing_done; /* the partition or a queue is not there as it was: the worker sees to it */
+    int err;           /* of all */
+    uint32_t count;
+    struct writing all[];
+};
+
+static bool has_queues(const struct amqp_aside *a, const struct queue_table *t)
+{
+    for (uint32_t i = 0; i < a->count; i++) {
+        if (queue_find(t, a->all[i].queue_id) == NULL)
+            return false;
+    }
+    return true;
+}
+
+static void publish_all(struct amqp_aside *a, const struct partition_guard *g)
+{
+    struct queue_table *t = partition_queues(g->p);
+    bool enough = partition_quorum_ok(g->p);
+    int shortage = 0, err;
+
+    for (uint32_t i = 0; i < a->count; i++) {
+        struct writing *w = &a->all[i];
+
+        w->err = w->needs_replicas && !enough ? ERR_NO_REPLICAS : shortage;
+        if (w->err == 0)
+            w->err = queue_publish(queue_find(t, w->queue_id), &w->message, a->now_ms, &w->offset);
+        if (amqp_is_shortage(w->err))
+            shortage = w->err;
+    }
+    if (a->commit != NULL)
+        log_commit_begin(a->commit); /* this node may have led again only since it was asked */
+    err = queue_table_flush(t, a->commit);
+    for (uint32_t i = 0; i < a->count && err != 0; i++) {
+        struct writing *w = &a->all[i];
+
+        if (w->err == 0 && (err != ERR_NOSPACE || queue_flush_lost(queue_find(t, w->queue_id), w->offset)))
+            w->err = err;
+    }
+}
+
+static void run(struct bg_job *job)
+{
+    struct amqp_aside *a = CONTAINER_OF(job, struct amqp_aside, job);
+    struct partition_guard g;
+    int err;
+
+    /* The work that ends a handover needs these threads: none of them waits for that. */
+    while ((err = partition_enter(a->partition, PARTITION_NO_KEYS, NULL, &g)) == ERR_BUSY &&
+           partition_role(a->partition) != PARTITION_PARKED)
+        thread_sleep_us(AGAIN_US);
+    a->nothing_done = err != 0;
+    if (err != 0)
+        return;
+    if (has_queues(a, partition_queues(g.p)))
+        publish_all(a, &g);
+    else
+        a->nothing_done = true;
+    err = partition_leave(&g);
+    if (err < 0)
+        a->err = err;
+}
+
+static void done(struct bg_job *job)
+{
+    struct amqp_aside *a = CONTAINER_OF(job, struct amqp_aside, job);
+
+    a->ended = true;
+    amqp_session_continue(a->session);
+}
+
+/* A queue that was deleted counts as having taken the message (rule 16). */
+static bool takes(struct amqp_session *s, struct queue_table *t, struct amqp_op *op)
+{
+    int err;
+
+    if (op->kind != AMQP_OP_PUBLISH)
+        return false;
+    if (amqp_queue_enter(s, t, op->queue_id, &err) != NULL)
+        return true;
+    if (err != ERR_NOT_FOUND)
+        amqp_publish_failed(s->batch, op, err);
+    op->kind = AMQP_OP_DONE;
+    return false;
+}
+
+static void add(struct amqp_aside *a, const struct amqp_batch *b, uint32_t op)
+{
+    const struct amqp_publish *p = &b->publishes[b->ops[op].item];
+    struct writing *w = &a->all[a->count++];
+
+    *w = (struct writing){.op = op,
+                          .queue_id = b->ops[op].queue_id,
+                          .body = p->body,
+                          .offset = INT64_MAX,
+                          .needs_replicas = p->persistent && (p->confirm != 0 || b->transaction != NULL),
+                          .message = {.exchange = p->exchange,
+                                      .routing_key = p->routing_key,
+                                      .properties = p->properties,
+                                      .blind_keys = p->blind_keys,
+                                      .body = &w->body,
+                                      .body_count = 1,
+                                      .cannot_wait = amqp_batch_cannot_wait(p->channel->session),
+                                      .persistent = p->persistent,
+                                      .priority = p->priority,
+                                      .expiration_ms = p->expiration_ms}};
+    if (b->ops[op].filter != 0)
+        w->message.filter = amqp_filter_of(amqp_session_view(p->channel->session), b->ops[op].filter,
+                                           p->properties, &w->filter);
+}
+
+int amqp_aside_start(struct amqp_session *s, const struct amqp_batch_part *part, struct partition_guard *g)
+{
+    struct amqp_batch *b = s->batch;
+    struct amqp_aside *a;
+    uint32_t n = 0;
+
+    for (uint32_t i = part->first; i != 0; i = b->ops[i].next)
+        n += takes(s, partition_queues(g->p), &b->ops[i]);
+    (void)partition_leave(g);
+    if (n == 0)
+        return 0;
+    a = mem_zalloc(sizeof(*a) + n * sizeof(a->all[0]));
+    for (uint32_t i = part->first; i != 0; i = b->ops[i].next) {
+        if (b->ops[i].kind == AMQP_OP_PUBLISH)
+            add(a, b, i);
+    }
+    if (part->commit) {
+        if (b->round == NULL)
+            b->round = amqp_round_new(s);
+        a->commit = &b->round->hold.commit;
+    }
+    a->session = s;
+    a->partition = partitions_get(s->front->o.partitions, part->partition);
+    a->now_ms = worker_wall_ms(s->aw->worker);
+    a->job.run = run;
+    a->job.done = done;
+    a->job.reply_to = s->aw->worker;
+    b->aside = a;
+    amqp_session_park(s);
+    bg_submit(s->front->o.workers, BG_FREE, &a->job);
+    return ERR_PARKED;
+}
+
+bool amqp_aside_end(struct amqp_batch *b)
+{
+    struct amqp_aside *a = b->aside;
+
+    if (!a->ended)
+        return false;
+    b->aside = NULL;
+    for (uint32_t i = 0; i < a->count && !a->nothing_done; i++) {
+        struct amqp_op *op = &b->ops[a->all[i].op];
+
+        op->kind = AMQP_OP_DONE;
+        if (a->all[i].err != 0)
+            amqp_publish_refused(a->session, op, a->all[i].err);
+        else if (a->err != 0)
+            amqp_publish_failed(b, op, a->err);
+    }
+    mem_free(a);
+    return true;
+}

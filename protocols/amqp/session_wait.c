@@ -1,0 +1,303 @@
+/* How a session waits: for a partition's lock, a queue that is being opened, the worker's next turn, an
+ * answer. Its input is paused meanwhile; amqp_session_continue follows. */
+#include "base/mem.h"
+#include "cluster/topology/acl/audit.h"
+#include "protocols/amqp/policy.h"
+#include "protocols/amqp/session.h"
+
+void amqp_session_park(struct amqp_session *s)
+{
+    if (s->parked)
+        return;
+    s->parked = true;
+    if (s->conn != NULL)
+        conn_pause_input(s->conn);
+}
+
+struct warming {
+    struct bg_job job;
+    struct log_span span;
+    struct queue_copy *copy;
+    void (*done)(void *arg, struct queue_copy *copy);
+    void *arg;
+};
+
+static void warm_run(struct bg_job *job)
+{
+    struct warming *w = CONTAINER_OF(job, struct warming, job);
+
+    /* An error shows when the messages are read. */
+    w->copy = queue_copy_new(&w->span);
+    if (w->copy == NULL)
+        (void)queue_warm(&w->span);
+}
+
+static void warm_done(struct bg_job *job)
+{
+    struct warming *w = CONTAINER_OF(job, struct warming, job);
+    void (*done)(void *arg, struct queue_copy *copy) = w->done;
+    struct queue_copy *copy = w->copy;
+    void *arg = w->arg;
+
+    log_span_release(&w->span);
+    mem_free(w);
+    done(arg, copy);
+}
+
+void amqp_warm(const struct amqp_front *f, struct worker *reply_to, const struct log_span *span,
+               void (*done)(void *arg, struct queue_copy *copy), void *arg)
+{
+    struct warming *w = mem_zalloc(sizeof(*w));
+
+    w->span = *span;
+    w->done = done;
+    w->arg = arg;
+    w->job.reply_to = reply_to;
+    w->job.run = warm_run;
+    w->job.done = warm_done;
+    bg_submit(f->o.workers, BG_DISK, &w->job);
+}
+
+static void disk_was_read(void *arg, struct queue_copy *copy)
+{
+    struct amqp_session *s = arg;
+
+    queue_copy_unref(s->wait->copy);
+    s->wait->copy = copy;
+    s->wait->warming = false;
+    s->wait->read_cold = true;
+    amqp_session_continue(s);
+}
+
+int amqp_session_await_disk(struct amqp_session *s, const struct log_span *span)
+{
+    amqp_session_wait(s)->warming = true;
+    amqp_warm(s->front, s->aw->worker, span, disk_was_read, s);
+    return AMQP_AGAIN;
+}
+
+static void rested(struct worker *w, struct mail *m)
+{
+    struct amqp_session *s = CONTAINER_OF(m, struct amqp_session, rest);
+
+    (void)w;
+    s->resting = false;
+    amqp_session_continue(s);
+}
+
+void amqp_session_rest(struct amqp_session *s)
+{
+    amqp_session_park(s);
+    if (s->resting)
+        return;
+    s->resting = true;
+    s->rest.deliver = rested;
+    worker_post(s->aw->worker, &s->rest);
+}
+
+struct amqp_wait *amqp_session_wait(struct amqp_session *s)
+{
+    if (s->wait == NULL) {
+        s->wait = mem_zalloc(sizeof(*s->wait));
+        s->wait->session = s;
+    }
+    return s->wait;
+}
+
+void amqp_session_wait_drop(struct amqp_session *s)
+{
+    struct amqp_wait *w = s->wait;
+
+    if (w == NULL)
+        return;
+    CHECK(!(w->proposed && !w->answered) && !w->warming);
+    if (w->committing)
+        log_commit_cancel(&w->commit);
+    CHECK(!w->asking);
+    if (w->look != NULL)
+        w->look_free(w->look);
+    queue_copy_unref(w->copy);
+    buf_fini(&w->ask_answer);
+    buf_fini(&w->proposal.command);
+    mem_free(w);
+    s->wait = NULL;
+}
+
+const struct topology *amqp_session_view(const struct amqp_session *s)
+{
+    return topology_view(s->front->o.topology);
+}
+
+static void answered(struct topology_proposal *p)
+{
+    struct amqp_wait *w = CONTAINER_OF(p, struct amqp_wait, proposal);
+
+    w->answered = true;
+    amqp_session_continue(w->session);
+}
+
+int amqp_propose(struct amqp_session *s)
+{
+    struct amqp_wait *w = amqp_session_wait(s);
+
+    w->proposed = true;
+    w->answered = false;
+    w->proposal.worker = s->aw->worker;
+    w->proposal.done = answered;
+    amqp_session_park(s);
+    audit_proposal(&w->proposal, amqp_session_view(s), s->conn, s->user);
+    topology_propose(s->front->o.topology, &w->proposal);
+    return AMQP_AGAIN;
+}
+
+void amqp_session_unpark(struct worker *w, struct partition_park *park)
+{
+    (void)w;
+    amqp_session_continue(CONTAINER_OF(park, struct amqp_session, park));
+}
+
+static inline int enter(struct amqp_session *s, uint32_t partition, bool upkeep, struct partition_guard *g)
+{
+    struct partition *p = partitions_get(s->front->o.partitions, partition);
+    int err;
+
+    if (partition_is_parked(&s->park))
+        return ERR_PARKED;
+    err = GM_UNLIKELY(upkeep) ? partition_enter_upkeep(p, &s->park, g)
+                              : partition_enter(p, PARTITION_NO_KEYS, &s->park, g);
+    if (err == ERR_PARKED)
+        amqp_session_park(s);
+    return err;
+}
+
+int amqp_session_enter(struct amqp_session *s, uint32_t partition, struct partition_guard *g)
+{
+    return enter(s, partition, false, g);
+}
+
+/* On a node alone this is how everybody enters: effects of a failed partition's neighbour need no other rule.
+ */
+int amqp_session_enter_upkeep(struct amqp_session *s, uint32_t partition, struct partition_guard *g)
+{
+    int err = enter(s, partition, s->front->o.bus != NULL, g);
+
+    /* Its keys are being rebuilt (after a full disk, say) and it refuses commands; what ends must let go of
+     * its queues all the same, and waits for the lock. */
+    if (GM_UNLIKELY(err == ERR_AGAIN)) {
+        partition_enter_background(partitions_get(s->front->o.partitions, partition), PARTITION_NO_KEYS, g);
+        err = 0;
+    }
+    return err;
+}
+
+/* Leaves, and comes again when a queue of the partition was opened or its claims are in. */
+static int await_queue(struct amqp_session *s, struct partition_guard *g)
+{
+    partition_park_opening(g, &s->park);
+    amqp_session_park(s);
+    (void)partition_leave(g);
+    return ERR_PARKED;
+}
+
+int amqp_queue_open_in(const struct topology *v, struct queue_table *t, uint64_t id, int64_t now_ms,
+                       struct queue **ret)
+{
+    const struct topo_queue *declared = topo_queue_by_id(v, id);
+    struct topo_queue effective;
+    struct queue_spec spec;
+    struct buf space = {0};
+    int err;
+
+    if (declared == NULL)
+        return ERR_NOT_FOUND;
+    effective = amqp_queue_effective(v, declared, &space);
+    amqp_queue_spec(&effective, &spec);
+    err = queue_open(t, &spec, now_ms, ret);
+    buf_fini(&space);
+    return err;
+}
+
+struct queue *amqp_queue_open(const struct amqp_front *f, struct worker *w, struct queue_table *t,
+                              uint64_t queue_id, int *ret_err)
+{
+    struct queue *q = queue_find(t, queue_id);
+
+    *ret_err = 0;
+    if (GM_LIKELY(q != NULL))
+        return q;
+    *ret_err = amqp_queue_open_in(topology_view(f->o.topology), t, queue_id, worker_wall_ms(w), &q);
+    return *ret_err == 0 ? q : NULL;
+}
+
+int amqp_session_await_opening(struct amqp_session *s, uint64_t queue_id, struct partition_guard *g)
+{
+    int err;
+
+    if (GM_LIKELY(amqp_queue_enter(s, partition_queues(g->p), queue_id, &err) != NULL || err != ERR_AGAIN))
+        return 0; /* another error shows when it is entered */
+    return await_queue(s, g);
+}
+
+int amqp_session_enter_queue(struct amqp_session *s, const struct topo_queue *q, struct partition_guard *g)
+{
+    int err = enter(s, q->partition, q->exclusive && s->front->o.bus != NULL, g);
+    const struct queue *open;
+
+    if (err == 0)
+        err = amqp_session_await_opening(s, q->id, g);
+    if (err != 0)
+        return err;
+    open = queue_find(partition_queues(g->p), q->id);
+    return GM_UNLIKELY(open != NULL && queue_awaits_claims(open)) ? await_queue(s, g) : 0;
+}
+
+/* ---- those who are no session ---- */
+
+struct amqp_parked *amqp_parks_find(const struct amqp_parks *k, uint32_t partition, uint64_t queue_id)
+{
+    LIST_FOREACH (n, &k->all) {
+        struct amqp_parked *p = LIST_ENTRY(n, struct amqp_parked, node);
+
+        if (p->partition == partition && p->queue_id == queue_id)
+            return p;
+    }
+    return NULL;
+}
+
+struct amqp_parked *amqp_parks_add(struct amqp_parks *k, uint32_t partition, uint64_t queue_id)
+{
+    struct amqp_parked *p = mem_zalloc(sizeof(*p));
+
+    p->park.worker = k->worker;
+    p->park.retry = k->retry;
+    p->parks = k;
+    p->partition = partition;
+    p->queue_id = queue_id;
+    list_init(&p->consumers);
+    list_init(&p->jobs);
+    list_push_back(&k->all, &p->node);
+    return p;
+}
+
+void amqp_parked_free(struct amqp_parked *p)
+{
+    list_remove(&p->node);
+    mem_free(p);
+}
+
+int amqp_parks_enter(struct amqp_parks *k, uint32_t partition, bool upkeep, struct partition_guard *g,
+                     struct amqp_parked **ret)
+{
+    struct partition *p = partitions_get(k->partitions, partition);
+    int err;
+
+    *ret = amqp_parks_find(k, partition, 0);
+    if (*ret != NULL)
+        return ERR_PARKED;
+    *ret = amqp_parks_add(k, partition, 0);
+    err = upkeep ? partition_enter_upkeep(p, &(*ret)->park, g)
+                 : partition_enter(p, PARTITION_NO_KEYS, &(*ret)->park, g);
+    if (err != ERR_PARKED)
+        amqp_parked_free(*ret);
+    return err;
+}

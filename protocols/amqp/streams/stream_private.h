@@ -1,0 +1,103 @@
+/* What the files of stream queues share. All of a worker's runs on that worker.
+ *
+ *   request   u64 queue id | u32 topic partition | then
+ *     APPEND    u8 wait for the commit | record batches with producer id and sequence;
+ *               with queue id 0 (level 6) the topic's uuid stands before the batches
+ *     READ      u64 offset | a filter (stream_record.h); waits while there is nothing
+ *     LOOK      u8 enum stream_from | u64 offset or time
+ *   answer    u8 FORWARD_OK or FORWARD_REFUSED (forward.h) | then
+ *     READ      u64 offset to go on at | records (stream_record.h)
+ *     LOOK      u64 offset | u64 offsets between start and end
+ *
+ * An error instead of an answer means: ask again. */
+#ifndef GM_AMQP_STREAMS_STREAM_PRIVATE_H
+#define GM_AMQP_STREAMS_STREAM_PRIVATE_H
+
+#include "cluster/topology/stream_queue.h"
+#include "protocols/amqp/remote_private.h"
+#include "protocols/amqp/streams/stream.h"
+#include "protocols/amqp/streams/stream_record.h"
+#include "protocols/amqp/streams/stream_scan.h"
+#include "stream/stream.h"
+
+enum {
+    STREAM_HEAD = 12,
+    STREAM_BUCKETS = 256,
+    STREAM_READERS_MAX = 1024, /* topic partitions of one consumer */
+};
+
+enum stream_from { STREAM_FIRST, STREAM_LAST, STREAM_NEXT, STREAM_OFFSET, STREAM_TIME };
+
+/* A worker's; made when it first meets a stream queue. */
+struct amqp_streams {
+    struct amqp_worker *aw;
+    struct list jobs;      /* stream_job.node */
+    struct list calls;     /* stream_call.node */
+    struct list consumers; /* amqp_stream_consumer.node */
+    struct list writers[STREAM_BUCKETS];
+    struct list unsent; /* writers to be looked at at the turn's end */
+    struct worker_hook send;
+    struct io_timer jobs_timer, calls_timer, consumers_timer, writers_timer;
+    uint64_t calls_tick_ms;
+    uint64_t consumers_index; /* of the view by which they were looked at last */
+    struct stream_reading reading;
+    struct buf headers;
+};
+
+/* ---- stream_scan.c: any thread ---- */
+/* Reads the disk. */
+int stream_scan_find(struct stream *s, enum stream_from from, int64_t value, int64_t *ret);
+
+/* ---- stream_leader.c ---- */
+struct amqp_streams *streams_of(struct amqp_worker *aw);
+/* The topic that a request is about; NULL: there is none in this view. */
+const struct topo_topic *stream_request_topic(const struct topology *v, struct slice request);
+size_t stream_batch_max(const struct amqp_front *f, const struct topo_topic *t);
+struct stream_job;
+/* A request to this node. `done` never runs from within. */
+struct stream_job *stream_job_start(struct amqp_worker *aw, enum bus_type type, struct slice request,
+                                    void (*done)(void *arg, int err, struct slice answer), void *arg);
+void stream_job_cancel(struct stream_job *j);
+void stream_jobs_listen(struct amqp_front *f);
+void stream_jobs_fini(struct amqp_streams *all);
+
+/* ---- stream_call.c ---- */
+/* Embedded in its owner; zeros at first. */
+struct stream_call {
+    struct buf request;   /* owned */
+    uint64_t deadline_us; /* 0: none */
+    uint64_t not_before_us;
+    /* 0; ERR_NOT_FOUND: the queue is gone; ERR_TIMEOUT; or why the leader refuses. Never from within
+     * stream_call_send. It may free the call, or send it again. */
+    void (*done)(struct stream_call *c, int err, struct reader *answer);
+    struct list node; /* linked while it is under way; private from here on */
+    struct amqp_worker *aw;
+    enum bus_type type;
+    struct stream_job *job; /* this node was asked */
+    struct bus_call bus;
+    uint32_t asked, partition; /* asked: another node; 0: none */
+    int32_t epoch;
+};
+/* Begins the request; the caller adds the rest. */
+void stream_call_begin(struct stream_call *c, struct amqp_worker *aw, enum bus_type type, uint64_t queue_id,
+                       uint32_t index);
+void stream_call_send(struct stream_call *c);
+void stream_call_fini(struct stream_call *c); /* under way or not */
+void stream_calls_stop(struct amqp_streams *all);
+
+/* ---- stream_dead_letters.c ---- */
+/* Makes the call's request of the first letters of a parcel; returns their end, for queue_parcel_done. */
+int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_queue *target,
+                               uint64_t source, struct slice letters);
+/* The same for all intents of an outbox's parcel. */
+int64_t stream_intents_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_topic *t,
+                               uint32_t index, uint64_t source, struct slice intents);
+
+/* ---- stream_write.c, stream_read.c ---- */
+void stream_writers_fini(struct amqp_streams *all);
+/* It reads the topic partitions from `first` on, or that one alone. */
+struct amqp_stream_consumer *stream_consumer_new(struct amqp_worker *aw, uint64_t queue_id, uint32_t first,
+                                                 bool alone, struct slice filter);
+void stream_consumer_add(struct amqp_stream_consumer *sc, int64_t offset); /* the next of them */
+
+#endif

@@ -1,0 +1,53 @@
+/* A message as a record of a topic, and a record as a message (docs/bridges/streams.md has the table).
+ *
+ * The body is the value. Headers and some properties are repeated as plain headers of the record, for
+ * Kafka's consumers. The last header, x-amqp, has what gives the message back as it was; in base64, since many
+ * of those consumers take every header for text:
+ *
+ *   u8 1 | shortstr exchange | shortstr routing key | properties, from their flags on
+ *
+ * It is believed only in batches that this front end wrote, since user-id is vouched for.
+ * Pure; any thread. */
+#ifndef GM_AMQP_STREAMS_STREAM_RECORD_H
+#define GM_AMQP_STREAMS_STREAM_RECORD_H
+
+#include "log/batch.h"
+#include "protocols/amqp/codec.h"
+
+struct stream_message {
+    struct slice exchange, routing_key, properties, body;
+};
+
+/* Returns the record's key (data NULL: none), and fills `headers` with their count and bytes. */
+struct slice stream_record_prepare(const struct stream_message *m, struct buf *headers, struct buf *scratch);
+void stream_record_add(struct batch_builder *b, int64_t now_ms, struct slice key, struct slice value,
+                       struct slice headers);
+/* The same, but a value with data NULL is a tombstone. */
+void stream_record_add_nullable(struct batch_builder *b, int64_t now_ms, struct slice key, struct slice value,
+                                struct slice headers);
+/* As Kafka's Java client chooses it; without a key the first, so that the order is kept. */
+uint32_t stream_record_partition(struct slice key, uint32_t partitions);
+
+/* Over a record's `headers`; false at their end. */
+bool stream_record_next_header(struct reader *r, struct slice *ret_name, struct slice *ret_value);
+
+/* A consumer's filter: empty for none, else u8 match-unfiltered, then the values as lslices. */
+bool stream_record_matches(const struct record *r, struct slice filter);
+
+/* What a consumer's messages are made with. */
+struct stream_reading {
+    struct slice queue;
+    int64_t partition;  /* told in a header; -1: the topic has one */
+    uint32_t frame_max; /* headers of Kafka's that would not fit are left out */
+    struct buf envelope, headers, properties;
+};
+/* *ret borrows from the record and from `how`. `ours`: this front end wrote its batch. */
+void stream_record_read(const struct record *r, bool ours, struct stream_reading *how,
+                        struct stream_message *ret);
+
+/* Between nodes: uvarint offset | varint time | u8 1 ours, 2 has a key, 4 a null value | lslice key |
+ * lslice value | lslice headers. */
+void stream_record_put(struct buf *out, const struct record *r, bool ours);
+bool stream_record_get(struct reader *in, struct record *ret, bool *ret_ours);
+
+#endif

@@ -1,0 +1,511 @@
+/* Claims: a planned change of leader, or a failover, must not give a message that a client holds to
+ * another one.
+ *
+ * A new leader knows of a queue's messages, not who holds them. The gateways attach again and claim what
+ * their clients hold (attach.c), each when it hears of the change. So a queue that is opened with a past
+ * deals nothing until every node was asked and has answered:
+ *
+ *     leader     queue_table_options.ask_claims -> the queues of a turn and partition are one *census*
+ *                -> QUEUE_CLAIMS to every node that is not fenced, this one included
+ *                -> all have answered -> queue_claims_told
+ *     gateway    each worker adopts what its clients hold of leaderships of this node, and answers when
+ *                all its attachments of these queues are attached at who asks
+ *
+ * A node that is fenced, has started again or is silent for CLAIMS_US is not waited for: what its clients
+ * held is ready, as it is when a gateway dies. Its consumers may return, so the queues are spared
+ * (queue/consumer_grace.h). Below feature level 3 nobody is asked.
+ *
+ *   QUEUE_CLAIMS   u32 partition | i32 epoch of who asks | uvarint n, n x u64 queue id; answered empty */
+#include "protocols/amqp/unacked_claims.h"
+
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "base/diag.h"
+#include "base/mem.h"
+#include "protocols/amqp/auto_delete_handoff.h"
+#include "protocols/amqp/remote_private.h"
+#include "queue/consumer_grace.h"
+
+enum {
+    CLAIMS_US = 10000000, /* a node that lives and does not tell is given up */
+    LOOK_MS = 5,
+    RETRY_US = 20000,
+    QUEUES_MAX = 4096, /* in one census */
+};
+
+/* ---- the leader's side: everything on the data worker ---------------------------------------- */
+
+struct census_call {
+    struct bus_call call;
+    struct census *census;
+    uint32_t node_id;
+    uint64_t node_epoch;
+    bool busy, told;
+    uint64_t retry_us;
+};
+
+struct census_queue {
+    uint64_t id, opened;
+};
+
+struct census {
+    struct list node;
+    struct amqp_claims *claims;
+    uint32_t partition;
+    int32_t epoch;
+    struct census_queue *queues; /* owned */
+    size_t queue_count, queue_cap;
+    struct census_call *calls; /* owned; NULL: not sent yet */
+    unsigned call_count;
+    uint64_t until_us;
+    struct bg_job job; /* tells the queues */
+    bool telling;
+    bool lacks; /* a node that is absent has not told */
+};
+
+struct amqp_claims {
+    struct amqp_front *front;
+    struct amqp_bequests *bequests; /* owned */
+    struct list censuses;
+    struct worker_hook hook;
+    struct io_timer timer;
+    bool stopped;
+};
+
+struct asked {
+    struct mail mail;
+    struct amqp_claims *claims;
+    uint32_t partition;
+    struct census_queue queue;
+};
+
+static void census_free(struct census *c)
+{
+    list_remove(&c->node);
+    mem_free(c->queues);
+    mem_free(c->calls);
+    mem_free(c);
+}
+
+static void tell_queues(struct bg_job *job)
+{
+    struct census *c = CONTAINER_OF(job, struct census, job);
+    struct partition_guard g;
+
+    partition_enter_background(partitions_get(c->claims->front->o.partitions, c->partition),
+                               PARTITION_NO_KEYS, &g);
+    for (size_t i = 0; i < c->queue_count; i++) {
+        if (c->lacks)
+            queue_spare(queue_find(partition_queues(g.p), c->queues[i].id),
+                        (int64_t)(clock_mono_us() / 1000));
+        queue_claims_told(partition_queues(g.p), c->queues[i].id, c->queues[i].opened);
+    }
+    (void)partition_leave(&g);
+}
+
+static void queues_told(struct bg_job *job)
+{
+    census_free(CONTAINER_OF(job, struct census, job));
+}
+
+bool amqp_node_is_absent(const struct topo_node *n)
+{
+    return n->state == TOPO_NODE_FENCED && !n->lease_may_run; /* that flag: its port refuses */
+}
+
+static bool find_absent(const struct topo_node *n, void *found)
+{
+    *(bool *)found |= amqp_node_is_absent(n);
+    return true;
+}
+
+static void census_look(struct census *c)
+{
+    if (c->telling)
+        return;
+    for (unsigned i = 0; i < c->call_count; i++) {
+        if (!c->calls[i].told)
+            return;
+    }
+    c->telling = true;
+    topo_each_node(topology_view(c->claims->front->o.topology), find_absent, &c->lacks);
+    c->job.run = tell_queues;
+    c->job.done = queues_told;
+    c->job.reply_to = c->claims->front->o.data;
+    bg_submit(c->claims->front->o.workers, BG_FREE, &c->job);
+}
+
+static void node_told(struct bus_call *call, int err, struct slice payload)
+{
+    struct census_call *n = CONTAINER_OF(call, struct census_call, call);
+
+    (void)payload;
+    n->busy = false;
+    n->told = err == 0;
+    n->retry_us = worker_now_us(n->census->claims->front->o.data) + RETRY_US;
+    if (n->told)
+        census_look(n->census);
+}
+
+static void ask_node(struct census_call *n)
+{
+    const struct census *c = n->census;
+    const struct amqp_front *f = c->claims->front;
+    struct buf text = {0};
+
+    buf_put_be32(&text, c->partition);
+    buf_put_be32(&text, (uint32_t)c->epoch);
+    buf_put_uvarint(&text, c->queue_count);
+    for (size_t i = 0; i < c->queue_count; i++)
+        buf_put_be64(&text, c->queues[i].id);
+    n->busy = true;
+    n->call.worker = f->o.data;
+    n->call.done = node_told;
+    bus_call(f->o.bus, n->node_id, BUS_QUEUE_CLAIMS, buf_slice(&text), CLAIMS_US / 1000, &n->call);
+    buf_fini(&text);
+}
+
+/* One that has just started serves nobody yet, and what its clients held before is given up. */
+static bool may_hold(const struct topo_node *t)
+{
+    return t->state == TOPO_NODE_ACTIVE || t->state == TOPO_NODE_DRAINING;
+}
+
+static bool add_node(const struct topo_node *t, void *arg)
+{
+    struct census *c = arg;
+
+    if (!may_hold(t))
+        return true;
+    c->calls = mem_realloc(c->calls, (c->call_count + 1) * sizeof(c->calls[0]));
+    c->calls[c->call_count++] = (struct census_call){.census = c, .node_id = t->id, .node_epoch = t->epoch};
+    return true;
+}
+
+static void census_send(struct census *c)
+{
+    struct amqp_front *f = c->claims->front;
+    const struct topology *v = topology_view(f->o.topology);
+
+    c->epoch = partition_epoch(partitions_get(f->o.partitions, c->partition));
+    c->until_us = worker_now_us(f->o.data) + CLAIMS_US;
+    c->calls = mem_zalloc(sizeof(c->calls[0]));
+    if (v->level >= FORWARD_CLAIMS_LEVEL)
+        topo_each_node(v, add_node, c);
+    for (unsigned i = 0; i < c->call_count; i++)
+        ask_node(&c->calls[i]);
+    census_look(c);
+}
+
+static void turn_end(struct worker *w, struct worker_hook *h)
+{
+    struct amqp_claims *claims = CONTAINER_OF(h, struct amqp_claims, hook);
+
+    LIST_FOREACH_SAFE (n, &claims->censuses) {
+        struct census *c = LIST_ENTRY(n, struct census, node);
+
+        if (c->calls == NULL)
+            census_send(c);
+    }
+    if (!io_timer_active(&claims->timer))
+        io_timer_start(w, &claims->timer, LOOK_MS, LOOK_MS);
+}
+
+static void take_asked(struct worker *w, struct mail *m)
+{
+    struct asked *a = CONTAINER_OF(m, struct asked, mail);
+    struct amqp_claims *claims = a->claims;
+    struct census *c =
+        list_empty(&claims->censuses) ? NULL : LIST_ENTRY(claims->censuses.prev, struct census, node);
+
+    if (!claims->stopped) {
+        if (c == NULL || c->calls != NULL || c->partition != a->partition || c->queue_count == QUEUES_MAX) {
+            c = mem_zalloc(sizeof(*c));
+            c->claims = claims;
+            c->partition = a->partition;
+            list_push_back(&claims->censuses, &c->node);
+        }
+        if (c->queue_count == c->queue_cap) {
+            c->queue_cap = c->queue_cap == 0 ? 4 : c->queue_cap * 2;
+            c->queues = mem_realloc(c->queues, c->queue_cap * sizeof(c->queues[0]));
+        }
+        c->queues[c->queue_count++] = a->queue;
+        worker_hook_once(w, &claims->hook);
+    }
+    mem_free(a);
+}
+
+bool amqp_front_ask_claims(struct amqp_front *f, uint32_t partition, uint64_t queue_id, uint64_t opened)
+{
+    struct asked *a;
+
+    if (f == NULL || f->claims == NULL)
+        return false;
+    a = mem_zalloc(sizeof(*a));
+    *a = (struct asked){.claims = f->claims, .partition = partition, .queue = {queue_id, opened}};
+    a->mail.deliver = take_asked;
+    worker_post(f->o.data, &a->mail);
+    return true;
+}
+
+static bool node_ended(const struct topology *v, const struct census_call *n)
+{
+    const struct topo_node *t = topo_node_find(v, n->node_id);
+
+    return t == NULL || t->epoch != n->node_epoch || !may_hold(t);
+}
+
+static void look(struct worker *w, struct io_timer *t)
+{
+    struct amqp_claims *claims = CONTAINER_OF(t, struct amqp_claims, timer);
+    const struct topology *v = topology_view(claims->front->o.topology);
+    uint64_t now = worker_now_us(w);
+
+    if (list_empty(&claims->censuses))
+        io_timer_stop(w, t);
+    LIST_FOREACH_SAFE (at, &claims->censuses) {
+        struct census *c = LIST_ENTRY(at, struct census, node);
+        bool changed = false;
+
+        for (unsigned i = 0; i < c->call_count && !c->telling; i++) {
+            struct census_call *n = &c->calls[i];
+
+            if (n->told)
+                continue;
+            if (now >= c->until_us || node_ended(v, n)) {
+                if (now >= c->until_us)
+                    DIAG_EVERY(DIAG_WARN,
+                               "amqp: a node did not report its clients' unacknowledged deliveries",
+                               "node=%u partition=%u epoch=%d queues=%zu", n->node_id, c->partition, c->epoch,
+                               c->queue_count);
+                bus_call_cancel(&n->call);
+                n->busy = false;
+                n->told = changed = true;
+            } else if (!n->busy && now >= n->retry_us) {
+                ask_node(n);
+            }
+        }
+        if (changed)
+            census_look(c);
+    }
+}
+
+/* ---- the gateway's side: each worker for its clients -------------------------------------------- */
+
+struct telling {
+    struct amqp_front *front;
+    struct bus_request *request;
+    uint32_t node_id, partition;
+    int32_t epoch;
+    size_t count;
+    uint64_t *queues; /* owned; ascending */
+    unsigned left;    /* atomic: workers that have not told */
+    struct telling_part {
+        struct mail mail;
+        struct list node; /* of the worker's tellings */
+        struct io_timer timer;
+        struct telling *telling;
+        struct amqp_worker *aw;
+        bool adopted;
+    } parts[];
+};
+
+static void part_done(struct telling_part *part)
+{
+    struct telling *t = part->telling;
+
+    io_timer_stop(part->aw->worker, &part->timer);
+    list_remove(&part->node);
+    if (__atomic_sub_fetch(&t->left, 1, __ATOMIC_ACQ_REL) != 0)
+        return;
+    if (!part->aw->left_cluster)
+        bus_reply(t->front->o.bus, t->request, 0, SLICE_NONE);
+    mem_free(t->queues);
+    mem_free(t);
+}
+
+static int compare_ids(const void *a, const void *b)
+{
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+    return x < y ? -1 : x > y;
+}
+
+struct adopting {
+    const struct telling *telling;
+    struct queue_table *queues;
+};
+
+/* Under the partition's lock, so that the engine has let go of what it lets go of. */
+static void adopt_conn(struct conn *conn, void *arg)
+{
+    const struct adopting *a = arg;
+    const struct telling *t = a->telling;
+    struct amqp_session *s = conn->ops == &t->front->ops ? conn->session : NULL;
+
+    for (uint32_t i = 0; s != NULL && i < s->channel_count; i++) {
+        struct amqp_channel *ch = s->channels[i];
+
+        for (uint32_t k = 0; k < ch->source_cap; k++) {
+            const struct amqp_source *src = &ch->sources[k];
+            const struct queue *q;
+
+            if (!src->used || src->home || src->attachment != NULL || src->partition != t->partition ||
+                (src->consumer == NULL && src->outstanding == 0) ||
+                bsearch(&src->queue_id, t->queues, t->count, sizeof(t->queues[0]), compare_ids) == NULL)
+                continue;
+            q = queue_find(a->queues, src->queue_id);
+            if (q == NULL || src->opened != queue_opened(q))
+                amqp_remote_adopt(ch, (uint16_t)k);
+        }
+    }
+}
+
+/* What clients of this worker hold of the time when this node led is claimed like the rest. False: it is not
+ * known yet. */
+static bool adopt(struct telling_part *part)
+{
+    const struct telling *t = part->telling;
+    struct partition *p = partitions_get(t->front->o.partitions, t->partition);
+    struct partition_guard g;
+    struct adopting a = {.telling = t};
+    int err;
+
+    if (partition_role(p) >= PARTITION_OPENING && partition_epoch(p) < t->epoch)
+        return false; /* it has yet to hear that it does not lead any more */
+    err = partition_enter_upkeep(p, NULL, &g);
+    if (err == ERR_BUSY || err == ERR_AGAIN)
+        return false;
+    if (err != 0)
+        partition_enter_background(p, PARTITION_NO_KEYS, &g); /* it has failed: the lock is free */
+    a.queues = partition_queues(g.p);
+    worker_each_conn(part->aw->worker, adopt_conn, &a);
+    (void)partition_leave(&g);
+    return true;
+}
+
+static bool has_told(struct telling_part *part)
+{
+    const struct telling *t = part->telling;
+    const struct topo_partition *tp = topo_partition_at(topology_view(t->front->o.topology), t->partition);
+    bool all = true;
+
+    if (part->aw->left_cluster || tp == NULL || tp->epoch > t->epoch ||
+        (tp->epoch == t->epoch && tp->leader != t->node_id))
+        return true; /* who asks does not lead any more */
+    if (tp->epoch < t->epoch)
+        return false;
+    part->adopted = part->adopted || adopt(part);
+    if (!part->adopted)
+        return false;
+    for (size_t i = 0; i < t->count; i++)
+        all &= remote_is_attached(part->aw, t->queues[i], t->node_id, t->epoch);
+    return all;
+}
+
+static void look_again(struct worker *w, struct io_timer *timer)
+{
+    struct telling_part *part = CONTAINER_OF(timer, struct telling_part, timer);
+
+    (void)w;
+    if (has_told(part))
+        part_done(part);
+}
+
+static void take_telling(struct worker *w, struct mail *m)
+{
+    struct telling_part *part = CONTAINER_OF(m, struct telling_part, mail);
+
+    list_push_back(&part->aw->tellings, &part->node);
+    if (has_told(part))
+        part_done(part);
+    else
+        io_timer_start(w, &part->timer, LOOK_MS, LOOK_MS);
+}
+
+/* On the data worker. */
+static void on_claims(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
+{
+    struct amqp_front *f = ((struct amqp_claims *)arg)->front;
+    struct reader in = reader_of(payload);
+    uint32_t partition = reader_be32(&in);
+    int32_t epoch = (int32_t)reader_be32(&in);
+    uint64_t n = forward_get_count(&in, 8);
+    unsigned workers = workers_client_count(f->o.workers);
+    struct telling *t;
+
+    if (r == NULL)
+        return;
+    if (in.bad || reader_left(&in) != n * 8 || partition >= partitions_count(f->o.partitions)) {
+        bus_reply(f->o.bus, r, ERR_MALFORMED, SLICE_NONE);
+        return;
+    }
+    t = mem_zalloc(sizeof(*t) + workers * sizeof(t->parts[0]));
+    t->front = f;
+    t->request = r;
+    t->node_id = from->node_id;
+    t->partition = partition;
+    t->epoch = epoch;
+    t->count = n;
+    t->queues = mem_alloc((n + 1) * sizeof(t->queues[0]));
+    for (uint64_t i = 0; i < n; i++)
+        t->queues[i] = reader_be64(&in);
+    qsort(t->queues, n, sizeof(t->queues[0]), compare_ids);
+    t->left = workers;
+    for (unsigned i = 0; i < workers; i++) {
+        struct telling_part *part = &t->parts[i];
+
+        part->telling = t;
+        part->aw = &f->workers[i];
+        part->mail.deliver = take_telling;
+        io_timer_init(&part->timer, look_again);
+        worker_post(part->aw->worker, &part->mail);
+    }
+}
+
+void amqp_claims_leave(struct amqp_worker *aw)
+{
+    while (!list_empty(&aw->tellings))
+        part_done(LIST_ENTRY(aw->tellings.next, struct telling_part, node));
+}
+
+/* ---- life ---------------------------------------------------------------------------------------- */
+
+struct amqp_claims *amqp_claims_new(struct amqp_front *f)
+{
+    struct amqp_claims *claims = mem_zalloc(sizeof(*claims));
+
+    claims->front = f;
+    claims->bequests = amqp_bequests_new(f);
+    list_init(&claims->censuses);
+    claims->hook.run = turn_end;
+    io_timer_init(&claims->timer, look);
+    bus_handle(f->o.bus, BUS_QUEUE_CLAIMS, on_claims, claims);
+    return claims;
+}
+
+void amqp_claims_stop(struct amqp_claims *claims)
+{
+    claims->stopped = true;
+    amqp_bequests_stop(claims->bequests);
+    io_timer_stop(claims->front->o.data, &claims->timer);
+    LIST_FOREACH_SAFE (at, &claims->censuses) {
+        struct census *c = LIST_ENTRY(at, struct census, node);
+
+        for (unsigned i = 0; i < c->call_count; i++)
+            bus_call_cancel(&c->calls[i].call);
+        if (!c->telling)
+            census_free(c);
+    }
+}
+
+void amqp_claims_free(struct amqp_claims *claims)
+{
+    if (claims == NULL)
+        return;
+    while (!list_empty(&claims->censuses))
+        census_free(LIST_ENTRY(claims->censuses.next, struct census, node));
+    amqp_bequests_free(claims->bequests);
+    mem_free(claims);
+}

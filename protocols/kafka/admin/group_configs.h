@@ -1,0 +1,39 @@
+/* Settings of single groups of the consumer protocol (KIP-848) and of share groups (KIP-932), from
+ * level 3 on. A group's are one setting of the topology, as pairs (config_table.h); they need no
+ * group and outlast it. On the session's worker. */
+#ifndef GM_KAFKA_ADMIN_GROUP_CONFIGS_H
+#define GM_KAFKA_ADMIN_GROUP_CONFIGS_H
+
+#include "protocols/kafka/admin.h"
+#include "protocols/kafka/admin/node_configs.h"
+
+#define KAFKA_GROUP_SETTING "kafka_group."
+
+struct kafka_group_times {
+    int32_t heartbeat_ms, session_ms;
+};
+/* As they are in force. `group` empty: the node's. */
+struct kafka_group_times kafka_group_times(const struct kafka_session *s, struct slice group, bool sharing);
+
+enum { KAFKA_SHARE_LATEST = -1, KAFKA_SHARE_EARLIEST = -2 };
+struct kafka_share_settings {
+    int32_t lock_ms, delivery_limit, max_locks;
+    int64_t reset_ago_ms; /* where a group begins in a topic partition: so long ago, or as above */
+    bool read_committed;
+};
+struct kafka_share_settings kafka_share_settings(const struct kafka_session *s, struct slice group);
+
+void kafka_each_group_config(const struct kafka_session *s, struct slice group,
+                             void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);
+/* Reads the "Configs" that `in` stands before. Fails the item, or writes its command unless nothing
+ * would change. */
+void kafka_group_configs_alter(const struct kafka_session *s, struct slice group, struct kin *in,
+                               bool incremental, struct kafka_admin_item *item);
+
+/* For topics, too: a command that changes only the Configs which the request names, to what `pairs` has for
+ * them, since another request may be under way. */
+typedef void kafka_edit_fn(struct buf *out, struct slice name, struct slice set, struct slice unset);
+void kafka_put_edit(kafka_edit_fn *encode, struct buf *out, struct slice name, struct kin named,
+                    struct slice pairs);
+
+#endif

@@ -1,0 +1,22 @@
+/* A node's settings under the names that Kafka's brokers have for them, as tools and consoles read
+ * them. Each is what is in force; what has no counterpart here is absent. On the session's worker. */
+#ifndef GM_KAFKA_ADMIN_NODE_CONFIGS_H
+#define GM_KAFKA_ADMIN_NODE_CONFIGS_H
+
+#include "protocols/kafka/session.h"
+
+struct kafka_node_config {
+    const char *name;
+    int8_t type;   /* ConfigType of the protocol */
+    int8_t source; /* enum kafka_config_source */
+    struct slice value;
+    bool alterable;
+    const struct kafka_config_values *synonyms; /* borrowed; NULL: only itself */
+};
+
+/* Those that no client can change; broker_configs.h has the others. `node` is this one or
+ * TOPO_ALL_NODES. */
+void kafka_each_node_config(const struct kafka_session *s, uint32_t node,
+                            void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);
+
+#endif

@@ -1,0 +1,293 @@
+/* AlterPartitionReassignments 0-1 and ListPartitionReassignments 0 (KIP-455). Replicas are those of
+ * the partition that owns the topic partition, so a reassignment is a wish for that partition
+ * (cluster/topology/reassignment.h), and the lines of a request that it owns must agree (rule 23). */
+#include "protocols/kafka/access.h"
+#include "protocols/kafka/admin.h"
+#include "protocols/kafka/time_slicing.h"
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/reassignment.h"
+
+unsigned kafka_replication_factor(const struct kafka_session *s)
+{
+    const struct topology *v = kafka_view(s);
+
+    return topo_effective_factor(v, v->replication_factor != 0
+                                        ? v->replication_factor
+                                        : (unsigned)KAFKA_CONFIG(s, cluster_replication_factor));
+}
+
+/* ---- AlterPartitionReassignments: an item for each partition; `partitions` is 1 when it is named ---- */
+
+/* The replicas of a line; none cancels. What is wrong with them fails `line`. */
+static void read_line(const struct kafka_session *s, const struct kafka_walk *w, struct topo_replica_set *ret,
+                      struct kafka_admin_item *line)
+{
+    int64_t count = kin_list(w->in, "Replicas");
+
+    ret->count = 0;
+    line->code = 0;
+    line->why[0] = '\0';
+    for (int64_t i = 0; i < count; i++) {
+        int32_t node = kin_elem_i32(w->in);
+        const struct topo_node *n = topo_node_find(kafka_view(s), (uint32_t)node);
+
+        if (line->code != 0)
+            continue;
+        if (n == NULL)
+            kafka_admin_fail(
+                line, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT,
+                "The manual partition assignment includes broker %d, but no such broker is registered.",
+                node);
+        else if (n->drain == TOPO_DRAIN_REPLICAS)
+            kafka_admin_fail(line, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT, "Broker %d is being drained.", node);
+        else if (topo_set_has(ret, n->id))
+            kafka_admin_fail(line, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT,
+                             "The manual partition assignment includes the broker %d more than once.", node);
+        else
+            (void)topo_set_add(ret, n->id);
+    }
+    if (line->code == 0 && count >= 0 && count != kafka_replication_factor(s))
+        kafka_admin_fail(line, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT,
+                         "Every partition has %u replicas here, by cluster.replication_factor; a topic "
+                         "cannot have another number.",
+                         kafka_replication_factor(s));
+}
+
+static struct kafka_admin_item *item_of(const struct kafka_session *s, struct kafka_admin *a,
+                                        const struct kafka_walk *w)
+{
+    if (w->topic == NULL || (uint32_t)w->index >= w->topic->partitions)
+        return NULL;
+    return &a->items[topo_topic_home(w->topic, (uint32_t)w->index, s->front->partition_count)];
+}
+
+static void answer_alter(struct kafka_session *s, const struct kafka_request *rq, struct kafka_admin *a)
+{
+    const struct kafka_admin_item *whole = &a->items[s->front->partition_count];
+    struct kafka_reply r;
+    struct kout *o = kafka_reply_begin(s, rq, &r);
+    struct kafka_walk w;
+    struct kin in;
+
+    kin_init(&in, rq->api->request, rq->version, rq->body);
+    kout_i32(o, "ThrottleTimeMs", 0);
+    kout_bool(o, "AllowReplicationFactorChange", kin_bool(&in, "AllowReplicationFactorChange", true));
+    kafka_admin_tell(o, whole);
+    kout_array(o, "Responses");
+    kafka_walk_begin(&w, &in, kafka_view(s), NULL);
+    while (whole->code == 0 && kafka_walk_next(&w)) {
+        const struct kafka_admin_item *item = item_of(s, a, &w);
+
+        if (w.first && w.nth != 0)
+            kout_array_end(o);
+        if (w.first) {
+            kout_item(o);
+            kout_string(o, "Name", w.ref.name);
+            kout_array(o, "Partitions");
+        }
+        kout_item(o);
+        kout_i32(o, "PartitionIndex", w.index);
+        if (item != NULL && item->partitions == 1) {
+            kafka_admin_tell(o, item);
+        } else {
+            kout_i16(o, "ErrorCode", KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION);
+            kout_str(o, "ErrorMessage", kafka_error_text(KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION));
+        }
+    }
+    if (o->depth == 2)
+        kout_array_end(o);
+    kout_array_end(o);
+    kafka_reply_end(s, &r);
+}
+
+static void wish_for(struct kafka_session *s, struct kafka_admin *a, uint32_t partition,
+                     const struct topo_replica_set *asked)
+{
+    const struct topology *v = kafka_view(s);
+    struct kafka_leadership l = kafka_leadership_of(s, partition);
+    struct kafka_admin_item *item = &a->items[partition];
+    struct topo_wish wish = {*asked, kafka_replicas_of(s, &l).all}, was;
+    bool wished = l.record != NULL && topo_wish_get(v, partition, kafka_replication_factor(s), &was);
+    bool moving = wished && !topo_wish_is_met(&was, l.record);
+
+    if (moving)
+        wish.origin = was.origin;
+    if (asked->count == 0)
+        wish.replicas = wish.origin;
+    if (asked->count == 0 && !moving)
+        (void)kafka_admin_refused(item, KAFKA_ERR_NO_REASSIGNMENT_IN_PROGRESS);
+    else if (!moving && topo_set_same_order(asked, &wish.origin))
+        return;
+    else if (l.record == NULL)
+        (void)kafka_admin_refused(item, KAFKA_ERR_LEADER_NOT_AVAILABLE);
+    else if (v->level < TOPO_WISH_LEVEL)
+        kafka_admin_fail(item, KAFKA_ERR_UNSUPPORTED_VERSION,
+                         "this needs a newer version on all nodes of the cluster");
+    if (item->code != 0)
+        return;
+    topo_cmd_wish(&item->proposal.command, partition, &wish);
+    kafka_admin_propose(a, item);
+}
+
+int kafka_handle_alter_partition_reassignments(struct kafka_session *s, struct kafka_request *rq)
+{
+    uint32_t count = s->front->partition_count;
+    struct topo_replica_set *asked, replicas;
+    struct kafka_admin_item line, *whole;
+    struct kafka_admin *a;
+    struct kafka_walk w;
+
+    for (kafka_walk_request(&w, rq, NULL, NULL); kafka_walk_next(&w);)
+        if (w.nth >= KAFKA_ADMIN_PARTITIONS_MAX)
+            return ERR_TOO_LARGE;
+    a = kafka_admin_begin(s, rq, count + 1, answer_alter);
+    whole = &a->items[count];
+    if (kafka_admin_refused(whole, kafka_cluster_refusal(s, MAY_ALTER)))
+        return kafka_admin_run(a);
+    asked = mem_calloc(count, sizeof(*asked));
+    for (kafka_walk_request(&w, rq, kafka_view(s), NULL); kafka_walk_next(&w);) {
+        struct kafka_admin_item *item = item_of(s, a, &w);
+
+        read_line(s, &w, &replicas, &line);
+        if (item == NULL || item->code != 0)
+            continue;
+        if (line.code != 0)
+            kafka_admin_fail(item, line.code, "%s", line.why);
+        else if (item->partitions == 1 && !topo_set_same_order(&replicas, &asked[item - a->items]))
+            kafka_admin_fail(item, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT,
+                             "Partition %td of the cluster owns %.*s-%d and others of this request, whose "
+                             "replicas differ; it moves as a whole.",
+                             item - a->items, (int)MIN_OF(w.ref.name.len, (size_t)70),
+                             (const char *)w.ref.name.data, w.index);
+        item->partitions = 1;
+        asked[item - a->items] = replicas;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        if (a->items[i].partitions == 1 && a->items[i].code == 0)
+            wish_for(s, a, i, &asked[i]);
+    mem_free(asked);
+    return kafka_admin_run(a);
+}
+
+/* ---- ListPartitionReassignments ---- */
+
+struct move { /* all.count 0: none */
+    struct topo_replica_set all, adding, removing;
+};
+
+/* The controller's own moves are told too; it decides which replica goes when the new one is in sync. */
+static bool find_move(const struct kafka_session *s, uint32_t partition, unsigned factor, struct move *ret)
+{
+    const struct topo_partition *p = topo_partition_at(kafka_view(s), partition);
+    struct topo_wish wish;
+
+    if (p == NULL)
+        return false;
+    if (topo_wish_get(kafka_view(s), partition, factor, &wish) && !topo_wish_is_met(&wish, p)) {
+        ret->all = ret->adding = wish.replicas;
+        for (unsigned i = 0; i < p->replica_count; i++) {
+            topo_set_remove(&ret->adding, p->members[i]);
+            if (!topo_set_has(&wish.replicas, p->members[i]))
+                (void)topo_set_add(&ret->removing, p->members[i]);
+            (void)topo_set_add(&ret->all, p->members[i]);
+        }
+    } else if (p->adding_count != 0) {
+        ret->adding = topo_adding(p);
+        for (unsigned i = 0; i < (unsigned)p->replica_count + p->adding_count; i++)
+            (void)topo_set_add(&ret->all, p->members[i]);
+    }
+    return ret->all.count != 0;
+}
+
+struct listing {
+    struct kafka_turns turns;
+    bool all;
+    struct buf name; /* owned: of all topics, the one that was told last */
+    struct move moves[];
+};
+
+/* `in` NULL: all partitions; else those of the list that it is at. */
+static void put_moves(struct listing *l, const struct topo_topic *t, struct kin *in)
+{
+    struct kout *o = &l->turns.reply.out;
+    int64_t count = in == NULL ? t->partitions : kin_list(in, "PartitionIndexes");
+    bool begun = false;
+
+    for (int64_t i = 0; i < count; i++) {
+        uint32_t index = in == NULL ? (uint32_t)i : (uint32_t)kin_elem_i32(in);
+        const struct move *m = &l->moves[topo_topic_home(t, index, l->turns.session->front->partition_count)];
+
+        if (index >= t->partitions || m->all.count == 0)
+            continue;
+        if (!begun) {
+            kout_item(o);
+            kout_string(o, "Name", t->name);
+            kout_array(o, "Partitions");
+            begun = true;
+        }
+        kout_item(o);
+        kout_i32(o, "PartitionIndex", (int32_t)index);
+        kafka_put_nodes(o, "Replicas", &m->all);
+        kafka_put_nodes(o, "AddingReplicas", &m->adding);
+        kafka_put_nodes(o, "RemovingReplicas", &m->removing);
+    }
+    if (begun)
+        kout_array_end(o);
+}
+
+static bool next_topic(struct kafka_session *s, struct listing *l)
+{
+    const struct topo_topic *t;
+
+    if (!l->all && !kin_item(&l->turns.in))
+        return false;
+    t = l->all ? topo_topic_after(kafka_view(s), buf_slice(&l->name))
+               : topo_topic_find(kafka_view(s), kin_string(&l->turns.in, "Name"));
+    if (t == NULL)
+        return !l->all;
+    put_moves(l, t, l->all ? NULL : &l->turns.in);
+    buf_clear(&l->name);
+    buf_put_slice(&l->name, t->name);
+    return true;
+}
+
+static void listing_free(struct kafka_turns *t)
+{
+    struct listing *l = CONTAINER_OF(t, struct listing, turns);
+
+    buf_fini(&l->name);
+    mem_free(l);
+}
+
+/* Returns whether anything moves that may be told. */
+static bool begin_listing(struct kafka_session *s, const struct kafka_request *rq)
+{
+    struct listing *l = mem_zalloc(sizeof(*l) + s->front->partition_count * sizeof(l->moves[0]));
+    int16_t refusal = kafka_cluster_refusal(s, MAY_DESCRIBE);
+    unsigned factor = kafka_replication_factor(s), moving = 0;
+
+    kafka_turns_begin(s, rq, &l->turns, listing_free);
+    l->all = kin_array(&l->turns.in, "Topics") < 0;
+    for (uint32_t i = 0; refusal == 0 && i < s->front->partition_count; i++)
+        moving += find_move(s, i, factor, &l->moves[i]);
+    kout_i32(&l->turns.reply.out, "ThrottleTimeMs", 0);
+    kout_i16(&l->turns.reply.out, "ErrorCode", refusal);
+    kout_str(&l->turns.reply.out, "ErrorMessage", NULL);
+    kout_array(&l->turns.reply.out, "Topics");
+    return moving != 0;
+}
+
+int kafka_handle_list_partition_reassignments(struct kafka_session *s, struct kafka_request *rq)
+{
+    bool moving = s->turns != NULL || begin_listing(s, rq);
+    struct listing *l = CONTAINER_OF(kafka_turns_go_on(s, rq), struct listing, turns);
+
+    while (moving && next_topic(s, l))
+        if (kafka_turn_is_over(&l->turns))
+            return kafka_turns_yield(&l->turns);
+    kout_array_end(&l->turns.reply.out);
+    return kafka_turns_end(&l->turns);
+}

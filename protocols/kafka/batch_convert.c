@@ -1,0 +1,324 @@
+/* Produced records that cannot be appended as they came: message sets of old clients (Produce 0 to 2), and
+ * batches of topics with a compression.type of their own.
+ *
+ * A codec takes milliseconds, in which other connections of the worker would stand still. So they are made
+ * anew on a background thread; then the request runs again (KAFKA_RETRY) and takes them from here. As in
+ * Kafka, a batch that has the topic's codec already stays as it is, whatever its level.
+ *
+ * Every compressed batch is unpacked once, as in Kafka: its records must parse, have keys if the topic is
+ * compacted, and be no newer than its header says. Short ones are looked at on the worker.
+ * One with wrong offset deltas is packed again with the right ones. So is one with padding or with several
+ * streams, which Kafka stores as it came: librdkafka's consumers stop at it. */
+#include "protocols/kafka/batch_convert.h"
+
+#include "base/budget.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "log/message_set.h"
+#include "protocols/kafka/config_table.h"
+
+#define KEYLESS_MAX 1000       /* of a batch are named in its answer */
+#define CODEC_START_BYTES 1024 /* starting a codec takes about as long as unpacking so many */
+
+struct remade {
+    unsigned part;
+    bool old;      /* a message set */
+    bool keep;     /* the producer's codec */
+    uint8_t codec; /* else this one */
+    bool keyed;    /* its topic is compacted */
+    int level;
+    struct buf in, out; /* owned */
+    struct buf keyless; /* owned: be32 places of records without a key */
+    int err;
+};
+
+struct kafka_remake {
+    struct kafka_async async;
+    struct bg_job job;
+    size_t max_bytes;   /* that may come out of a compressed batch */
+    struct remade *all; /* owned */
+    unsigned count;
+};
+
+/* ---- what a topic wants -------------------------------------------------------------------------- */
+
+static const struct {
+    const char *name, *level;
+} codecs[] = {
+    [BATCH_NONE] = {"uncompressed", NULL},
+    [BATCH_GZIP] = {"gzip", "compression.gzip.level"},
+    [BATCH_SNAPPY] = {"snappy", NULL},
+    [BATCH_LZ4] = {"lz4", "compression.lz4.level"},
+    [BATCH_ZSTD] = {"zstd", "compression.zstd.level"},
+};
+
+static void choose_codec(const struct config *cfg, const struct topo_topic *t, struct remade *ret)
+{
+    struct slice type = topo_topic_is_plain(t) ? SLICE_NONE : topo_topic_config(t, "compression.type");
+
+    ret->keep = true;
+    for (unsigned i = 0; i < ARRAY_LEN(codecs) && type.data != NULL; i++)
+        if (slice_eq(type, slice_str(codecs[i].name))) {
+            ret->keep = false;
+            ret->codec = (uint8_t)i;
+            ret->level = codecs[i].level == NULL ? BATCH_LEVEL_DEFAULT
+                                                 : (int)kafka_topic_number(cfg, t, codecs[i].level);
+        }
+}
+
+static bool is_message_set(int version, struct slice records)
+{
+    return version < 3 && records.len > 16 && records.data[16] < 2;
+}
+
+static enum batch_codec codec_of(const uint8_t *batch)
+{
+    return (enum batch_codec)(batch[22] & BATCH_ATTR_CODEC);
+}
+
+/* Notes the first `max` records without a key. */
+static int find_keyless(const struct batch_header *h, struct slice records, size_t max, struct buf *ret)
+{
+    struct record_iter it;
+    struct record r;
+    int rc;
+
+    record_iter_init(&it, h, records);
+    for (uint32_t n = 0; (rc = record_iter_next(&it, &r)) == 1; n++) {
+        if (r.offset != h->base_offset + n)
+            return ERR_MALFORMED;
+        if (r.key.data == NULL && ret->len < max * sizeof(n))
+            buf_put_be32(ret, n);
+    }
+    return rc == 0 ? 0 : ERR_MALFORMED;
+}
+
+/* Unpacks a batch whose CRC is right, and raises its maximum timestamp to that of its records. With `keyless`,
+ * notes the records without a key there. *room is what may come out, and loses what did. */
+static int check_records(uint8_t *batch, struct batch_header *h, size_t *room, struct buf *keyless)
+{
+    struct slice records = slice_of(batch + BATCH_HEADER_SIZE, h->length - BATCH_HEADER_SIZE);
+    struct buf plain = {0};
+    int err = 0;
+
+    if (codec_of(batch) != BATCH_NONE) {
+        err = batch_decompress_one(codec_of(batch), records, *room, &plain);
+        records = buf_slice(&plain);
+        *room -= MIN_OF(*room, plain.len + CODEC_START_BYTES);
+        if (err == 0 && !stream_check_records(batch, h, records))
+            err = ERR_MALFORMED;
+    }
+    if (err == 0 && keyless != NULL)
+        err = find_keyless(h, records, KEYLESS_MAX, keyless);
+    buf_fini(&plain);
+    return err;
+}
+
+/* False: the batch has a fault, or takes too long to unpack here. */
+static bool passes_at_once(uint8_t *batch, struct batch_header *h, bool keyed, size_t *room)
+{
+    struct buf keyless = {0};
+    bool passes;
+
+    if (codec_of(batch) != BATCH_NONE && (h->length > *room || !batch_crc_ok(batch, h)))
+        return false;
+    passes = check_records(batch, h, room, keyed ? &keyless : NULL) == 0 && keyless.len == 0;
+    buf_fini(&keyless);
+    return passes;
+}
+
+static void choose(const struct kafka_session *s, const struct topo_topic *t, int version,
+                   struct slice records, struct remade *ret)
+{
+    unsigned codec;
+
+    choose_codec(s->front->options.config, t, ret);
+    ret->keyed = topo_topic_is_compacted(t);
+    ret->old = is_message_set(version, records);
+    if (ret->old)
+        return;
+    codec = codec_of(records.data);
+    ret->keep = ret->keep || codec == ret->codec;
+}
+
+/* What is neither a message set nor one whole batch is refused where all batches are checked. */
+bool kafka_needs_remake(const struct kafka_session *s, const struct topo_topic *t, int version,
+                        uint8_t *records, size_t len, size_t *room)
+{
+    struct remade r = {0};
+    struct batch_header h;
+
+    if (is_message_set(version, slice_of(records, len)))
+        return true;
+    if (len < BATCH_HEADER_SIZE || (codec_of(records) == BATCH_NONE && topo_topic_is_plain(t)))
+        return false;
+    if (batch_header_read(records, len, &h) != 0 || h.length != len || codec_of(records) > BATCH_ZSTD ||
+        (codec_of(records) == BATCH_ZSTD && version < 7))
+        return false;
+    choose(s, t, version, slice_of(records, len), &r);
+    return !r.keep || !passes_at_once(records, &h, r.keyed, room);
+}
+
+struct kafka_remake *kafka_remake_add(struct kafka_remake *m, const struct kafka_session *s,
+                                      const struct topo_topic *t, int version, unsigned part,
+                                      struct slice records)
+{
+    struct remade r = {.part = part};
+
+    choose(s, t, version, records, &r);
+    if (m == NULL)
+        m = mem_zalloc(sizeof(*m));
+    buf_put_slice(&r.in, records);
+    m->all = mem_realloc(m->all, (m->count + 1) * sizeof(*m->all));
+    m->all[m->count++] = r;
+    return m;
+}
+
+/* ---- the job ------------------------------------------------------------------------------------- */
+
+static int from_message_set(struct remade *r, size_t max_bytes)
+{
+    struct batch_builder b = {0};
+    enum batch_codec codec;
+    struct batch_header h;
+    struct slice batch;
+    int err;
+
+    batch_begin(&b, -1);
+    err = message_set_read(buf_slice(&r->in), max_bytes, &b, &codec);
+    if (err == 0) {
+        batch = batch_finish(&b);
+        if (r->keep) {
+            r->codec = (uint8_t)codec;
+            r->level = BATCH_LEVEL_DEFAULT;
+        }
+        if (r->codec == BATCH_NONE)
+            buf_put_slice(&r->out, batch);
+        else if ((err = batch_header_read(batch.data, batch.len, &h)) == 0)
+            err = batch_recode(batch.data, &h, (enum batch_codec)r->codec, r->level, batch.len, &r->out);
+    }
+    batch_builder_fini(&b);
+    return err;
+}
+
+static int recode(struct remade *r, size_t max_bytes)
+{
+    struct batch_header h;
+    int err = batch_header_read(r->in.data, r->in.len, &h);
+
+    if (err != 0 || h.length != r->in.len)
+        return ERR_MALFORMED;
+    if (!batch_crc_ok(r->in.data, &h))
+        return ERR_CORRUPT;
+    if (!r->keep)
+        return batch_recode(r->in.data, &h, (enum batch_codec)r->codec, r->level, max_bytes, &r->out);
+    r->out = r->in;
+    r->in = (struct buf){0};
+    return 0;
+}
+
+static int check_remade(struct remade *r, size_t max_bytes)
+{
+    struct batch_header h;
+    int err = batch_header_read(r->out.data, r->out.len, &h);
+
+    if (err == 0)
+        err = check_records(r->out.data, &h, &max_bytes, r->keyed ? &r->keyless : NULL);
+    /* Kafka has no such limit, so a header that can be right is believed. */
+    if (err == ERR_TOO_LARGE && !r->keyed && h.max_timestamp >= h.base_timestamp)
+        return 0;
+    return err;
+}
+
+/* A batch that was to stay as it came did not pass: batch_recode may mend it. */
+static int pack_again(struct remade *r, size_t max_bytes)
+{
+    int err;
+
+    r->in = r->out;
+    r->out = (struct buf){0};
+    r->keep = false;
+    r->codec = (uint8_t)codec_of(r->in.data);
+    r->level = BATCH_LEVEL_DEFAULT;
+    err = recode(r, max_bytes);
+    buf_fini(&r->in);
+    return err != 0 ? err : check_remade(r, max_bytes);
+}
+
+static void remake_run(struct bg_job *job)
+{
+    struct kafka_remake *m = CONTAINER_OF(job, struct kafka_remake, job);
+
+    for (unsigned i = 0; i < m->count; i++) {
+        struct remade *r = &m->all[i];
+
+        r->err = r->old ? from_message_set(r, m->max_bytes) : recode(r, m->max_bytes);
+        buf_fini(&r->in);
+        if (r->err == 0 && (r->keyed || !r->old))
+            r->err = check_remade(r, m->max_bytes);
+        if (r->err == ERR_MALFORMED && r->keep && r->out.len != 0 && codec_of(r->out.data) != BATCH_NONE)
+            r->err = pack_again(r, m->max_bytes);
+        /* Much can come out of each of many small parts. */
+        if (r->out.len >= BUDGET_LARGE && !budget_claim(r->out.len)) {
+            buf_fini(&r->out);
+            r->err = ERR_NOMEM;
+        }
+    }
+}
+
+static void remake_done(struct bg_job *job)
+{
+    struct kafka_remake *m = CONTAINER_OF(job, struct kafka_remake, job);
+
+    if (m->async.session == NULL) {
+        kafka_remake_free(m);
+        return;
+    }
+    m->async.session->remade = m;
+    kafka_retry(&m->async, 0);
+}
+
+int kafka_remake_start(struct kafka_session *s, struct kafka_remake *m)
+{
+    kafka_retry_later(s, &m->async);
+    m->max_bytes = (size_t)KAFKA_CONFIG(s, kafka_max_request_bytes);
+    m->job.reply_to = s->conn->worker;
+    m->job.run = remake_run;
+    m->job.done = remake_done;
+    bg_submit(s->front->options.workers, BG_FREE, &m->job);
+    return KAFKA_RETRY;
+}
+
+bool kafka_remade(const struct kafka_remake *m, unsigned part, struct buf **ret_batch,
+                  struct slice *ret_keyless, int *ret_err)
+{
+    unsigned low = 0, high = m->count; /* they were added in order */
+
+    while (low < high) {
+        unsigned mid = (low + high) / 2;
+
+        if (m->all[mid].part < part)
+            low = mid + 1;
+        else
+            high = mid;
+    }
+    if (low == m->count || m->all[low].part != part)
+        return false;
+    *ret_batch = &m->all[low].out;
+    *ret_keyless = buf_slice(&m->all[low].keyless);
+    *ret_err = m->all[low].err;
+    return true;
+}
+
+void kafka_remake_free(struct kafka_remake *m)
+{
+    if (m == NULL)
+        return;
+    for (unsigned i = 0; i < m->count; i++) {
+        buf_fini(&m->all[i].in);
+        buf_fini(&m->all[i].out);
+        buf_fini(&m->all[i].keyless);
+    }
+    mem_free(m->all);
+    mem_free(m);
+}

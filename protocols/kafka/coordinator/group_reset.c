@@ -1,0 +1,173 @@
+/* An administrator resets a group's offsets, or deletes it (group_list.h). The work is done by
+ * errands, which find the coordinator and wait for the commit. All offsets of a consumer group
+ * change in one visit, so a member that joins sees the old ones or the new.
+ *
+ * A share group's state is with the leaders of its topic partitions. As in share_offsets.c the
+ * group is barred first, then the leaders are told, then the bar is lifted. */
+#include <semaphore.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "protocols/kafka/coordinator/group_list.h"
+#include "protocols/kafka/coordinator/share.h"
+#include "stream/group_consumer.h"
+#include "stream/txn_offsets.h"
+
+/* False: the list has ended. */
+static bool next_offset(struct reader *r, struct errand_order *ret)
+{
+    ret->target.topic_id = reader_uvarint(r);
+    ret->target.name = reader_lslice(r);
+    ret->target.index = (uint32_t)reader_uvarint(r);
+    ret->offset = (int64_t)reader_uvarint(r);
+    return !r->bad;
+}
+
+/* ---- at the coordinator ---- */
+
+static void store_offsets(struct kv_ctx *kv, struct slice id, bool share, struct slice offsets)
+{
+    struct reader r = reader_of(offsets);
+    struct errand_order o;
+
+    while (next_offset(&r, &o)) {
+        struct group_offset at = {o.target.topic_id, o.offset, -1, kv->fx->now_ms, SLICE_LIT("")};
+
+        if (share) {
+            share_topic_add(kv, id, o.target.topic_id, o.target.name);
+        } else {
+            group_offset_put(kv, id, o.target.name, o.target.index, &at);
+            txn_offsets_outdate(kv, id, o.target.name, o.target.index);
+        }
+    }
+}
+
+int16_t group_errand_step(struct kafka_front *f, struct partition_guard *g, const struct errand_order *order)
+{
+    struct groups *groups = &f->parts[partition_index(g->p)].groups;
+    uint64_t now_ms = clock_mono_us() / 1000;
+    struct group *group = kafka_group_at(f, g, order->id, now_ms);
+    bool share = order->offset != 0;
+
+    if (!partition_quorum_ok(g->p))
+        return KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
+    if (group == NULL && order->kind == ERRAND_GROUP_RESET && !share) {
+        group = group_add(groups, order->id);
+        group->changed = true;
+    }
+    if (group == NULL || group_is_share(group) != share)
+        return KAFKA_ERR_GROUP_ID_NOT_FOUND;
+    group_tick(groups, group, now_ms);
+    if (group->state != GROUP_EMPTY)
+        return KAFKA_ERR_NON_EMPTY_GROUP;
+    if (order->kind == ERRAND_GROUP_DELETE) {
+        share_topic_remove(&g->kv, order->id, 0);
+        group_remove(groups, group);
+        group_erase(&g->kv, order->id);
+        txn_offsets_outdate_all(&g->kv, order->id);
+        return 0;
+    }
+    store_offsets(&g->kv, order->id, share, order->target.name);
+    if (share && order->kind == ERRAND_GROUP_RESET)
+        group_bar(group, now_ms, g->fx.now_ms);
+    else if (share)
+        group_lift_bar(group);
+    group_save(&g->kv, group, g->fx.now_ms);
+    return 0;
+}
+
+/* ---- at the node that was asked ---- */
+
+struct round {
+    struct kafka_errands errands;
+    struct kafka_front *front;
+    struct buf orders; /* struct errand_order */
+    int16_t code;      /* the first that is not 0 */
+    sem_t over;
+};
+
+static void round_ended(struct kafka_errands *all)
+{
+    struct round *r = CONTAINER_OF(all, struct round, errands);
+
+    for (unsigned i = 0; i < all->count && r->code == 0; i++)
+        r->code = all->results[i]->code;
+    kafka_errands_fini(all);
+    sem_post(&r->over);
+}
+
+static void begin_round(struct worker *w, void *arg)
+{
+    struct round *r = arg;
+    const struct errand_order *orders = (const void *)r->orders.data;
+
+    kafka_errands_init(&r->errands, r->front, w, round_ended);
+    for (size_t i = 0; i < r->orders.len / sizeof(*orders); i++)
+        kafka_errands_add(&r->errands, &orders[i]);
+    if (kafka_errands_start(&r->errands))
+        round_ended(&r->errands);
+}
+
+/* Takes the orders. */
+static int run_round(struct kafka_front *f, struct buf *orders)
+{
+    struct round r = {.front = f, .orders = *orders};
+
+    CHECK(sem_init(&r.over, 0, 0) == 0);
+    worker_run(workers_get(f->options.workers, 0), begin_round, &r);
+    while (sem_wait(&r.over) < 0)
+        continue;
+    sem_destroy(&r.over);
+    buf_fini(orders);
+    if (r.code == KAFKA_ERR_NON_EMPTY_GROUP)
+        return ERR_BUSY;
+    return r.code == 0 ? 0 : r.code == KAFKA_ERR_GROUP_ID_NOT_FOUND ? ERR_NOT_FOUND : ERR_AGAIN;
+}
+
+static int tell_coordinator(struct kafka_front *f, enum errand_kind kind, struct slice id, bool share,
+                            struct slice offsets)
+{
+    struct errand_order order = {.kind = kind, .id = id, .target.name = offsets, .offset = share};
+    struct buf orders = {0};
+
+    buf_put(&orders, &order, sizeof(order));
+    return run_round(f, &orders);
+}
+
+int kafka_group_reset(struct kafka_front *f, struct slice id, bool share, struct slice offsets)
+{
+    struct errand_order order = {.kind = ERRAND_SHARE_SET, .id = id};
+    struct reader r = reader_of(offsets);
+    struct buf orders = {0};
+    int err = tell_coordinator(f, ERRAND_GROUP_RESET, id, share, offsets);
+
+    if (err != 0 || !share)
+        return err;
+    while (next_offset(&r, &order))
+        buf_put(&orders, &order, sizeof(order));
+    err = run_round(f, &orders);
+    if (err == 0) /* else errands may be under way, and the bar ends by its time */
+        (void)tell_coordinator(f, ERRAND_GROUP_UNBAR, id, true, SLICE_NONE);
+    return err;
+}
+
+static int erase_share_state(struct kafka_front *f, struct slice id)
+{
+    struct errand_order order = {.kind = ERRAND_SHARE_ERASE, .id = id};
+    struct buf orders = {0};
+    int err = tell_coordinator(f, ERRAND_GROUP_RESET, id, true, SLICE_NONE);
+
+    if (err != 0)
+        return err;
+    for (; order.target.index < f->partition_count; order.target.index++)
+        buf_put(&orders, &order, sizeof(order));
+    return run_round(f, &orders);
+}
+
+int kafka_group_delete(struct kafka_front *f, struct slice id, bool share)
+{
+    int err = share ? erase_share_state(f, id) : 0;
+
+    return err != 0 ? err : tell_coordinator(f, ERRAND_GROUP_DELETE, id, share, SLICE_NONE);
+}

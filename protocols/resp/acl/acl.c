@@ -1,0 +1,454 @@
+#include "protocols/resp/acl/acl.h"
+
+#include <pthread.h>
+#include <stdio.h>
+
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/topology/acl/audit.h"
+#include "cluster/topology/acl/user_scope.h"
+#include "protocols/resp/blocked.h"
+#include "protocols/resp/pubsub.h"
+#include "protocols/resp/strmap.h"
+
+/* ---- users as a worker knows them ---- */
+
+struct user {
+    struct strnode node; /* its name stands behind the struct */
+    struct acl_rules rules;
+    bool may_all;
+};
+
+struct acl {
+    struct strmap users;
+    struct access_cache rights; /* of acl_decide */
+    /* False in a cluster until the node has the view that the others have: until then who connects is let in
+     * as far as before users, and administration by any but GOMSG waits. */
+    bool known;
+    char text[400]; /* of acl_refuse_called */
+};
+
+struct acl *acl_new(bool known)
+{
+    struct acl *a = mem_zalloc(sizeof(*a));
+
+    a->known = known;
+    return a;
+}
+
+static void user_free(struct strnode *n, void *arg)
+{
+    struct user *u = CONTAINER_OF(n, struct user, node);
+
+    (void)arg;
+    acl_rules_fini(&u->rules);
+    mem_free(u);
+}
+
+void acl_free(struct acl *a)
+{
+    if (a == NULL)
+        return;
+    strmap_each(&a->users, user_free, NULL);
+    strmap_fini(&a->users);
+    access_cache_fini(&a->rights);
+    mem_free(a);
+}
+
+static struct user *find(struct resp_worker *w, struct slice name)
+{
+    struct topology_store *t = w->front->o.topology;
+    struct strnode *n = strmap_find(&w->acl->users, name);
+    bool is_default = slice_eq(name, SLICE_LIT("default"));
+    const struct topology *v;
+    struct user *u;
+
+    if (n != NULL)
+        return CONTAINER_OF(n, struct user, node);
+    v = t == NULL ? NULL : topology_view(t);
+    if (!is_default && (v == NULL || topo_user_find(v, name) == NULL))
+        return NULL;
+    u = mem_zalloc(sizeof(*u) + name.len);
+    memcpy(u + 1, name.data, name.len);
+    u->node.key = slice_of(u + 1, name.len);
+    (void)acl_rules_of(&u->rules, v, name);
+    acl_rules_bind(&u->rules, v, name);
+    u->may_all = acl_rules_allow_all(&u->rules);
+    strmap_add(&w->acl->users, &u->node);
+    return u;
+}
+
+const struct acl_rules *acl_find(struct resp_worker *w, struct slice name)
+{
+    struct user *u = find(w, name);
+
+    return u == NULL ? NULL : &u->rules;
+}
+
+struct access_verdict acl_decide(const struct session *s, const struct access_question *q)
+{
+    const struct topology *v = topology_view(s->w->front->o.topology);
+
+    return access_decide(access_cache_get(&s->w->acl->rights, v, slice_str(acl_name(s))), v, q);
+}
+
+/* ---- sessions ---- */
+
+/* Whether the user "default" needs no password. */
+static bool is_open(struct resp_worker *w)
+{
+    const struct acl_rules *r = acl_find(w, SLICE_LIT("default"));
+
+    return r->on && r->nopass;
+}
+
+/* By the users of this moment; false: there is no such user any more. The control socket is the server's own
+ * user's. */
+static bool settle(struct session *s)
+{
+    struct user *u = find(s->w, slice_str(acl_name(s)));
+    bool trusted = s->ctl && s->user == NULL;
+
+    if (u == NULL)
+        return false;
+    if (s->user == NULL && !s->authenticated && (trusted || is_open(s->w)) && login_skip(&s->login))
+        s->authenticated = true;
+    s->acl = u->may_all || trusted ? NULL : &u->rules;
+    s->restricted = !trusted && (!s->authenticated || s->acl != NULL || !s->w->acl->known);
+    return true;
+}
+
+/* The session has become the user of its login, or nobody. */
+static void take_login(struct session *s)
+{
+    struct slice name = s->login.user;
+
+    mem_free(s->user);
+    s->user = name.len == 0 || slice_eq(name, SLICE_LIT("default")) ? NULL : mem_strdup_slice(name);
+    s->authenticated = name.len != 0;
+    if (!settle(s)) { /* deleted this very moment, which ends the connection with the next mail */
+        s->acl = NULL;
+        s->authenticated = false;
+        s->restricted = true;
+    }
+}
+
+void acl_begin(struct session *s)
+{
+    conn_peer_ip(s->c, s->host);
+    login_forget(&s->login);
+    (void)login_by_certificate(&s->login);
+    take_login(s);
+}
+
+bool acl_default_lacks_password(struct resp_worker *w)
+{
+    struct topology_store *t = w->front->o.topology;
+    const struct topo_user *u = t == NULL ? NULL : topo_user_find(topology_view(t), SLICE_LIT("default"));
+
+    /* A user without rules was made by gomsgctl, with a password. */
+    return w->acl->known && acl_find(w, SLICE_LIT("default"))->nopass && (u == NULL || u->rules.len != 0);
+}
+
+/* Clients give up when they hear that their password is wrong, and try again when the node is
+ * loading. Nor may this count as a failure, or they would be kept waiting when it is ready. */
+static bool is_too_early(const struct session *s, struct slice user)
+{
+    return !s->w->acl->known && s->login.attempt == NULL &&
+           topo_user_find(topology_view(s->w->front->o.topology), user) == NULL;
+}
+
+bool acl_login(struct exec *x, struct slice user, struct slice password)
+{
+    struct session *s = x->s;
+    enum login_verdict verdict =
+        is_too_early(s, user) ? LOGIN_REFUSED : login_password(&s->login, user, password, !x->in_exec);
+    char *name;
+
+    if (verdict == LOGIN_OK) {
+        take_login(s);
+        return true;
+    }
+    if (verdict == LOGIN_WAIT) {
+        x->outcome = EXEC_PARKED;
+        return false;
+    }
+    if (!s->w->acl->known) {
+        reply_err(&x->r, ERR_AGAIN);
+        return false;
+    }
+    name = mem_strdup_slice(user);
+    acl_log_add(s, ACL_NO_LOGIN, s->in_multi || x->in_exec ? ACL_IN_MULTI : ACL_TOPLEVEL, name, x->argv[0]);
+    mem_free(name);
+    if (s->login.advice != NULL)
+        reply_errorf(&x->r, "WRONGPASS invalid username-password pair or user is disabled: %s",
+                     s->login.advice);
+    else
+        reply_err(&x->r, ERR_AUTH);
+    return false;
+}
+
+unsigned acl_restrictions(const struct session *s)
+{
+    struct topology_store *t = s->w->front->o.topology;
+
+    if (t == NULL || s->ctl)
+        return 0;
+    return access_scope(access_cache_get(&s->w->acl->rights, topology_view(t), slice_str(acl_name(s))))
+        ->restricted;
+}
+
+bool acl_may_set_option(const struct session *s, struct slice name)
+{
+    struct topology_store *t = s->w->front->o.topology;
+    struct access_question verb = {.kind = RULE_VERB,
+                                   .operations = MAY_RUN,
+                                   .name = SLICE_LIT("config.set"),
+                                   .host = s->host,
+                                   .verb = ACCESS_CHANGES};
+    struct access_question broker = {.kind = RULE_CLUSTER,
+                                     .operations = MAY_ALTER_CONFIGS,
+                                     .name = RULE_CLUSTER_NAME,
+                                     .host = s->host,
+                                     .local = session_is_trusted(s)};
+
+    if (t == NULL || s->ctl || access_is_redis_option(name) || acl_decide(s, &verb).allowed)
+        return true;
+    return acl_restrictions(s) == 0 &&
+           access_allows_as_in_kafka(topology_view(t), slice_str(acl_name(s)), &broker);
+}
+
+bool acl_administers(const struct session *s)
+{
+    const struct topo_user *u =
+        s->user == NULL ? NULL : topo_user_find(topology_view(s->w->front->o.topology), slice_str(s->user));
+
+    return session_is_trusted(s) || (u != NULL && topo_user_rights(u) == TOPO_ADMINISTERS);
+}
+
+/* Who deletes or disables itself still gets the answer. */
+static void send_away(struct session *s)
+{
+    if (s->waiting && s->last_command != NULL &&
+        (s->last_command->id == COMMAND_ACL_DELUSER || s->last_command->id == COMMAND_ACL_SETUSER))
+        s->kill_me = true;
+    else
+        conn_abort(s->c, ERR_CLOSED);
+}
+
+void acl_lapsed(struct login *l, const char *why)
+{
+    (void)why;
+    send_away(CONTAINER_OF(l, struct session, login));
+}
+
+/* ---- commands ---- */
+
+void acl_explain(char *text, size_t size, const char *user, const struct command *c, enum acl_denied why,
+                 const struct slice *what)
+{
+    const char *kind = why == ACL_NO_KEY ? "key" : "channel";
+
+    if (why == ACL_NO_COMMAND)
+        snprintf(text, size, "User %s has no permissions to run the '%s' command", user, c->fullname);
+    else if (what == NULL)
+        snprintf(text, size, "No permissions to access a %s", kind);
+    else
+        snprintf(text, size, "User %s has no permissions to access the '%.*s' %s", user,
+                 (int)MIN_OF(what->len, (size_t)128), (const char *)what->data, kind);
+}
+
+static void tell_audit(const struct exec *x, enum acl_denied why, uint32_t at)
+{
+    struct access_question q = {
+        .kind = RULE_COMMAND, .operations = MAY_RUN, .name = slice_str(x->cmd->fullname)};
+
+    if (why != ACL_NO_COMMAND) {
+        q.kind = why == ACL_NO_KEY ? RULE_KEY : RULE_CHANNEL;
+        q.operations = acl_operations(x->cmd, x->argv, x->argc, at, why == ACL_NO_KEY);
+        q.name = x->argv[at];
+    }
+    audit_refusal(x->s->c, slice_str(acl_name(x->s)), &q);
+}
+
+/* What is denied was noted for ACL LOG and the audit stream. */
+static enum acl_denied look(struct exec *x, enum acl_context context)
+{
+    const struct acl_rules *r = x->s->acl;
+    enum acl_denied why;
+    uint32_t at;
+
+    if (r == NULL || acl_rules_allow_at_once(r, x->cmd, x->argv, x->argc))
+        return ACL_ALLOWED;
+    why = acl_rules_check(r, x->s->host, x->cmd, x->argv, x->argc, &at);
+    if (GM_LIKELY(why == ACL_ALLOWED))
+        return why;
+    acl_log_add(x->s, why, context, acl_name(x->s),
+                why == ACL_NO_COMMAND ? slice_str(x->cmd->fullname) : x->argv[at]);
+    tell_audit(x, why, at);
+    return why;
+}
+
+bool acl_refuse(struct exec *x)
+{
+    const struct command *c = x->cmd;
+    char text[400];
+    enum acl_denied why;
+
+    if (!x->s->authenticated && !(c->flags & CMD_NO_AUTH)) {
+        if (is_open(x->w))
+            reply_error(
+                &x->r,
+                "NOAUTH Authentication required. The user default has no password, so it is for clients on "
+                "the server's machine; there, gomsgctl user add NAME creates a user to log in as.");
+        else
+            reply_error(&x->r, "NOAUTH Authentication required.");
+        return true;
+    }
+    if (!x->w->acl->known && (c->flags & CMD_ADMIN) && c->id != COMMAND_GOMSG && c->id != COMMAND_SHUTDOWN) {
+        reply_err(&x->r, ERR_AGAIN);
+        return true;
+    }
+    why = look(x, x->s->in_multi ? ACL_IN_MULTI : ACL_TOPLEVEL);
+    if (why == ACL_ALLOWED)
+        return false;
+    acl_explain(text, sizeof(text), acl_name(x->s), c, why, NULL);
+    reply_errorf(&x->r, "NOPERM %s", text);
+    return true;
+}
+
+bool acl_refuse_queued(struct exec *x)
+{
+    static const char *const reasons[] = {
+        [ACL_NO_COMMAND] = "no permission to execute the command or subcommand",
+        [ACL_NO_KEY] = "no permission to touch the specified keys",
+        [ACL_NO_CHANNEL] = "no permission to access one of the channels used as arguments"};
+    enum acl_denied why = look(x, ACL_IN_MULTI);
+
+    if (why == ACL_ALLOWED)
+        return false;
+    reply_errorf(&x->r,
+                 "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC "
+                 "call. This command "
+                 "is no longer allowed for the following reason: %s",
+                 reasons[why]);
+    session_count_error(x->w, (const uint8_t *)"NOPERM ", 7);
+    return true;
+}
+
+const char *acl_refuse_called(struct exec *x)
+{
+    struct acl *a = x->w->acl;
+    enum acl_denied why = look(x, ACL_IN_SCRIPT);
+    int n;
+
+    if (why == ACL_ALLOWED)
+        return NULL;
+    n = snprintf(a->text, sizeof(a->text), "ACL failure in script: ");
+    acl_explain(a->text + n, sizeof(a->text) - (size_t)n, acl_name(x->s), x->cmd, why, NULL);
+    return a->text;
+}
+
+bool acl_reads_all(const struct exec *x)
+{
+    return x->s->acl == NULL || acl_rules_read_all(x->s->acl, x->s->host, x->cmd, x->argv, x->argc);
+}
+
+/* ---- following the topology ---- */
+
+struct news {
+    struct mutex mutex;
+    pthread_cond_t heard;
+    unsigned refs, left;
+    struct news_mail {
+        struct mail mail;
+        struct news *news;
+        struct resp_worker *w;
+        bool known;
+    } mails[];
+};
+
+/* One who had to do with it is through; `heard`: a worker. */
+static void news_unref(struct news *n, bool heard)
+{
+    bool last;
+
+    mutex_lock(&n->mutex);
+    if (heard && --n->left == 0)
+        pthread_cond_signal(&n->heard);
+    last = --n->refs == 0;
+    mutex_unlock(&n->mutex);
+    if (!last)
+        return;
+    pthread_cond_destroy(&n->heard);
+    mutex_fini(&n->mutex);
+    mem_free(n);
+}
+
+static bool may_hear(enum pubsub_kind kind, struct slice name, void *arg)
+{
+    const struct session *s = arg;
+
+    return acl_rules_allow_channel(s->acl, s->host, name, kind == PUBSUB_PATTERN);
+}
+
+static void follow(struct conn *c, void *arg)
+{
+    const struct news_mail *m = arg;
+    struct session *s = session_find(m->w, c->id);
+    bool gone;
+
+    if (s == NULL)
+        return;
+    /* Who came while the users were not known has to come again where a login is asked for. */
+    gone = !settle(s) || (m->known && !s->ctl && (!is_open(m->w) || !s->authenticated));
+    if (!gone)
+        blocked_ask_rules(s);
+    if (!gone && (s->acl == NULL || pubsub_all(s, may_hear, s)))
+        return;
+    if (gone) {
+        s->acl = NULL;
+        s->authenticated = false;
+        s->restricted = true;
+    }
+    send_away(s);
+}
+
+static void hear(struct worker *worker, struct mail *mail)
+{
+    struct news_mail *m = CONTAINER_OF(mail, struct news_mail, mail);
+    struct acl *a = m->w->acl;
+    struct strmap old = a->users;
+
+    m->known = m->known && !a->known;
+    a->known = a->known || m->known;
+    a->users = (struct strmap){0};
+    worker_each_conn(worker, follow, m);
+    strmap_each(&old, user_free, NULL);
+    strmap_fini(&old);
+    news_unref(m->news, true);
+}
+
+void resp_front_users_changed(struct resp_front *f, bool known)
+{
+    struct news *n = mem_zalloc(sizeof(*n) + sizeof(n->mails[0]) * f->workers_count);
+    uint64_t until_us;
+
+    n->refs = f->workers_count + 1;
+    n->left = f->workers_count;
+    mutex_init(&n->mutex);
+    cond_init_monotonic(&n->heard);
+    for (unsigned i = 0; i < f->workers_count; i++) {
+        n->mails[i] =
+            (struct news_mail){.mail.deliver = hear, .news = n, .w = &f->workers[i], .known = known};
+        worker_post(f->workers[i].worker, &n->mails[i].mail);
+    }
+    /* A worker that runs a long script hears of it behind that; nobody else waits for it so long. */
+    until_us = clock_mono_us() + 1000000;
+    mutex_lock(&n->mutex);
+    while (n->left != 0 && cond_wait_until(&n->heard, &n->mutex, until_us))
+        ;
+    mutex_unlock(&n->mutex);
+    news_unref(n, false);
+}

@@ -1,0 +1,131 @@
+/* A node can only evict keys of the partitions that it leads. So each limit is converted to a limit for
+ * those keys, and the lowest applies. */
+#include "protocols/resp/admin/maxmemory.h"
+
+#include "base/budget.h"
+#include "base/engine_budget.h"
+#include "config/config.h"
+#include "partition/memory_accounting.h"
+#include "protocols/resp/admin/write_status.h"
+#include "protocols/resp/scripting/script.h"
+#include "protocols/resp/session.h"
+#include "protocols/resp/tracking.h"
+
+#define LOAD(x) __atomic_load_n(&(x), __ATOMIC_RELAXED)
+#define STORE(x, v) __atomic_store_n(&(x), (v), __ATOMIC_RELAXED)
+#define OPTION_OF(f, name) ((f)->o.config == NULL ? 0 : (uint64_t)CONFIG_GET((f)->o.config, name))
+
+void maxmemory_set_context(struct resp_front *f, const struct maxmemory_context *c)
+{
+    STORE(f->memory_context.nodes, c->nodes);
+    STORE(f->memory_context.counts_replicas, c->counts_replicas);
+    STORE(f->memory_context.eviction_target, c->eviction_target);
+}
+
+static uint64_t minus(uint64_t a, uint64_t b)
+{
+    return a - MIN_OF(a, b);
+}
+
+/* What counts beside keys. */
+static uint64_t overhead(struct resp_front *f)
+{
+    return f->memory_start + scripts_totals(f->scripts).bytes + tracking_bytes(f);
+}
+
+/* In Redis Cluster a promoted replica brings its own maxmemory, so a failover keeps the capacity. Here the
+ * partitions that a node leads beyond its even share bring their part. */
+static uint64_t failover_allowance(const struct resp_front *f, const struct partitions_memory *m)
+{
+    uint32_t nodes = MAX_OF(LOAD(f->memory_context.nodes), 1u), all = partitions_count(f->o.partitions);
+    uint64_t extra = minus(m->led, (all + nodes - 1) / nodes),
+             each = OPTION_OF(f, kv_maxmemory) / MAX_OF(all / nodes, 1u);
+
+    return LOAD(f->memory_context.counts_replicas) ? 0 : extra * MIN_OF(each, (uint64_t)INT64_MAX / all);
+}
+
+/* Of a limit that covers replicas, too. Led keys always get their proportion: if the replicas are too
+ * large, their own leaders evict. */
+static uint64_t led_part(uint64_t limit, const struct partitions_memory *m)
+{
+    return MAX_OF(limit / MAX_OF(m->held, 1u) * m->led, minus(limit, m->replica_bytes));
+}
+
+static struct maxmemory_usage usage_of(struct resp_front *f, const struct partitions_memory *m)
+{
+    struct maxmemory_usage u = {.dataset = m->led_bytes, .replicas = m->replica_bytes};
+
+    u.used = overhead(f) + u.dataset + (LOAD(f->memory_context.counts_replicas) ? u.replicas : 0);
+    u.not_counted = MIN_OF(failover_allowance(f, m), minus(u.used, OPTION_OF(f, kv_maxmemory)));
+    u.peak = MAX_OF(LOAD(f->memory_peak), u.used);
+    STORE(f->memory_peak, u.peak);
+    return u;
+}
+
+struct maxmemory_usage maxmemory_usage(struct resp_front *f)
+{
+    struct partitions_memory m;
+
+    partitions_measure_memory(f->o.partitions, &m);
+    return usage_of(f, &m);
+}
+
+/* What kv.maxmemory leaves for led keys. */
+static uint64_t led_limit(struct resp_front *f, const struct partitions_memory *m)
+{
+    uint64_t max = OPTION_OF(f, kv_maxmemory), for_keys = minus(max, overhead(f));
+
+    if (max == 0)
+        return UINT64_MAX;
+    return LOAD(f->memory_context.counts_replicas) ? led_part(for_keys, m)
+                                                   : for_keys + failover_allowance(f, m);
+}
+
+/* What the eviction target leaves for led keys. */
+static uint64_t led_target(uint64_t target, const struct partitions_memory *m)
+{
+    uint64_t part = led_part(target, m), all = m->led_bytes + m->replica_bytes, memory = budget_data_limit();
+
+    /* Writes are refused until pages become free, and led keys are all that this node can evict. */
+    if (budget_is_short() && all > target)
+        part = MIN_OF(part, (uint64_t)((double)m->led_bytes * (double)target / (double)all));
+    /* Lagging replicas look small, but need their proportion of the node's memory when they catch up. */
+    if (m->led < m->held && target < memory)
+        part = MIN_OF(part, (memory - memory / 6) / m->held * MAX_OF(m->led, 1u));
+    return part;
+}
+
+void maxmemory_enforce(struct resp_front *f)
+{
+    enum kv_policy policy = (enum kv_policy)OPTION_OF(f, kv_maxmemory_policy);
+    uint64_t max = OPTION_OF(f, kv_maxmemory), target = LOAD(f->memory_context.eviction_target), limit;
+    /* As in Redis, a policy without a configured limit evicts nothing. */
+    bool evicts = policy != KV_NOEVICTION && (max != 0 || OPTION_OF(f, kv_memory_budget) != 0), full,
+         evicting;
+    struct partitions_memory m;
+
+    partitions_measure_memory(f->o.partitions, &m);
+    (void)usage_of(f, &m); /* records the peak */
+    limit = led_limit(f, &m);
+    full = m.led_bytes > limit || (max != 0 && overhead(f) > max);
+    if (evicts && target != 0) {
+        limit = MIN_OF(limit, led_target(minus(target, m.outbox_bytes), &m));
+        full |= m.led_bytes >= limit && engine_budget_exhausted(ENGINE_KEYS, ENGINE_MEMORY);
+    }
+    STORE(f->evicts, evicts);
+    partitions_limit_memory(f->o.partitions, limit);
+    evicting = partitions_evict(f->o.partitions, policy, minus(m.led_bytes, limit));
+    STORE(f->over_memory, (full && !evicting && (evicts || limit == 0)) || budget_is_short());
+}
+
+bool maxmemory_budget_allows(const struct resp_front *f, uint64_t bytes)
+{
+    return LOAD(f->evicts) || engine_budget_left(ENGINE_KEYS, ENGINE_MEMORY) >= bytes;
+}
+
+bool resp_is_out_of_memory(const struct resp_front *f)
+{
+    return LOAD(f->over_memory) ||
+           (!LOAD(f->evicts) && (partitions_exceed_memory(f->o.partitions) ||
+                                 engine_budget_exhausted(ENGINE_KEYS, ENGINE_MEMORY)));
+}

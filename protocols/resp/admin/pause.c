@@ -1,0 +1,247 @@
+#include "protocols/resp/admin/pause.h"
+
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "protocols/resp/scripting/nested_loop.h"
+#include "protocols/resp/handlers.h"
+#include "protocols/resp/replication/migrate.h"
+#include "protocols/resp/scripting/script.h"
+#include "protocols/resp/transaction.h"
+
+enum { LONGEST_MS = 1000 * 3600 }; /* of a timer, which then looks again */
+
+/* Redis asks for what may reach a replica (processCommand in server.c). */
+static bool may_change(const struct session *s, const struct request *q, const struct command *c)
+{
+    uint32_t flags =
+        script_command_flags(s->w, c, q->argv) | (c->id == COMMAND_EXEC ? transaction_flags(s) : 0);
+
+    return flags & (CMD_WRITE | CMD_MAY_REPLICATE);
+}
+
+uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n)
+{
+    struct resp_front *f = s->w->front;
+    uint32_t mode = __atomic_load_n(&f->pause_mode, __ATOMIC_ACQUIRE);
+    enum away_verdict verdict = away_verdict(s);
+
+    s->w->hears_busy = verdict == AWAY_BUSY;
+    if (verdict != AWAY_RUN)
+        return verdict == AWAY_BUSY ? n : 0;
+    if (mode & PAUSE_HELD)
+        return transaction_in_pieces(s) ||
+               migrate_holds(s); /* then the command comes again, and held them itself */
+    if (s->ctl || mode == PAUSE_NONE ||
+        clock_mono_us() >= __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED))
+        return n;
+    for (uint32_t i = 0; i < n; i++) {
+        const struct command *c = command_resolve(q[i].argv, q[i].argc);
+
+        /* What is refused anyway hears so at once. */
+        if (c != NULL && c->handler != NULL && command_arity_ok(c, q[i].argc) &&
+            (mode == PAUSE_ALL || may_change(s, &q[i], c)))
+            return i;
+    }
+    return n;
+}
+
+bool pause_is_ordered(const struct resp_front *f)
+{
+    return clock_mono_us() < __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED);
+}
+
+bool pause_is_asked(const struct resp_front *f)
+{
+    return pause_holds_all(f) || pause_is_ordered(f);
+}
+
+/* ---- waiting ---- */
+
+static void count_waiting(struct resp_worker *w, int64_t by)
+{
+    __atomic_add_fetch(&w->blocked_now, (uint64_t)by, __ATOMIC_RELAXED);
+}
+
+static void start_timer(struct resp_worker *w)
+{
+    uint64_t now = clock_mono_us(), until = __atomic_load_n(&w->front->pause_until_us, __ATOMIC_RELAXED);
+    uint64_t ms = until <= now ? 1 : (until - now + 999) / 1000;
+
+    io_timer_start(w->worker, &w->pause_timer, MIN_OF(ms, (uint64_t)LONGEST_MS), 0);
+}
+
+void pause_wait(struct session *s)
+{
+    struct resp_worker *w = s->w;
+
+    if (list_empty(&w->paused))
+        start_timer(w);
+    list_push_back(&w->paused, &s->paused);
+    count_waiting(w, 1);
+    conn_pause_input(s->c);
+    if (s->authenticated && pause_is_ordered(w->front)) /* a stranger's input is not gathered */
+        conn_watch_end(s->c);
+}
+
+void pause_forget(struct session *s)
+{
+    if (!pause_waits(s))
+        return;
+    list_remove(&s->paused);
+    count_waiting(s->w, -1);
+}
+
+/* All of this worker go on; who still has to wait is parked again. */
+static void go_on(struct resp_worker *w)
+{
+    struct list *n;
+
+    while ((n = list_pop_front(&w->paused)) != NULL) {
+        struct session *s = LIST_ENTRY(n, struct session, paused);
+
+        count_waiting(w, -1);
+        s->waited_us = worker_now_us(w->worker);
+        conn_resume_input(s->c);
+    }
+}
+
+static void end_pause(struct resp_worker *w)
+{
+    partitions_set_expiry(w->front->o.partitions, EXPIRY_PAUSED, true);
+    go_on(w);
+}
+
+static void time_over(struct worker *worker, struct io_timer *t)
+{
+    struct resp_worker *w = CONTAINER_OF(t, struct resp_worker, pause_timer);
+
+    (void)worker;
+    if (clock_mono_us() < __atomic_load_n(&w->front->pause_until_us, __ATOMIC_RELAXED))
+        start_timer(w);
+    else
+        end_pause(w);
+}
+
+void pause_worker_init(struct resp_worker *w)
+{
+    list_init(&w->paused);
+    io_timer_init(&w->pause_timer, time_over);
+}
+
+/* ---- the commands ---- */
+
+static bool parse_ms(struct exec *x, uint32_t i, uint64_t *ret)
+{
+    int64_t v;
+
+    if (!slice_to_i64(x->argv[i], &v)) {
+        reply_error(&x->r, "ERR timeout is not an integer or out of range");
+        return false;
+    }
+    if (v < 0) {
+        reply_error(&x->r, "ERR timeout is negative");
+        return false;
+    }
+    if (v > INT64_MAX - clock_wall_ms()) {
+        reply_error(&x->r, "ERR timeout is out of range");
+        return false;
+    }
+    *ret = (uint64_t)v;
+    return true;
+}
+
+/* A longer pause that runs stays, and so does one of everything. */
+void cmd_client_pause(struct exec *x)
+{
+    struct resp_front *f = x->w->front;
+    uint32_t mode = PAUSE_ALL;
+    uint64_t ms, now = clock_mono_us(), until;
+
+    if (x->argc > 4) {
+        reply_error(&x->r,
+                    "ERR unknown subcommand or wrong number of arguments for 'PAUSE'. Try CLIENT HELP.");
+        return;
+    }
+    if (x->argc == 4 && exec_arg_is(x, 3, "write")) {
+        mode = PAUSE_WRITE;
+    } else if (x->argc == 4 && !exec_arg_is(x, 3, "all")) {
+        reply_error(&x->r, "ERR CLIENT PAUSE mode must be WRITE or ALL");
+        return;
+    }
+    if (!parse_ms(x, 2, &ms))
+        return;
+    until = ms > (UINT64_MAX - now) / 1000 ? UINT64_MAX : now + ms * 1000;
+    mutex_lock(&f->rare);
+    if (now < f->pause_until_us) {
+        until = MAX_OF(until, f->pause_until_us);
+        mode = MAX_OF(mode, f->pause_mode & ~PAUSE_HELD);
+    }
+    if (ms != 0) {
+        __atomic_store_n(&f->pause_until_us, until, __ATOMIC_RELAXED);
+        __atomic_and_fetch(&f->pause_mode, PAUSE_HELD,
+                           __ATOMIC_RELAXED); /* another worker may hold all at this moment */
+        __atomic_or_fetch(&f->pause_mode, mode, __ATOMIC_RELEASE);
+    }
+    mutex_unlock(&f->rare);
+    if (ms != 0) {
+        partitions_set_expiry(f->o.partitions, EXPIRY_PAUSED, false);
+        start_timer(x->w);
+    }
+    reply_ok(&x->r);
+    if (x->in_exec)
+        return;
+    /* What is behind it in the pipeline waits, too: the batch ends here and is looked at anew. */
+    session_block(x->s);
+    session_unblock(x->s);
+    x->outcome = EXEC_BLOCKED;
+}
+
+struct pause_news {
+    struct mail mail;
+    struct resp_worker *w;
+};
+
+static void hear_end(struct worker *worker, struct mail *m)
+{
+    struct pause_news *n = CONTAINER_OF(m, struct pause_news, mail);
+
+    (void)worker;
+    go_on(n->w);
+    mem_free(n);
+}
+
+void pause_wake_all(struct resp_front *f)
+{
+    for (unsigned i = 0; i < f->workers_count; i++) {
+        struct pause_news *n = mem_zalloc(sizeof(*n));
+
+        n->mail.deliver = hear_end;
+        n->w = &f->workers[i];
+        worker_post(n->w->worker, &n->mail);
+    }
+}
+
+void cmd_client_unpause(struct exec *x)
+{
+    struct resp_front *f = x->w->front;
+
+    mutex_lock(&f->rare);
+    __atomic_store_n(&f->pause_until_us, 0, __ATOMIC_RELAXED);
+    __atomic_and_fetch(&f->pause_mode, PAUSE_HELD, __ATOMIC_RELEASE);
+    mutex_unlock(&f->rare);
+    partitions_set_expiry(f->o.partitions, EXPIRY_PAUSED, true);
+    pause_wake_all(f);
+    reply_ok(&x->r);
+}
+
+bool pause_hold(struct resp_front *f)
+{
+    return !(__atomic_fetch_or(&f->pause_mode, PAUSE_HELD, __ATOMIC_ACQ_REL) & PAUSE_HELD);
+}
+
+void pause_let_go(struct resp_front *f)
+{
+    __atomic_and_fetch(&f->pause_mode, ~PAUSE_HELD, __ATOMIC_ACQ_REL);
+    pause_wake_all(f);
+}

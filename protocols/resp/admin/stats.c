@@ -1,0 +1,17 @@
+#include "protocols/resp/admin/stats.h"
+
+#include "protocols/resp/databases.h"
+
+void resp_front_figures(const struct resp_front *f, struct resp_figures *ret)
+{
+    *ret = (struct resp_figures){0};
+    for (const struct resp_worker *w = f->workers; w < f->workers + f->workers_count; w++) {
+        ret->blocked += __atomic_load_n(&w->blocked_now, __ATOMIC_RELAXED);
+        ret->connections += __atomic_load_n(&w->connections_total, __ATOMIC_RELAXED);
+        ret->commands += __atomic_load_n(&w->commands, __ATOMIC_RELAXED);
+        ret->net_in += __atomic_load_n(&w->net_in, __ATOMIC_RELAXED);
+        ret->net_out += __atomic_load_n(&w->net_out, __ATOMIC_RELAXED);
+    }
+    for (uint32_t i = 0; i < KV_DATABASES; i++)
+        ret->databases[i] = database_of(f, i);
+}

@@ -1,0 +1,152 @@
+/* Why a command is refused before its partitions are entered: its shape, the login, the state of the node
+ * and of the session. The order of the checks decides which error a client is told. */
+#include <stdio.h>
+
+#include "base/err.h"
+#include "protocols/resp/acl/acl.h"
+#include "protocols/resp/scripting/busy.h"
+#include "protocols/resp/cluster.h"
+#include "protocols/resp/admin/write_status.h"
+#include "protocols/resp/admin/monitor.h"
+#include "protocols/resp/run.h"
+#include "protocols/resp/streams/topic_key.h"
+#include "protocols/resp/transaction.h"
+
+static void unknown_command(struct exec *x)
+{
+    char args[160];
+    size_t n = 0;
+
+    args[0] = '\0';
+    for (uint32_t i = 1; i < x->argc && n < 128; i++)
+        n += (size_t)snprintf(args + n, sizeof(args) - n, "'%.*s' ", (int)MIN_OF(x->argv[i].len, 128 - n),
+                              (const char *)x->argv[i].data);
+    reply_errorf(&x->r, "ERR unknown command '%.*s', with args beginning with: %s",
+                 (int)MIN_OF(x->argv[0].len, (size_t)128), (const char *)x->argv[0].data, args);
+}
+
+static bool refuse_shape(struct exec *x)
+{
+    const struct command *c = x->cmd;
+
+    if (c == NULL) {
+        unknown_command(x);
+        return true;
+    }
+    if (c->has_subcommands && x->argc > 1 && c->id != COMMAND_GOMSG) { /* its other words are gomsgctl's */
+        char upper[32];
+        size_t n = 0;
+
+        for (; c->name[n] != '\0'; n++)
+            upper[n] = (char)(c->name[n] & ~0x20);
+        upper[n] = '\0';
+        reply_errorf(&x->r, "ERR unknown subcommand '%.*s'. Try %s HELP.",
+                     (int)MIN_OF(x->argv[1].len, (size_t)128), (const char *)x->argv[1].data, upper);
+        return true;
+    }
+    if (c->handler == NULL) {
+        reply_errorf(&x->r, "ERR wrong number of arguments for '%s' command", c->name);
+        return true;
+    }
+    if (!command_arity_ok(c, x->argc)) {
+        reply_errorf(&x->r, "ERR wrong number of arguments for '%s' command", c->fullname);
+        return true;
+    }
+    return false;
+}
+
+static bool allowed_while_subscribed(const struct command *c)
+{
+    switch (c->id) {
+    case COMMAND_SUBSCRIBE:
+    case COMMAND_UNSUBSCRIBE:
+    case COMMAND_PSUBSCRIBE:
+    case COMMAND_PUNSUBSCRIBE:
+    case COMMAND_SSUBSCRIBE:
+    case COMMAND_SUNSUBSCRIBE:
+    case COMMAND_PING:
+    case COMMAND_QUIT:
+    case COMMAND_RESET:
+        return true;
+    default:
+        return false;
+    }
+}
+
+/* Short of memory or disk. Redis looks first who serves the key, and so does this: there is room elsewhere,
+ * and a client that is told nothing of it asks here for ever. */
+static void refuse_short(struct exec *x, int err)
+{
+    struct command_keys keys;
+    uint32_t slot;
+
+    if (cluster_on(x->w->front) && command_keys(x->cmd, x->argv, x->argc, &keys) &&
+        (!cluster_common_slot(x, &keys, &slot) || !cluster_check_here(x, slot, false)))
+        return;
+    reply_err(&x->r, err);
+}
+
+/* What makes data grow is refused while memory or disk is short, and so is an EXEC that runs such a command.
+ * Without memory nothing is queued either (Redis, server.c, processCommand). */
+static bool refuse_growth(struct exec *x)
+{
+    struct resp_front *f = x->w->front;
+    uint32_t flags = x->cmd->flags | (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : 0);
+    bool queues = x->s->in_multi && transaction_queues(x->cmd);
+
+    if (((flags & CMD_DENYOOM) || queues) && GM_UNLIKELY(resp_is_out_of_memory(f))) {
+        refuse_short(x, ERR_NOMEM);
+        return true;
+    }
+    if ((flags & CMD_DENYOOM) &&
+        GM_UNLIKELY(f->o.store != NULL && !log_store_engine_may_grow(f->o.store, ENGINE_KEYS))) {
+        refuse_short(x, ERR_NOSPACE);
+        return true;
+    }
+    return false;
+}
+
+/* A write, or an EXEC that runs one. Where only some partitions lack followers it is refused on entering. */
+static bool refuse_unfollowed(struct exec *x)
+{
+    bool writes = (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : x->cmd->flags) & CMD_WRITE;
+
+    if (!writes || !exec_all_lack_followers(x))
+        return false;
+    refuse_short(x, ERR_NO_REPLICAS);
+    return true;
+}
+
+bool exec_refuse(struct exec *x)
+{
+    struct resp_front *f = x->w->front;
+    struct session *s = x->s;
+    const struct command *c = x->cmd;
+
+    if (refuse_shape(x))
+        return true;
+    if (GM_UNLIKELY(s->restricted) && acl_refuse(x))
+        return true;
+    if (GM_UNLIKELY(!partitions_ready(f->o.partitions)) && !(c->flags & CMD_LOADING)) {
+        reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
+        return true;
+    }
+    if (GM_UNLIKELY(x->w->hears_busy) && busy_refuse(x))
+        return true;
+    if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_unfollowed(x))
+        return true;
+    if (GM_UNLIKELY(session_is_subscribed(s) && s->proto == 2) && !allowed_while_subscribed(c)) {
+        reply_errorf(&x->r,
+                     "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
+                     "are allowed in this context",
+                     c->fullname);
+        return true;
+    }
+    if (GM_UNLIKELY(monitor_is(s)) && (c->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
+        reply_error(&x->r, "ERR Replica can't interact with the keyspace");
+        return true;
+    }
+    if (GM_UNLIKELY(s->in_multi) && topic_key_refuse_queued(x))
+        return true;
+    return ((c->flags & CMD_DENYOOM) || GM_UNLIKELY(s->in_multi)) && refuse_growth(x);
+}

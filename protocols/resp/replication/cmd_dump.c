@@ -1,0 +1,406 @@
+/* DUMP and RESTORE: values in Redis' own form, which other Redis servers take and give. */
+#include "base/budget.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "protocols/resp/offload.h"
+#include "protocols/resp/replication/dump.h"
+#include "protocols/resp/exec.h"
+#include "protocols/resp/handlers.h"
+#include "protocols/resp/notify.h"
+#include "rdb/rdb.h"
+
+/* ---- DUMP ---- */
+
+static void put_field(struct slice name, struct slice value, void *arg)
+{
+    rdb_put_string(arg, name);
+    rdb_put_string(arg, value);
+}
+
+static void put_name(struct slice name, struct slice value, void *arg)
+{
+    (void)value;
+    rdb_put_string(arg, name);
+}
+
+static void put_member(struct slice member, double score, void *arg)
+{
+    rdb_put_string(arg, member);
+    rdb_put_score(arg, score);
+}
+
+static void put_value(struct slice value, void *arg)
+{
+    rdb_put_string(arg, value);
+}
+
+struct timed_hash {
+    struct kv_ctx *kv;
+    struct slice key;
+    int64_t first_ms;
+    struct buf *out;
+};
+
+static void put_timed_field(struct slice name, struct slice value, void *arg)
+{
+    const struct timed_hash *h = arg;
+    int64_t at = kv_field_expire_time(h->kv, h->key, name);
+
+    rdb_put_time_after(h->out, h->first_ms, at < 0 ? 0 : at);
+    put_field(name, value, h->out);
+}
+
+static int dump_timed_hash(struct kv_ctx *kv, struct slice key, uint64_t n, int64_t first_ms, struct buf *out)
+{
+    struct timed_hash h = {kv, key, first_ms, out};
+
+    buf_put_u8(out, RDB_PUT_TIMED_HASH);
+    rdb_put_time(out, first_ms);
+    rdb_put_count(out, n);
+    return kv_hash_each(kv, key, put_timed_field, &h);
+}
+
+enum kv_type dump_type(struct kv_ctx *kv, struct slice key)
+{
+    enum kv_type type = kv_key_type(kv, key);
+    uint64_t n;
+
+    return type == KV_HASH && kv_hash_len(kv, key, &n) == 0 && n == 0 ? KV_NONE : type;
+}
+
+void dump_value(struct kv_ctx *kv, struct slice key, enum kv_type type, struct buf *out)
+{
+    int64_t first = type == KV_HASH ? kv_fields_first(kv, key) : 0;
+    uint64_t n;
+
+    if (first == 0)
+        dump_value_untimed(kv, key, type, out);
+    else
+        CHECK(kv_hash_len(kv, key, &n) == 0 && dump_timed_hash(kv, key, n, first, out) == 0);
+}
+
+void dump_value_untimed(struct kv_ctx *kv, struct slice key, enum kv_type type, struct buf *out)
+{
+    struct slice string;
+    uint64_t n;
+    int err = 0;
+
+    switch (type) {
+    case KV_STRING:
+        err = kv_string_get(kv, key, &string);
+        buf_put_u8(out, RDB_PUT_STRING);
+        rdb_put_string(out, string);
+        break;
+    case KV_LIST:
+        CHECK(kv_list_len(kv, key, &n) == 0);
+        buf_put_u8(out, RDB_PUT_LIST);
+        rdb_put_count(out, n);
+        err = kv_list_range(kv, key, 0, -1, put_value, out, &n);
+        break;
+    case KV_SET:
+    case KV_HASH:
+        CHECK(kv_elements_len(kv, key, type, &n) == 0);
+        buf_put_u8(out, type == KV_SET ? RDB_PUT_SET : RDB_PUT_HASH);
+        rdb_put_count(out, n);
+        err = kv_elements_each(kv, key, type, type == KV_SET ? put_name : put_field, out);
+        break;
+    case KV_ZSET:
+        CHECK(kv_elements_len(kv, key, type, &n) == 0);
+        buf_put_u8(out, RDB_PUT_ZSET);
+        rdb_put_count(out, n);
+        err = kv_zset_walk(kv, key, 0, n, false, put_member, out);
+        break;
+    case KV_STREAM:
+        dump_stream(kv, key, out);
+        break;
+    case KV_NONE:
+        UNREACHABLE();
+    }
+    CHECK(err == 0);
+}
+
+void cmd_dump(struct exec *x)
+{
+    struct kv_ctx *kv = exec_kv(x, x->argv[1]);
+    enum kv_type type = dump_type(kv, x->argv[1]);
+    struct buf payload = {0};
+    uint64_t bytes;
+
+    if (type == KV_NONE) {
+        reply_null(&x->r);
+        return;
+    }
+    CHECK(kv_key_bytes(kv, x->argv[1], &bytes) == 0);
+    if (GM_UNLIKELY(bytes >= ASIDE_BYTES) && aside_takes(x)) {
+        aside_start(x);
+        return;
+    }
+    if (bytes >= BUDGET_LARGE && !budget_claim(bytes)) {
+        reply_err(&x->r, ERR_NOMEM);
+        return;
+    }
+    dump_value(kv, x->argv[1], type, &payload);
+    rdb_payload_end(&payload, 0);
+    reply_bulk(&x->r, buf_slice(&payload));
+    buf_fini(&payload);
+}
+
+/* ---- RESTORE ---- */
+
+struct restore {
+    bool replace, absolute;
+    int64_t idle_s;    /* -1: not given */
+    int64_t frequency; /* the same */
+    int64_t expire_at; /* 0: never */
+};
+
+/* False: an error was written. */
+static bool parse(struct exec *x, struct restore *ret)
+{
+    int64_t v;
+
+    *ret = (struct restore){.idle_s = -1, .frequency = -1};
+    for (uint32_t i = 4; i < x->argc; i++) {
+        bool more = i + 1 < x->argc;
+
+        if (exec_arg_is(x, i, "replace")) {
+            ret->replace = true;
+        } else if (exec_arg_is(x, i, "absttl")) {
+            ret->absolute = true;
+        } else if (exec_arg_is(x, i, "idletime") && more && ret->frequency < 0) {
+            if (!exec_arg_int(x, ++i, &v))
+                return false;
+            ret->idle_s = v;
+            if (v < 0) {
+                reply_error(&x->r, "ERR Invalid IDLETIME value, must be >= 0");
+                return false;
+            }
+        } else if (exec_arg_is(x, i, "freq") && more && ret->idle_s < 0) {
+            if (!exec_arg_int(x, ++i, &v))
+                return false;
+            ret->frequency = v;
+            if (v < 0 || v > 255) {
+                reply_error(&x->r, "ERR Invalid FREQ value, must be >= 0 and <= 255");
+                return false;
+            }
+        } else {
+            exec_syntax_error(x);
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool parse_time(struct exec *x, struct restore *o)
+{
+    int64_t now = exec_now_ms(x), v;
+
+    if (!exec_arg_int(x, 2, &v))
+        return false;
+    if (v < 0) {
+        reply_error(&x->r, "ERR Invalid TTL value, must be >= 0");
+        return false;
+    }
+    o->expire_at = v == 0 || o->absolute ? v : v > INT64_MAX - now ? INT64_MAX : v + now;
+    return true;
+}
+
+enum { EFFECT_ROOM = 1024 }; /* more than an effect takes beside its key and its elements */
+
+struct gathering {
+    enum rdb_kind kind;
+    struct buf items;              /* lslices: names, with the values of a hash or the bytes of scores */
+    struct buf times;              /* lslices: fields that have a time to live, each with its bytes */
+    struct kv_stream_load *stream; /* owned; NULL: it is none */
+};
+
+static int gather(const struct rdb_element *e, void *arg)
+{
+    struct gathering *g = arg;
+
+    if (e->name.len + e->value.len > KV_SIZE_MAX - (g->kind == RDB_STRING ? 0 : EFFECT_ROOM))
+        return ERR_TOO_LARGE;
+    buf_put_lslice(&g->items, e->name);
+    if (g->kind == RDB_HASH)
+        buf_put_lslice(&g->items, e->value);
+    if (e->expire_at_ms != 0) {
+        buf_put_lslice(&g->times, e->name);
+        buf_put_lslice(&g->times, slice_of(&e->expire_at_ms, sizeof(e->expire_at_ms)));
+    }
+    if (g->kind == RDB_ZSET)
+        buf_put_lslice(&g->items, slice_of(&e->score, sizeof(e->score)));
+    return 0;
+}
+
+static int place_scored(struct kv_ctx *kv, struct slice key, const struct slice *items, uint64_t n)
+{
+    struct kv_scored *scored = mem_alloc(sizeof(scored[0]) * n);
+    struct kv_zadd done;
+    int err;
+
+    for (uint64_t i = 0; i < n; i++) {
+        scored[i].member = items[2 * i];
+        memcpy(&scored[i].score, items[2 * i + 1].data, sizeof(scored[i].score));
+    }
+    err = kv_zset_add(kv, key, scored, n, 0, &done);
+    mem_free(scored);
+    return err;
+}
+
+static void ignore(enum kv_timed done, void *arg)
+{
+    (void)done;
+    (void)arg;
+}
+
+/* What is due by now goes at once. */
+static int place_times(struct kv_ctx *kv, struct slice key, const struct buf *times)
+{
+    struct reader r = reader_of(buf_slice(times));
+    int err = 0;
+
+    while (err == 0 && reader_left(&r) > 0) {
+        struct slice field = reader_lslice(&r);
+        int64_t at;
+
+        memcpy(&at, reader_lslice(&r).data, sizeof(at));
+        err = kv_fields_expire_at(kv, key, &field, 1, at, KV_WHEN_ALWAYS, ignore, NULL);
+    }
+    return err;
+}
+
+/* The key is gone, and what it had: gets its new value. */
+static int place(struct kv_ctx *kv, struct slice key, const struct gathering *g, int64_t expire_at)
+{
+    uint64_t n, ignored;
+    struct slice *items = exec_gathered(&g->items, &n);
+    int err = 0;
+
+    switch (g->kind) {
+    case RDB_STREAM:
+        kv_stream_load_place(g->stream, kv, key);
+        break;
+    case RDB_STRING:
+        err = kv_string_set(kv, key, items[0], expire_at);
+        break;
+    case RDB_LIST:
+        err = kv_list_push(kv, key, KV_TAIL, items, n, false, &ignored);
+        break;
+    case RDB_SET:
+        err = kv_set_add(kv, key, items, n, &ignored);
+        break;
+    case RDB_HASH:
+        err = kv_hash_set(kv, key, items, n / 2, &ignored);
+        if (err == 0)
+            err = place_times(kv, key, &g->times);
+        break;
+    case RDB_ZSET:
+        err = place_scored(kv, key, items, n / 2);
+        break;
+    case RDB_MODULE:
+    case RDB_ARRAY:
+    case RDB_KINDS:
+        UNREACHABLE();
+    }
+    mem_free(items);
+    if (err == 0 && g->kind != RDB_STRING && expire_at != 0)
+        kv_key_expire_at(kv, key, expire_at);
+    return err;
+}
+
+/* Every node of the cluster has to read what the key is made of. False: an error was written. */
+static bool has_level(struct exec *x, enum rdb_kind kind, uint8_t type)
+{
+    return rdb_has_field_times(type) ? exec_has_level(x, EFFECT_KV_HASH_TIMES)
+           : kind == RDB_ZSET        ? exec_has_level(x, EFFECT_KV_ZSET_ADD)
+           : kind == RDB_STREAM      ? exec_has_level(x, EFFECT_KV_STREAM_ADD)
+                                     : true;
+}
+
+static int read_value(struct exec *x, struct reader *r, uint8_t type, struct gathering *g)
+{
+    struct slice key = x->argv[1];
+    size_t room = exec_room(x, key), needed;
+    int err;
+
+    if (g->kind == RDB_STREAM) {
+        err = restore_stream(exec_kv(x, key)->kv, r, type, &g->stream);
+        needed = kv_stream_load_bytes(g->stream);
+    } else {
+        err = rdb_value_each(r, type, gather, g);
+        needed = g->items.len + g->times.len;
+    }
+    return err != 0 ? err : needed + key.len + EFFECT_ROOM > room ? ERR_TOO_LARGE : 0;
+}
+
+/* Everything that may be wrong with the payload is found before anything changes. False: an error was
+ * written. */
+static bool read_payload(struct exec *x, struct gathering *g)
+{
+    struct reader r, ahead;
+    uint64_t bytes;
+    uint8_t type;
+    int err;
+
+    if (rdb_payload_open(x->argv[3], &type, &r) != 0) {
+        reply_error(&x->r, "ERR DUMP payload version or checksum are wrong");
+        return false;
+    }
+    ahead = r;
+    err = rdb_value_skip(&ahead, type, &bytes);
+    if (err == 0)
+        err = rdb_kind_of(type, &g->kind);
+    if (err == 0 && (!exec_claim(x, 2 * bytes) || !has_level(x, g->kind, type)))
+        return false;
+    if (err == 0)
+        err = bytes > exec_room(x, x->argv[1]) ? ERR_TOO_LARGE : read_value(x, &r, type, g);
+    if (err == ERR_TOO_LARGE)
+        exec_reply_large(x, err);
+    else if (err == ERR_UNSUPPORTED && g->kind == RDB_ARRAY)
+        reply_error(&x->r, "ERR Bad data format: RESTORE does not take an array");
+    else if (err == ERR_UNSUPPORTED && rdb_kind_of(type, &g->kind) == 0)
+        reply_error(&x->r, "ERR Bad data format: RESTORE does not take the value of a module");
+    else if (err != 0)
+        reply_error(&x->r, "ERR Bad data format");
+    return err == 0;
+}
+
+void cmd_restore(struct exec *x)
+{
+    struct kv_ctx *kv = exec_kv(x, x->argv[1]);
+    struct gathering g = {0};
+    struct restore o;
+    bool existed;
+    int err = 0;
+
+    if (!parse(x, &o))
+        return;
+    existed = kv_key_type(kv, x->argv[1]) != KV_NONE;
+    if (existed && !o.replace) {
+        reply_error(&x->r, "BUSYKEY Target key name already exists.");
+        return;
+    }
+    if (parse_time(x, &o) && read_payload(x, &g)) {
+        if (existed)
+            kv_key_del(kv, x->argv[1]);
+        if (o.expire_at != 0 && o.expire_at <= kv->now_ms) {
+            if (existed)
+                notify(x->w->front, kv, NOTIFY_GENERIC, "del", x->argv[1]);
+        } else {
+            err = place(kv, x->argv[1], &g, o.expire_at);
+            if (err == 0 && o.idle_s >= 0)
+                kv_key_set_idle(kv, x->argv[1], o.idle_s);
+            if (err == 0 && o.frequency >= 0)
+                kv_key_set_frequency(kv, x->argv[1], (uint32_t)o.frequency);
+            if (err == 0)
+                notify(x->w->front, kv, NOTIFY_GENERIC, "restore", x->argv[1]);
+        }
+        if (err != 0)
+            exec_reply_large(x, err);
+        else
+            reply_ok(&x->r);
+    }
+    buf_fini(&g.items);
+    buf_fini(&g.times);
+    kv_stream_load_free(g.stream);
+}

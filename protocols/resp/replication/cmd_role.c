@@ -1,0 +1,135 @@
+/* ROLE, and the commands by which clients of Redis arrange replication and load modules: who has copies is
+ * the cluster's matter here. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/replicate/replicate.h"
+#include "protocols/resp/cluster.h"
+#include "protocols/resp/handlers.h"
+#include "protocols/resp/replication/role.h"
+
+/* ---- who follows ---- */
+
+static struct role_follower *follower_of(struct role_followers *all, uint32_t node)
+{
+    for (uint32_t i = 0; i < all->count; i++)
+        if (all->list[i].node == node)
+            return &all->list[i];
+    all->list = mem_realloc(all->list, sizeof(all->list[0]) * (all->count + 1));
+    all->list[all->count] = (struct role_follower){.node = node};
+    return &all->list[all->count++];
+}
+
+struct role_followers role_followers(struct session *s)
+{
+    const struct resp_front *f = s->w->front;
+    struct role_followers all = {0};
+    struct replica_info infos[64];
+    const struct topology *v;
+    uint32_t n = 0;
+
+    if (!cluster_on(f) || f->replication == NULL)
+        return all;
+    v = topology_view(f->o.topology);
+    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++) {
+        unsigned count =
+            cluster_leads(f, i) ? replication_replicas(f->replication, i, infos, ARRAY_LEN(infos)) : 0;
+
+        for (unsigned k = 0; k < MIN_OF(count, (unsigned)ARRAY_LEN(infos)); k++) {
+            struct role_follower *to = infos[k].end < 0 ? NULL : follower_of(&all, infos[k].node_id);
+
+            if (to == NULL)
+                continue;
+            to->offset += infos[k].end;
+            to->lag_ms = MAX_OF(to->lag_ms, infos[k].lag_ms);
+        }
+    }
+    for (uint32_t i = 0; i < all.count; i++) {
+        const struct topo_node *node = topo_node_find(v, all.list[i].node);
+
+        if (node != NULL &&
+            cluster_node_address(s, node, all.list[i].host, sizeof(all.list[i].host), &all.list[i].port))
+            all.list[n++] = all.list[i];
+    }
+    all.count = n;
+    return all;
+}
+
+int64_t role_offset(const struct resp_front *f)
+{
+    int64_t offset = 0;
+
+    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++) {
+        struct partition_info info;
+
+        if (partition_role(partitions_get(f->o.partitions, i)) != PARTITION_LEADER)
+            continue;
+        partition_info(partitions_get(f->o.partitions, i), &info);
+        offset += info.log_end;
+    }
+    return offset;
+}
+
+void cmd_role(struct exec *x)
+{
+    struct role_followers all = role_followers(x->s);
+
+    reply_array(&x->r, 3);
+    reply_bulk_str(&x->r, "master");
+    reply_int(&x->r, role_offset(x->w->front));
+    reply_array(&x->r, all.count);
+    for (uint32_t i = 0; i < all.count; i++) {
+        reply_array(&x->r, 3);
+        reply_bulk_str(&x->r, all.list[i].host);
+        reply_bulk_int(&x->r, all.list[i].port);
+        reply_bulk_int(&x->r, all.list[i].offset);
+    }
+    mem_free(all.list);
+}
+
+/* ---- what is done otherwise here ---- */
+
+void cmd_replicaof(struct exec *x)
+{
+    int64_t port;
+
+    if (cluster_on(x->w->front)) {
+        reply_error(&x->r, "ERR REPLICAOF not allowed in cluster mode. The cluster places the replicas: see "
+                           "gomsgctl cluster partitions");
+    } else if (exec_arg_is(x, 1, "no") && exec_arg_is(x, 2, "one")) {
+        reply_ok(&x->r); /* it is */
+    } else if (!slice_to_i64(x->argv[2], &port) || port < 0 || port > 65535) {
+        reply_error(&x->r, "ERR Invalid master port");
+    } else {
+        reply_error(&x->r, "ERR this node cannot replicate another server: nodes that have the same "
+                           "cluster.seeds replicate each other's data; see gomsgctl cluster status");
+    }
+}
+
+void cmd_failover(struct exec *x)
+{
+    if (cluster_on(x->w->front))
+        reply_error(&x->r, "ERR FAILOVER not allowed in cluster mode. Use gomsgctl cluster transfer-leader "
+                           "or gomsgctl cluster drain instead.");
+    else if (x->argc == 2 && exec_arg_is(x, 1, "abort"))
+        reply_error(&x->r, "ERR No failover in progress.");
+    else
+        reply_error(&x->r, "ERR FAILOVER requires connected replicas.");
+}
+
+void cmd_psync(struct exec *x)
+{
+    reply_errorf(&x->r,
+                 "ERR '%s' is not supported: cluster nodes replicate automatically (see gomsgctl cluster "
+                 "status); for snapshots use gomsgctl snapshot",
+                 x->cmd->name);
+}
+
+void cmd_module_list(struct exec *x)
+{
+    reply_array(&x->r, 0);
+}
+
+void cmd_module_refused(struct exec *x)
+{
+    reply_error(&x->r, "ERR modules are not supported: the server loads no external code");
+}

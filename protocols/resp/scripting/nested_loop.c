@@ -1,0 +1,146 @@
+#include "protocols/resp/scripting/nested_loop.h"
+
+#include "base/clock.h"
+#include "base/mem.h"
+#include "partition/key_reservation.h"
+#include "protocols/resp/acl/acl.h"
+#include "protocols/resp/scripting/busy.h"
+#include "protocols/resp/admin/pause.h"
+#include "protocols/resp/transaction.h"
+
+enum { SLEEP_STEP_MS = 10 };
+
+/* What the worker has only one of, and the long command still needs. */
+struct away {
+    struct request_parser *parser; /* owned: its arguments lie there */
+    struct request batch[REQUEST_BATCH];
+    struct partition_guard *guards; /* owned */
+    uint32_t *indexes;              /* owned */
+    uint32_t guards_cap;
+    struct mail *deferred, **deferred_end;
+    struct reservation keys;
+};
+
+void away_begin(struct exec *x)
+{
+    struct resp_worker *w = x->w;
+    struct away *a = mem_zalloc(sizeof(*a));
+
+    CHECK(w->away == NULL);
+    w->away = a;
+    a->deferred_end = &a->deferred;
+    a->parser = w->parser;
+    a->guards = w->guards;
+    a->indexes = w->indexes;
+    a->guards_cap = w->guards_cap;
+    memcpy(a->batch, w->batch, sizeof(a->batch));
+    w->parser = request_parser_new();
+    w->guards = NULL;
+    w->indexes = NULL;
+    w->guards_cap = 0;
+    conn_step_away(x->s->c);
+    __atomic_add_fetch(&w->front->away, 1, __ATOMIC_SEQ_CST);
+}
+
+void away_end(struct exec *x)
+{
+    struct resp_worker *w = x->w;
+    struct away *a = w->away;
+
+    reservation_end(&a->keys);
+    request_parser_free(w->parser);
+    mem_free(w->guards);
+    mem_free(w->indexes);
+    w->parser = a->parser;
+    w->guards = a->guards;
+    w->indexes = a->indexes;
+    w->guards_cap = a->guards_cap;
+    memcpy(w->batch, a->batch, sizeof(a->batch));
+    w->away = NULL;
+    w->hears_busy = busy_is_on(w->front); /* the rest of its batch, for another worker's script */
+    conn_come_back(x->s->c);
+    __atomic_sub_fetch(&w->front->away, 1, __ATOMIC_SEQ_CST);
+    while (a->deferred != NULL) {
+        struct mail *m = a->deferred;
+
+        a->deferred = m->next;
+        worker_post(w->worker, m);
+    }
+    mem_free(a);
+    pause_wake_all(w->front);
+}
+
+void away_lock(struct exec *x)
+{
+    reservation_resume(&x->w->away->keys);
+}
+
+int away_leave(struct exec *x)
+{
+    reservation_end(&x->w->away->keys);
+    return exec_leave(x);
+}
+
+/* The rules of users may have been read again, and a connection that has ended is not told so. */
+static void find_rules_again(struct session *s)
+{
+    static const struct acl_rules nothing;
+
+    if (s->acl == NULL)
+        return;
+    s->acl = acl_find(s->w, slice_str(acl_name(s)));
+    if (s->acl == NULL)
+        s->acl = &nothing;
+}
+
+void away_serve(struct exec *x, unsigned wait_ms)
+{
+    struct resp_worker *w = x->w;
+    struct log_hold *hold = w->hold;
+    struct session *current = w->current;
+    size_t current_len = w->current_len;
+
+    w->hold = NULL;
+    w->current = NULL;
+    reservation_suspend(&w->away->keys, x->guards, x->guards_count);
+    worker_serve_others(w->worker, wait_ms);
+    w->hold = hold;
+    w->current = current;
+    w->current_len = current_len;
+    find_rules_again(x->s);
+}
+
+void away_sleep(struct exec *x, uint64_t us)
+{
+    struct resp_front *f = x->w->front;
+    uint64_t now = clock_mono_us(), until = now + us;
+
+    __atomic_add_fetch(&f->sleepers, 1, __ATOMIC_SEQ_CST);
+    away_begin(x);
+    for (; now < until && !__atomic_load_n(&f->stopping, __ATOMIC_RELAXED); now = clock_mono_us())
+        away_serve(x, (unsigned)MIN_OF((until - now + 999) / 1000, (uint64_t)SLEEP_STEP_MS));
+    __atomic_sub_fetch(&f->sleepers, 1, __ATOMIC_SEQ_CST);
+    away_end(x);
+}
+
+enum away_verdict away_verdict(const struct session *s)
+{
+    const struct resp_front *f = s->w->front;
+    bool begun = transaction_in_pieces(s) || s->migration != NULL; /* cannot be refused any more */
+
+    if (busy_is_on(f))
+        return begun ? AWAY_WAIT : AWAY_BUSY;
+    if (s->w->away != NULL || (__atomic_load_n(&f->sleepers, __ATOMIC_RELAXED) != 0 && !s->ctl))
+        return AWAY_WAIT;
+    return AWAY_RUN;
+}
+
+bool away_defers(struct resp_worker *w, struct mail *m)
+{
+    if (w->away == NULL)
+        return false;
+    m->next = NULL;
+    *w->away->deferred_end = m;
+    w->away->deferred_end = &m->next;
+    return true;
+}

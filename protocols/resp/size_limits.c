@@ -1,0 +1,152 @@
+/* Whether there is room for what a command is about to do: in one batch of a partition's log, and in the
+ * budget of memory. exec.h describes what handlers call. */
+#include "base/budget.h"
+#include "base/err.h"
+#include "config/config.h"
+#include "protocols/resp/cdc_check.h"
+#include "protocols/resp/cluster.h"
+#include "protocols/resp/notify.h"
+#include "protocols/resp/run.h"
+
+#define TOO_LARGE_TEXT "ERR the command is larger than the limit for one write"
+
+static void refuse_with(struct exec *x, const char *text)
+{
+    reply_error(&x->r, text);
+    session_count_error(x->w, (const uint8_t *)text, strlen(text));
+}
+
+/* What a write adds to the log of a partition: its arguments, the key again when it had expired, and again
+ * for each further effect when the elements need several. */
+bool exec_refuse_bytes(struct exec *x, const struct command_keys *keys, uint64_t bytes)
+{
+    uint64_t need;
+
+    if (!(x->cmd->flags & CMD_WRITE) || x->guards_count == 0)
+        return false;
+    EACH_KEY(i, keys)
+    {
+        if (x->argv[i].len > KV_SIZE_MAX) {
+            refuse_with(x, "ERR the key is longer than 512 MiB, the maximum key length");
+            return true;
+        }
+    }
+    /* The value, and its way into the log. */
+    if ((x->cmd->flags & CMD_DENYOOM) && !budget_claim_data(2 * bytes)) {
+        reply_err(&x->r, ERR_NOMEM);
+        session_count_error(x->w, (const uint8_t *)"OOM ", 4);
+        return true;
+    }
+    need = bytes + 64ull * x->argc + x->argv[1].len * (1 + (bytes - x->argv[1].len) / (KV_SIZE_MAX / 2));
+    for (uint32_t i = 0; i < x->guards_count; i++) {
+        if (need > partition_guard_room(&x->guards[i])) {
+            refuse_with(x, TOO_LARGE_TEXT);
+            return true;
+        }
+    }
+    return false;
+}
+
+bool exec_refuse_large(struct exec *x)
+{
+    struct command_keys keys;
+    uint64_t bytes = 0;
+
+    if (!(x->cmd->flags & CMD_WRITE) || !command_keys(x->cmd, x->argv, x->argc, &keys))
+        return false;
+    for (uint32_t i = 0; i < x->argc; i++)
+        bytes += x->argv[i].len;
+    return exec_refuse_bytes(x, &keys, bytes);
+}
+
+uint64_t exec_string_max(const struct exec *x)
+{
+    const struct config *cfg = x->w->front->o.config;
+
+    return cfg == NULL ? KV_SIZE_MAX
+                       : MIN_OF((uint64_t)CONFIG_GET(cfg, resp_max_bulk_bytes), (uint64_t)KV_SIZE_MAX);
+}
+
+size_t exec_room(struct exec *x, struct slice key)
+{
+    size_t room = partition_guard_room(exec_guard(x, key));
+
+    return kv_taps_exist() ? MIN_OF(room, captured_room(x, key)) : room;
+}
+
+bool exec_claim(struct exec *x, uint64_t bytes)
+{
+    if (GM_LIKELY(bytes < BUDGET_LARGE) ||
+        (x->cmd->flags & CMD_DENYOOM ? budget_claim_data(bytes) : budget_claim(bytes)))
+        return true;
+    reply_err(&x->r, ERR_NOMEM);
+    return false;
+}
+
+bool exec_claim_length(struct exec *x, uint64_t from, uint64_t to)
+{
+    if (to >= from + BUDGET_LARGE && !maxmemory_budget_allows(x->w->front, to - from)) {
+        reply_err(&x->r, ERR_NOMEM);
+        return false;
+    }
+    return to <= from || exec_claim(x, to - from);
+}
+
+/* What n of the `len` elements of a key take, each with a place of its own. */
+static uint64_t share_of(struct kv_ctx *kv, struct slice key, uint64_t n, uint64_t len)
+{
+    const uint64_t place = 64;
+    uint64_t bytes;
+
+    if (n == 0 || kv_key_bytes(kv, key, &bytes) != 0)
+        return 0;
+    return (uint64_t)((double)bytes / (double)len * (double)n) + place * n;
+}
+
+bool exec_claim_elements(struct exec *x, struct slice key, uint64_t n, uint64_t len, unsigned copies)
+{
+    return exec_claim(x, copies * share_of(exec_kv(x, key), key, n, len));
+}
+
+bool exec_may_take(struct reply *r, struct kv_ctx *kv, struct slice key, uint64_t n, uint64_t len,
+                   unsigned copies)
+{
+    uint64_t bytes = n > 1 || reply_is_long(r) ? copies * share_of(kv, key, n, len) : 0;
+
+    if (GM_LIKELY(bytes < BUDGET_LARGE) || budget_claim(bytes))
+        return true;
+    reply_err(r, ERR_NOMEM);
+    return false;
+}
+
+/* Not on a replica, nor where a write would be refused; in a cluster a script changes one partition only. */
+bool exec_may_note(struct exec *x, struct slice key)
+{
+    const struct resp_front *f = x->w->front;
+    const struct partition_guard *g = exec_guard(x, key);
+
+    return !g->stale && !(x->in_exec && cluster_on(f)) && key.len < LARGE_COMMAND &&
+           (f->o.store == NULL || log_store_engine_may_grow(f->o.store, ENGINE_KEYS)) &&
+           !exec_lacks_replicas(x, partition_index(g->p));
+}
+
+int exec_store_scores(struct exec *x, struct slice key, const char *event, const struct kv_scores *s)
+{
+    struct kv_ctx *kv = exec_kv(x, key);
+    bool existed = kv_key_type(kv, key) != KV_NONE;
+    int err = kv_scores_store(s, kv, key, exec_room(x, key));
+
+    if (err == 0 && kv_scores_count(s) != 0)
+        notify(x->w->front, kv, NOTIFY_ZSET, event, key);
+    else if (err == 0 && existed)
+        notify(x->w->front, kv, NOTIFY_GENERIC, "del", key);
+    return err;
+}
+
+void exec_reply_large(struct exec *x, int err)
+{
+    if (err == ERR_TOO_LARGE)
+        reply_error(&x->r, TOO_LARGE_TEXT);
+    else
+        reply_err(&x->r, err);
+}

@@ -1,0 +1,276 @@
+/* XADD and XTRIM of a topic. The XADDs of a pipeline are one batch. In a replicated log the reply waits for
+ * the commit whatever kv.ack says: readers get nothing before it. */
+#include "config/config.h"
+#include "protocols/resp/cluster.h"
+#include "protocols/resp/streams/streams.h"
+#include "protocols/resp/streams/topic_key_private.h"
+#include "protocols/resp/wait.h"
+
+enum {
+    ABOUT = 100,             /* MAXLEN ~ moves the start by at least so many */
+    FOLLOWER_MAX = 64 << 10, /* bytes of a request that joins another */
+};
+
+void topic_key_offer(struct session *s, const struct request *behind, uint32_t n)
+{
+    s->topic_keys->behind = behind;
+    s->topic_keys->offered = n;
+}
+
+uint32_t topic_key_taken(struct session *s)
+{
+    uint32_t taken = s->topic_keys->taken;
+
+    s->topic_keys->offered = s->topic_keys->taken = 0;
+    return taken;
+}
+
+/* ---- trimming ---- */
+
+/* False: an error was written, or the command is parked. */
+static bool prepare_trim(struct exec *x, struct topic_use *u, const struct kv_stream_trim *how)
+{
+    if (how->refs != KV_REFS_KEEP)
+        return topic_key_refuse(x, x->argv[1], "trimming with DELREF or ACKED");
+    if (how->by == KV_TRIM_ID && x->in_exec) /* finding the id may have to wait for the disk */
+        return topic_key_refuse(x, x->argv[1], "MINID in a transaction");
+    if (how->by == KV_TRIM_ID)
+        return topic_use_wish(x, u, &(struct entries_wish){.kind = ENTRIES_SEEK, .from = how->id});
+    /* Their markers and aborted records have offsets, so fewer entries would stay than were asked for. */
+    if (how->length != 0 && stream_has_transactions(u->stream))
+        return topic_key_refuse(x, x->argv[1], "MAXLEN together with Kafka transactions");
+    return true;
+}
+
+/* No batch says where a log starts: the next sync round stores it, as it would one more record. */
+static void hold_for_start(struct exec *x, struct log *l)
+{
+    if (x->w->hold != NULL && !log_replicated(l))
+        hold_note(x->w, l, log_end(l) + 1, true);
+}
+
+static int trim(struct exec *x, struct topic_use *u, const struct kv_stream_trim *how, int64_t *ret_gone)
+{
+    int64_t start = stream_start(u->stream), end = stream_last_stable(u->stream);
+    int64_t to = how->by == KV_TRIM_ID ? u->entries.sought : end - (int64_t)how->length;
+    int err;
+
+    *ret_gone = to <= start || (how->about && to - start < ABOUT) ? 0 : to - start;
+    if (how->limit != 0)
+        *ret_gone = MIN_OF(*ret_gone, (int64_t)how->limit);
+    if (*ret_gone == 0)
+        return 0;
+    err = entries_trim(u->stream, start + *ret_gone, &start);
+    if (err == 0)
+        hold_for_start(x, stream_log(u->stream));
+    return err;
+}
+
+void topic_key_trim(struct exec *x, const struct kv_stream_trim *how)
+{
+    struct topic_use *u = topic_use_of(x, x->argv[1]);
+    int64_t gone;
+    int err;
+
+    if (!prepare_trim(x, u, how))
+        return;
+    err = trim(x, u, how, &gone);
+    if (err != 0)
+        topic_key_fail(x, err);
+    else
+        reply_int(&x->r, gone);
+}
+
+/* ---- adding ---- */
+
+static bool has_enough_replicas(const struct exec *x, const struct topic_use *u)
+{
+    const struct topo_partition *record =
+        topo_partition_at(topology_view(x->w->front->o.topology), stream_partition(u->stream));
+
+    return partition_quorum_ok(x->guards[0].p) &&
+           (record == NULL ||
+            topo_insync(record).count >= MIN_OF(topo_topic_number(u->topic, "min.insync.replicas", 1),
+                                                (int64_t)record->replica_count));
+}
+
+/* With the same words in front of its pairs it would pass the same checks. */
+static bool is_alike(const struct exec *x, const struct request *q, uint32_t at)
+{
+    if (q->argc < at + 2 || (q->argc - at) % 2 != 0 || q->size >= FOLLOWER_MAX)
+        return false;
+    for (uint32_t i = 0; i < at; i++)
+        if (!slice_eq(q->argv[i], x->argv[i]))
+            return false;
+    return true;
+}
+
+/* Returns how many of the requests behind were added. Monitors are to see each command in its turn. */
+static uint32_t add_followers(const struct exec *x, struct topic_keys *all, uint32_t at, size_t max)
+{
+    enum { FRAMING = 128 }; /* a record is longer than its request by less than this */
+    uint32_t n = 0;
+
+    if (x->s->reply_off || x->s->reply_skip || __atomic_load_n(&x->w->front->look_ns, __ATOMIC_RELAXED) == 0)
+        return 0;
+    for (; n < all->offered; n++) {
+        const struct request *q = &all->behind[n];
+
+        if (!is_alike(x, q, at) || all->batch.bytes.len + q->size + FRAMING > max)
+            break;
+        stream_entry_add(&all->batch, q->argv + at, (q->argc - at) / 2);
+    }
+    return n;
+}
+
+static int append(struct exec *x, struct topic_use *u, struct kv_stream_id *ret_first)
+{
+    struct slice batch = batch_finish(&u->all->batch);
+    struct log *l = stream_log(u->stream);
+    struct stream_appended done;
+    struct batch_header h;
+    bool flushes;
+    int err;
+
+    CHECK(batch_header_read(batch.data, batch.len, &h) == 0);
+    flushes = stream_reaches_flush(u->stream, topo_topic_flush_messages(u->topic), h.record_count);
+    if (x->w->hold == NULL && (flushes || log_replicated(l)))
+        hold_begin(x->s);
+    err = stream_append(u->stream, u->all->batch.bytes.data, &h, exec_now_ms(x), NULL, &done);
+    if (err != 0)
+        return err;
+    x->unknown = true; /* should the partition refuse to be left, no error may say that it was not done */
+    if (x->w->hold != NULL)
+        hold_note(x->w, l, done.next, true);
+    if (flushes)
+        log_commit_add_synced(&x->w->hold->commit, l, done.next);
+    log_store_sync_within(x->w->front->o.store, topo_topic_flush_ms(u->topic));
+    u->wrote = done.next;
+    if (cluster_on(x->w->front))
+        wait_note_entry(x->s, exec_index_of_key(x, u->topic->name), u->topic, done.next);
+    metrics_add(METRIC_STREAM_MESSAGES_IN, (uint64_t)h.record_count);
+    metrics_add(METRIC_STREAM_BYTES_IN, h.length);
+    *ret_first = stream_entry_id(batch.data);
+    return 0;
+}
+
+static void answer_followers(struct exec *x, struct topic_keys *all, uint32_t n, struct kv_stream_id id)
+{
+    struct exec follower = *x;
+
+    for (; all->taken < n; all->taken++) {
+        size_t mark = x->r.out->len;
+
+        id.seq++;
+        reply_stream_id(&x->r, id);
+        follower.argv = all->behind[all->taken].argv;
+        follower.argc = all->behind[all->taken].argc;
+        exec_count(&follower, 0, mark);
+    }
+    __atomic_store_n(&x->w->commands, x->w->commands + n, __ATOMIC_RELAXED);
+}
+
+static bool may_add(struct exec *x, struct topic_use *u, const struct kv_stream_add *how)
+{
+    if (how->how != KV_ID_BY_TIME)
+        return topic_key_refuse(x, x->argv[1], "an id other than *");
+    if (how->trim.by != KV_TRIM_NONE &&
+        (!topic_key_permits(x, u->topic, MAY_DELETE) || !prepare_trim(x, u, &how->trim)))
+        return false;
+    if (engine_budget_exhausted(ENGINE_TOPICS, ENGINE_DISK))
+        return topic_key_fail(x, ERR_NOSPACE);
+    return !log_replicated(stream_log(u->stream)) || has_enough_replicas(x, u) ||
+           topic_key_fail(x, ERR_NO_REPLICAS);
+}
+
+static size_t bytes_of(const struct exec *x, uint32_t at)
+{
+    size_t bytes = 0;
+
+    while (at < x->argc)
+        bytes += x->argv[at++].len;
+    return bytes;
+}
+
+/* False: an error was written. */
+static bool add_entry(struct exec *x, struct batch_builder *b, uint32_t at, size_t max)
+{
+    bool fits = b->bytes.len + bytes_of(x, at) <= max;
+
+    if (fits)
+        stream_entry_add(b, x->argv + at, (x->argc - at) / 2);
+    if (fits && b->bytes.len <= max)
+        return true;
+    reply_errorf(&x->r, "ERR the %s is larger than the topic's max.message.bytes, %zu",
+                 x->in_exec ? "transaction" : "entry", max);
+    return false;
+}
+
+/* The trim that leaves fewest entries stands for all of a transaction's. */
+static void note_trim(struct topic_multi *m, struct kv_stream_trim how)
+{
+    how.length = MIN_OF(how.length + m->left, (uint64_t)INT64_MAX);
+    if (how.by != KV_TRIM_NONE && (m->trim.by == KV_TRIM_NONE || how.length < m->trim.length))
+        m->trim = how;
+}
+
+/* topic_key_multi.c. After one has failed, `left` does not come down to 0. */
+static void add_queued(struct exec *x, struct topic_use *u, const struct kv_stream_add *how, uint32_t at,
+                       size_t max)
+{
+    struct topic_multi *m = &u->all->multi;
+    struct batch_builder *b = &u->all->batch;
+    struct kv_stream_id id;
+    int64_t gone;
+    int err;
+
+    if (!m->began)
+        batch_begin(b, exec_now_ms(x));
+    m->began = true;
+    if (!may_add(x, u, how) || !add_entry(x, b, at, max))
+        return;
+    m->left--;
+    note_trim(m, how->trim);
+    if (m->left != 0)
+        return;
+    err = append(x, u, &id);
+    m->appended = err == 0;
+    if (err != 0) {
+        topic_key_fail(x, err);
+        return;
+    }
+    for (; id.seq < (uint64_t)u->wrote; id.seq++)
+        reply_stream_id(&x->r, id);
+    if (m->trim.by != KV_TRIM_NONE)
+        (void)trim(x, u, &m->trim, &gone);
+}
+
+void topic_key_add(struct exec *x, const struct kv_stream_add *how, uint32_t at)
+{
+    struct topic_use *u = topic_use_of(x, x->argv[1]);
+    struct batch_builder *b = &u->all->batch;
+    size_t max = (size_t)topo_topic_number(u->topic, "max.message.bytes",
+                                           CONFIG_GET(x->w->front->o.config, kafka_message_max_bytes));
+    struct kv_stream_id id;
+    uint32_t followers;
+    int64_t gone;
+    int err;
+
+    if (x->in_exec) {
+        add_queued(x, u, how, at, max);
+        return;
+    }
+    batch_begin(b, exec_now_ms(x));
+    if (!may_add(x, u, how) || !add_entry(x, b, at, max))
+        return;
+    followers = add_followers(x, u->all, at, max);
+    err = append(x, u, &id);
+    if (err != 0) {
+        topic_key_fail(x, err);
+        return;
+    }
+    reply_stream_id(&x->r, id);
+    answer_followers(x, u->all, followers, id);
+    if (how->trim.by != KV_TRIM_NONE)
+        (void)trim(x, u, &how->trim, &gone); /* the entry is there; the next one trims again */
+}

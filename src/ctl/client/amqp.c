@@ -1,0 +1,247 @@
+#include "ctl/client/amqp.h"
+
+#include <stdarg.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/mem.h"
+
+enum {
+    USUAL_PORT = 5672,
+    TLS_PORT = 5671,
+    BODY_MAX = 512 << 20,     /* RabbitMQ's bound */
+    FRAME_READ_MAX = 4 << 20, /* servers send headers whole, also beyond the size agreed on */
+    CLOSE_MS = 2000
+};
+
+bool amqp_link_fail(struct amqp_link *l, const char *format, ...)
+{
+    va_list ap;
+
+    va_start(ap, format);
+    vsnprintf(l->wire.why, sizeof(l->wire.why), format, ap);
+    va_end(ap);
+    if (l->code == 0)
+        l->code = AMQP_UNEXPECTED_FRAME;
+    return false;
+}
+
+bool amqp_link_may_recover(const struct amqp_link *l)
+{
+    return l->code == 0 || l->code == AMQP_CONNECTION_FORCED || l->code == AMQP_RESOURCE_LOCKED ||
+           l->code == AMQP_RESOURCE_ERROR || l->code == AMQP_INTERNAL_ERROR;
+}
+
+/* ---- frames ---- */
+
+static uint64_t deadline(const struct amqp_link *l, int ms)
+{
+    return clock_mono_us() + (uint64_t)(ms < 0 ? l->wire.timeout_ms : ms) * 1000;
+}
+
+/* The next frame that is no heartbeat; of type 0 when the time is up. */
+static bool next_frame(struct amqp_link *l, uint64_t until_us, struct amqp_frame *ret)
+{
+    struct buf *in = &l->wire.in;
+
+    for (;;) {
+        ssize_t len = l->at == in->len
+                          ? 0
+                          : amqp_frame_read(slice_of(in->data + l->at, in->len - l->at), FRAME_READ_MAX, ret);
+        uint64_t now_us;
+
+        if (len < 0 || (len > 0 && ret->type == 0))
+            return amqp_link_fail(l, "the answer is not an AMQP 0-9-1 frame");
+        l->at += (size_t)len;
+        if (len > 0 && ret->type != AMQP_FRAME_HEARTBEAT)
+            return true;
+        if (len > 0)
+            continue;
+        buf_consume(in, l->at);
+        l->at = 0;
+        now_us = clock_mono_us();
+        if (now_us >= until_us) {
+            *ret = (struct amqp_frame){0};
+            return true;
+        }
+        if (!wire_poll(&l->wire, (int)((until_us - now_us) / 1000) + 1))
+            return l->open = false;
+    }
+}
+
+static bool too_late(struct amqp_link *l)
+{
+    snprintf(l->wire.why, sizeof(l->wire.why), "no answer within %g s", l->wire.timeout_ms / 1000.0);
+    return l->open = false;
+}
+
+static bool take_close(struct amqp_link *l, const struct amqp_heard *m)
+{
+    struct amqp_channel_close why; /* that of a connection has the same fields */
+
+    if (m->id == AMQP_ID_connection_close) {
+        amqp_put_connection_close_ok(&l->wire.out, 0, &(struct amqp_connection_close_ok){});
+        (void)wire_send(&l->wire);
+        l->open = false;
+    }
+    if (amqp_get_channel_close(m->fields, &why) != 0)
+        return amqp_link_fail(l, "the server closed the connection");
+    l->code = why.reply_code;
+    return amqp_link_fail(l, "%.*s", (int)why.reply_text.len, (const char *)why.reply_text.data);
+}
+
+bool amqp_link_hear(struct amqp_link *l, int ms, struct amqp_heard *ret)
+{
+    uint64_t until_us = deadline(l, ms);
+    struct amqp_frame f;
+
+    *ret = (struct amqp_heard){0};
+    while (next_frame(l, until_us, &f)) {
+        if (f.type == 0 && ms < 0 && l->blocked) { /* an alarm lasts as long as it likes */
+            until_us = deadline(l, ms);
+            continue;
+        }
+        if (f.type == 0)
+            return ms >= 0 || too_late(l);
+        if (f.type != AMQP_FRAME_METHOD || f.payload.len < 4 || be32_get(f.payload.data) == 0)
+            return amqp_link_fail(l, "expected a method frame");
+        struct amqp_heard m = {be32_get(f.payload.data), slice_of(f.payload.data + 4, f.payload.len - 4)};
+
+        if (m.id == AMQP_ID_connection_close || m.id == AMQP_ID_channel_close)
+            return take_close(l, &m);
+        if (m.id != AMQP_ID_connection_blocked && m.id != AMQP_ID_connection_unblocked) {
+            *ret = m;
+            return true;
+        }
+        if (m.id == AMQP_ID_connection_blocked && !l->blocked)
+            fprintf(stderr, "gomsgctl: the target is low on memory or disk and blocks publishers; waiting\n");
+        l->blocked = m.id == AMQP_ID_connection_blocked;
+    }
+    return false;
+}
+
+bool amqp_link_expect(struct amqp_link *l, uint32_t id, struct slice *ret)
+{
+    struct amqp_heard m;
+
+    if (!amqp_link_hear(l, -1, &m))
+        return false;
+    if (ret != NULL)
+        *ret = m.fields;
+    return m.id == id || amqp_link_fail(l, "received method %u.%u, expected %s", m.id >> 16, m.id & 0xffff,
+                                        amqp_method_find(id)->name);
+}
+
+static bool content_frame(struct amqp_link *l, uint8_t type, struct slice *ret)
+{
+    struct amqp_frame f;
+
+    if (!next_frame(l, deadline(l, -1), &f))
+        return false;
+    *ret = f.payload;
+    if (f.type == 0)
+        return too_late(l);
+    if (f.type == type && f.payload.len != 0)
+        return true;
+    snprintf(l->wire.why, sizeof(l->wire.why), "a message is truncated"); /* as when the server stops */
+    return l->open = false;
+}
+
+bool amqp_link_content(struct amqp_link *l, struct buf *properties, struct buf *body)
+{
+    struct slice payload, raw;
+    uint16_t class;
+    uint64_t left;
+
+    if (!content_frame(l, AMQP_FRAME_CONTENT_HEADER, &payload))
+        return false;
+    if (amqp_content_header_read(payload, &class, &left, &raw) != 0 || left > BODY_MAX)
+        return amqp_link_fail(l, "a message is malformed or larger than 512 MiB");
+    buf_put_slice(properties, raw);
+    for (; left > 0; left -= payload.len) {
+        if (!content_frame(l, AMQP_FRAME_BODY, &payload))
+            return false;
+        if (payload.len > left)
+            return amqp_link_fail(l, "a message is larger than its declared size");
+        buf_put_slice(body, payload);
+    }
+    return true;
+}
+
+/* ---- opening and closing ---- */
+
+void amqp_link_put_login(struct buf *out, const char *product, struct slice plain)
+{
+    struct buf capabilities = {0}, properties = {0};
+
+    amqp_table_put_bool(&capabilities, "authentication_failure_close", true);
+    amqp_table_put_bool(&capabilities, "connection.blocked", true);
+    amqp_table_put_table(&properties, "capabilities", buf_slice(&capabilities));
+    amqp_table_put_str(&properties, "product", slice_str(product));
+    amqp_put_connection_start_ok(out, 0,
+                                 &(struct amqp_connection_start_ok){
+                                     buf_slice(&properties), SLICE_LIT("PLAIN"), plain, SLICE_LIT("en_US")});
+    buf_fini(&capabilities);
+    buf_fini(&properties);
+}
+
+uint32_t amqp_link_put_tune(struct buf *out, const struct amqp_connection_tune *offer)
+{
+    uint32_t most = AMQP_LINK_FRAME_MAX;
+    uint32_t size =
+        offer->frame_max == 0 ? most : MAX_OF(MIN_OF(offer->frame_max, most), (uint32_t)AMQP_FRAME_MIN);
+
+    amqp_put_connection_tune_ok(out, 0, &(struct amqp_connection_tune_ok){AMQP_LINK_CHANNEL, size, 0});
+    return size;
+}
+
+static bool log_in(struct amqp_link *l, const struct amqp_door *door)
+{
+    struct amqp_connection_tune tune;
+    struct buf plain = {0};
+    struct slice fields;
+
+    buf_put(&l->wire.out, "AMQP\0\0\11\1", 8);
+    if (!amqp_link_expect(l, AMQP_ID_connection_start, NULL))
+        return false;
+    buf_printf(&plain, "%c%s%c%s", 0, door->user, 0, door->password);
+    amqp_link_put_login(&l->wire.out, "gomsgctl", buf_slice(&plain));
+    buf_fini(&plain);
+    if (!amqp_link_expect(l, AMQP_ID_connection_tune, &fields))
+        return false;
+    if (amqp_get_connection_tune(fields, &tune) != 0)
+        return amqp_link_fail(l, "connection.tune is malformed");
+    l->frame_max = amqp_link_put_tune(&l->wire.out, &tune);
+    return true;
+}
+
+bool amqp_link_open(struct amqp_link *l, const struct amqp_door *door, const char *vhost)
+{
+    amqp_link_close(l);
+    l->code = 0;
+    if (!wire_dial(&l->wire, door->options, door->address, door->options->tls ? TLS_PORT : USUAL_PORT) ||
+        !log_in(l, door))
+        return false;
+    amqp_put_connection_open(&l->wire.out, 0,
+                             &(struct amqp_connection_open){.virtual_host = slice_str(vhost)});
+    if (!amqp_link_expect(l, AMQP_ID_connection_open_ok, NULL))
+        return false;
+    l->open = true;
+    amqp_put_channel_open(&l->wire.out, AMQP_LINK_CHANNEL, &(struct amqp_channel_open){0});
+    return amqp_link_expect(l, AMQP_ID_channel_open_ok, NULL);
+}
+
+void amqp_link_close(struct amqp_link *l)
+{
+    uint64_t until_us = deadline(l, CLOSE_MS);
+    struct amqp_frame f;
+
+    if (l->open)
+        amqp_put_connection_close(&l->wire.out, 0, &(struct amqp_connection_close){.reply_code = 200});
+    while (l->open && next_frame(l, until_us, &f) && f.type != 0 && clock_mono_us() < until_us)
+        l->open = f.type != AMQP_FRAME_METHOD || f.payload.len < 4 ||
+                  be32_get(f.payload.data) != AMQP_ID_connection_close_ok;
+    wire_close(&l->wire);
+    l->at = 0;
+    l->open = l->blocked = false;
+}

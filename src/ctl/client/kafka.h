@@ -1,0 +1,70 @@
+/* Kafka's protocol as a client speaks it on one connection. The server's tables of messages make and read the
+ * requests, in versions that Kafka serves from 2.4 on. One thread. */
+#ifndef GM_CTL_CLIENT_KAFKA_H
+#define GM_CTL_CLIENT_KAFKA_H
+
+#include "ctl/client/socket.h"
+#include "protocols/kafka/api.h"
+#include "sasl/sasl.h"
+
+enum { KAFKA_USUAL_PORT = 9092, KAFKA_ADDRESS_MAX = 280, KAFKA_BROKERS_MAX = 1024 };
+
+struct link_api {
+    int16_t key, version;
+    const struct kafka_message *request, *response;
+    const char *path[2]; /* the arrays of the answer whose elements have the ErrorCode */
+};
+#define LINK_API(NAME, base, version, outer, inner)                                                          \
+    {                                                                                                        \
+        KAFKA_API_##NAME, version, &kafka_##base##_request, &kafka_##base##_response,                        \
+        {                                                                                                    \
+            outer, inner                                                                                     \
+        }                                                                                                    \
+    }
+extern const struct link_api link_produce, link_fetch, link_metadata, link_create_topics;
+
+struct link_request {
+    const struct link_api *api;
+    struct kout out;
+    size_t at;
+};
+/* A request at the end of `to`: link_begin, its fields, link_end. */
+struct kout *link_begin(struct link_request *r, struct buf *to, const struct link_api *api);
+void link_end(struct link_request *r);
+
+/* The answer at *at in w->in, which moves behind it. ERR_MORE; ERR_MALFORMED, with w->why. */
+int link_answer(struct wire *w, size_t *at, const struct link_api *api, struct kin *ret);
+/* Sends w->out and waits for its one answer, which holds until the wire is used again. False: w->why. */
+bool link_await(struct wire *w, const struct link_api *api, struct kin *ret);
+/* The first error of an answer that was not read yet, or 0. */
+int16_t link_code(const struct link_api *api, const struct kin *answer);
+
+struct link_login {
+    enum sasl_mechanism mechanism; /* PLAIN or a SCRAM */
+    const char *user, *password;   /* borrowed; no user: no login */
+};
+/* ERR_CLOSED: the connection broke; ERR_INVALID: the login was refused. Both with w->why. */
+int link_log_in(struct wire *w, const struct link_login *login);
+
+/* ---- parts of requests and answers ---- */
+
+struct link_setting {
+    const char *name, *value;
+};
+void link_put_create(struct kout *o, const char *topic, int32_t partitions,
+                     const struct link_setting *settings, size_t count, int32_t timeout_ms);
+void link_put_metadata(struct kout *o, const char *topic); /* NULL: of all topics */
+/* Of the broker whose Host and Port are the next fields. */
+void link_read_address(struct kin *in, char ret[KAFKA_ADDRESS_MAX]);
+
+/* Produce and Fetch: a head; for each topic a topic, its partitions and kout_array_end; then kout_array_end,
+ * and for Fetch its tail. */
+void link_put_produce_head(struct kout *o, int32_t timeout_ms);
+void link_put_produce_topic(struct kout *o, const char *topic);
+void link_put_produce_partition(struct kout *o, int32_t index, struct slice batch);
+void link_put_fetch_head(struct kout *o, int32_t wait_ms, int32_t max_bytes, bool committed);
+void link_put_fetch_topic(struct kout *o, const char *topic);
+void link_put_fetch_partition(struct kout *o, int32_t index, int64_t offset, int32_t max_bytes);
+void link_put_fetch_tail(struct kout *o);
+
+#endif

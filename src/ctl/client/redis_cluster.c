@@ -1,0 +1,511 @@
+#include "ctl/client/redis_cluster.h"
+
+#include <errno.h>
+#include <hiredis/hiredis.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/mem.h"
+#include "base/thread.h"
+#include "ctl/client/client.h"
+#include "partition/partition.h"
+
+enum {
+    SLOTS = 16384,
+    LEADERS_MAX = 64,
+    SHARE_BYTES = 256 << 10,
+    SHARE_COMMANDS = 4096,
+    GIVE_UP_MS = 60000,
+    NAP_MS = 50,
+};
+
+struct sent {
+    size_t at, len;         /* in the share's bytes */
+    size_t key_at, key_len; /* in the command's */
+    uint32_t db;
+    unsigned tag;
+    bool select, repeated;
+};
+
+/* Commands as they are sent, and what is needed to send one of them again. */
+struct share {
+    struct buf bytes;
+    struct sent *sent; /* owned array */
+    size_t n, cap;
+};
+
+struct leader {
+    struct ctl_options options; /* how to reach it; its address is owned */
+    redisContext *c;            /* owned; NULL: not connected */
+    uint32_t db;                /* the last one that the next share selects */
+    struct share next, under_way;
+};
+
+struct nodes {
+    const struct ctl_options *options;
+    nodes_answer_fn *fn;
+    void *arg;
+    bool cluster, ordered;
+    bool stale; /* the map is, or a node is away */
+    struct leader leaders[LEADERS_MAX];
+    unsigned count;
+    uint8_t of_slot[SLOTS]; /* index of its leader */
+    struct share again;
+    uint64_t stuck_since_us; /* 0: all is well */
+    char *why;               /* owned: the last refusal */
+};
+
+/* ---- shares ---- */
+
+static void share_fini(struct share *s)
+{
+    buf_fini(&s->bytes);
+    mem_free(s->sent);
+    *s = (struct share){0};
+}
+
+static void share_clear(struct share *s)
+{
+    s->n = 0;
+    if (s->bytes.cap > 4 * SHARE_BYTES) /* a large value was in it */
+        buf_fini(&s->bytes);
+    buf_clear(&s->bytes);
+}
+
+static struct sent *share_add(struct share *s)
+{
+    if (s->n == s->cap) {
+        s->cap = MAX_OF(2 * s->cap, (size_t)256);
+        s->sent = mem_realloc(s->sent, s->cap * sizeof(s->sent[0]));
+    }
+    s->sent[s->n] = (struct sent){.at = s->bytes.len};
+    return &s->sent[s->n++];
+}
+
+static struct slice key_in(const struct share *s, const struct sent *command)
+{
+    return slice_of(s->bytes.data + command->at + command->key_at, command->key_len);
+}
+
+static void put_argument(struct buf *b, struct slice argument)
+{
+    buf_printf(b, "$%zu\r\n", argument.len);
+    buf_put_slice(b, argument);
+    buf_put(b, "\r\n", 2);
+}
+
+static void put_select(struct share *s, uint32_t db)
+{
+    struct sent *command = share_add(s);
+    char digits[16];
+    int len = snprintf(digits, sizeof(digits), "%u", db);
+
+    command->select = true;
+    buf_put_str(&s->bytes, "*2\r\n$6\r\nSELECT\r\n");
+    put_argument(&s->bytes, slice_of(digits, (size_t)len));
+    command->len = s->bytes.len - command->at;
+}
+
+/* A command that stands in another share, for the leader. */
+static void put_copy(struct leader *l, const struct share *from, const struct sent *command)
+{
+    struct sent *copy;
+    size_t at;
+
+    if (l->db != command->db)
+        put_select(&l->next, command->db);
+    l->db = command->db;
+    copy = share_add(&l->next);
+    at = copy->at;
+    *copy = *command;
+    copy->at = at;
+    buf_put(&l->next.bytes, from->bytes.data + command->at, command->len);
+}
+
+/* ---- the map of the cluster ---- */
+
+static void forget(struct leader *l)
+{
+    redisFree(l->c);
+    l->c = NULL;
+    l->db = 0;
+}
+
+/* The leader at an address, NULL: there are too many. */
+static struct leader *leader_at(struct nodes *n, const char *host, long long port)
+{
+    char *address = mem_printf(strchr(host, ':') != NULL ? "[%s]:%lld" : "%s:%lld", host, port);
+    struct leader *l;
+
+    for (unsigned i = 0; i < n->count; i++) {
+        if (strcmp(n->leaders[i].options.server, address) == 0) {
+            mem_free(address);
+            return &n->leaders[i];
+        }
+    }
+    if (n->count == LEADERS_MAX) {
+        mem_free(address);
+        return NULL;
+    }
+    l = &n->leaders[n->count++];
+    l->options = *n->options;
+    l->options.server = address;
+    return l;
+}
+
+static bool read_map(struct nodes *n, const redisReply *map)
+{
+    if (map == NULL || map->type != REDIS_REPLY_ARRAY || map->elements == 0)
+        return false;
+    for (size_t i = 0; i < map->elements; i++) {
+        const redisReply *range = map->element[i];
+        const redisReply *node = range->elements < 3 ? NULL : range->element[2];
+        struct leader *l = node == NULL || node->elements < 2 || node->element[0]->type != REDIS_REPLY_STRING
+                               ? NULL
+                               : leader_at(n, node->element[0]->str, node->element[1]->integer);
+
+        if (l == NULL || range->element[0]->integer < 0 || range->element[1]->integer >= SLOTS)
+            return false;
+        for (long long slot = range->element[0]->integer; slot <= range->element[1]->integer; slot++)
+            n->of_slot[slot] = (uint8_t)(l - n->leaders);
+    }
+    return true;
+}
+
+/* Asks the node that the options name, else any leader that was known. */
+static bool look(struct nodes *n)
+{
+    bool found = false;
+
+    for (unsigned i = 0; i <= n->count && !found; i++) {
+        int code;
+        redisContext *c = client_connect(i == 0 ? n->options : &n->leaders[i - 1].options, true, &code);
+        redisReply *map = c == NULL ? NULL : redisCommand(c, "CLUSTER SLOTS");
+
+        found = read_map(n, map);
+        freeReplyObject(map);
+        redisFree(c);
+    }
+    return found;
+}
+
+/* A node without a port of the kind that we came by is listed without a host. */
+static void say_no_map(const redisReply *map)
+{
+    for (size_t i = 0; i < map->elements; i++) {
+        const redisReply *node = map->element[i]->elements < 3 ? NULL : map->element[i]->element[2];
+
+        if (node != NULL && node->elements != 0 && node->element[0]->type == REDIS_REPLY_NIL) {
+            fprintf(stderr, "gomsgctl: a node has no matching Redis listener; -d and -s use resp.listen, -s "
+                            "with --tls uses resp.tls_listen\n");
+            return;
+        }
+    }
+    fprintf(stderr, "gomsgctl: the cluster has no leaders yet; see gomsgctl cluster health\n");
+}
+
+/* Asked before anything is sent: a node takes a stranger's long value for a protocol error. */
+static bool lets_in(void *unused, const struct ctl_options *o)
+{
+    int code;
+    redisContext *c = client_connect(o, true, &code);
+    redisReply *r = c == NULL ? NULL : redisCommand(c, "PING");
+    bool refused = r != NULL && r->type == REDIS_REPLY_ERROR && strncmp(r->str, "NOAUTH ", 7) == 0;
+
+    (void)unused;
+    if (refused)
+        fprintf(stderr, "gomsgctl: the node at %s requires authentication: specify a user with -u NAME\n",
+                o->server);
+    freeReplyObject(r);
+    redisFree(c);
+    return !refused;
+}
+
+struct nodes *nodes_open(const struct ctl_options *o, nodes_answer_fn *fn, void *arg, int *ret_code)
+{
+    redisContext *c = client_connect(o, false, ret_code);
+    redisReply *map;
+    struct nodes *n;
+
+    if (c == NULL)
+        return NULL;
+    n = mem_zalloc(sizeof(*n));
+    n->options = o;
+    n->fn = fn;
+    n->arg = arg;
+    map = redisCommand(c, "CLUSTER SLOTS");
+    n->cluster = map != NULL && map->type == REDIS_REPLY_ARRAY;
+    if (!n->cluster) {
+        n->leaders[0].options = *o;
+        n->leaders[0].c = c;
+        n->count = 1;
+    } else {
+        redisFree(c);
+    }
+    if (n->cluster && !read_map(n, map)) {
+        say_no_map(map);
+        *ret_code = EXIT_REFUSED;
+        nodes_free(n);
+        n = NULL;
+    } else if ((n->cluster || o->server != NULL) && !nodes_each_leader(n, lets_in, NULL)) {
+        *ret_code = EXIT_REFUSED;
+        nodes_free(n);
+        n = NULL;
+    }
+    freeReplyObject(map);
+    return n;
+}
+
+void nodes_free(struct nodes *n)
+{
+    if (n == NULL)
+        return;
+    for (unsigned i = 0; i < n->count; i++) {
+        struct leader *l = &n->leaders[i];
+
+        forget(l);
+        share_fini(&l->next);
+        share_fini(&l->under_way);
+        if (n->cluster)
+            mem_free((char *)l->options.server);
+    }
+    share_fini(&n->again);
+    mem_free(n->why);
+    mem_free(n);
+}
+
+bool nodes_are_cluster(const struct nodes *n)
+{
+    return n->cluster;
+}
+
+void nodes_hold_order(struct nodes *n, bool hold)
+{
+    n->ordered = hold;
+}
+
+bool nodes_each_leader(struct nodes *n, bool (*fn)(void *arg, const struct ctl_options *o), void *arg)
+{
+    bool leads[LEADERS_MAX] = {[0] = !n->cluster};
+
+    for (unsigned slot = 0; n->cluster && slot < SLOTS; slot++)
+        leads[n->of_slot[slot]] = true;
+    for (unsigned i = 0; i < n->count; i++)
+        if (leads[i] && !fn(arg, &n->leaders[i].options))
+            return false;
+    return true;
+}
+
+/* ---- answers ---- */
+
+/* Refused for a while, or by the wrong node: the same command may be taken later, or by another. */
+static bool may_pass(const char *error)
+{
+    static const char *const codes[] = {"MOVED ",      "ASK ",        "TRYAGAIN ", "CLUSTERDOWN ", "LOADING ",
+                                        "MASTERDOWN ", "NOREPLICAS ", "READONLY ", "BUSY "};
+
+    for (size_t i = 0; i < ARRAY_LEN(codes); i++)
+        if (strncmp(error, codes[i], strlen(codes[i])) == 0)
+            return true;
+    return false;
+}
+
+static void tell(struct nodes *n, const struct share *s, const struct sent *command, const char *error,
+                 bool lost)
+{
+    struct nodes_answer a = {.tag = command->tag,
+                             .db = command->db,
+                             .key = key_in(s, command),
+                             .error = error,
+                             .repeated = command->repeated,
+                             .lost = lost};
+
+    n->fn(n->arg, &a);
+}
+
+/* A command that is to be sent once more. `broke`: it may have been done. */
+static void put_off(struct nodes *n, const struct share *s, struct sent *command, const char *why, bool broke)
+{
+    struct sent *copy;
+
+    if (command->select)
+        return;
+    mem_free(n->why);
+    n->why = mem_strdup(why);
+    command->repeated |= broke;
+    n->stale = true;
+    if (n->ordered) {
+        tell(n, s, command, why, true);
+        return;
+    }
+    copy = share_add(&n->again);
+    *copy = *command;
+    copy->at = n->again.bytes.len;
+    buf_put(&n->again.bytes, s->bytes.data + command->at, command->len);
+}
+
+static void break_off(struct nodes *n, struct leader *l, const char *why, size_t answered)
+{
+    for (size_t i = answered; i < l->under_way.n; i++)
+        put_off(n, &l->under_way, &l->under_way.sent[i], why, true);
+    for (size_t i = 0; i < l->next.n; i++)
+        put_off(n, &l->next, &l->next.sent[i], why, true);
+    share_clear(&l->under_way);
+    share_clear(&l->next);
+    forget(l);
+}
+
+/* All of the share that is under way. False: the connection broke. */
+static bool take_answers(struct nodes *n, struct leader *l)
+{
+    struct share *s = &l->under_way;
+
+    for (size_t i = 0; i < s->n; i++) {
+        redisReply *r = NULL;
+        bool refused;
+
+        if (redisGetReply(l->c, (void **)&r) != REDIS_OK) {
+            break_off(n, l, l->c->errstr, i);
+            return false;
+        }
+        refused = r->type == REDIS_REPLY_ERROR;
+        if (refused && may_pass(r->str)) {
+            put_off(n, s, &s->sent[i], r->str, false);
+        } else if (!s->sent[i].select) {
+            n->stuck_since_us = 0;
+            tell(n, s, &s->sent[i], refused ? r->str : NULL, false);
+        }
+        freeReplyObject(r);
+    }
+    share_clear(s);
+    return true;
+}
+
+static bool write_all(redisContext *c, struct slice s)
+{
+    while (s.len > 0) {
+        ssize_t n = send(c->fd, s.data, s.len, MSG_NOSIGNAL);
+
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n <= 0)
+            return false;
+        s = slice_of(s.data + n, s.len - (size_t)n);
+    }
+    return true;
+}
+
+/* Sends the next share and takes the answers to the one before. */
+static void take_turn(struct nodes *n, struct leader *l)
+{
+    struct share empty;
+    int code;
+
+    if (l->c == NULL)
+        l->c = client_connect(&l->options, true, &code);
+    if (l->c == NULL || !write_all(l->c, buf_slice(&l->next.bytes))) {
+        break_off(n, l, l->c == NULL ? "a node cannot be reached" : strerror(errno), 0);
+        return;
+    }
+    if (!take_answers(n, l))
+        return;
+    empty = l->under_way;
+    l->under_way = l->next;
+    l->next = empty;
+}
+
+/* ---- sending ---- */
+
+static struct leader *leader_of(struct nodes *n, struct slice key)
+{
+    return &n->leaders[n->cluster ? n->of_slot[placement_slot(key)] : 0];
+}
+
+const struct ctl_options *nodes_leader_of(struct nodes *n, struct slice key)
+{
+    return &leader_of(n, key)->options;
+}
+
+/* Behind a refusal: waits a moment and finds out who leads now. */
+static void look_again(struct nodes *n)
+{
+    thread_sleep_ms(NAP_MS);
+    if (n->cluster)
+        look(n);
+    n->stale = false;
+}
+
+static bool send_again(struct nodes *n)
+{
+    struct share again = n->again;
+    uint64_t now = clock_mono_us();
+
+    if (n->stuck_since_us == 0)
+        n->stuck_since_us = now;
+    if (now - n->stuck_since_us > GIVE_UP_MS * 1000ull) {
+        fprintf(stderr, "gomsgctl: no command was accepted for a minute: %s\n", n->why);
+        return false;
+    }
+    look_again(n);
+    n->again = (struct share){0};
+    for (size_t i = 0; i < again.n; i++)
+        put_copy(leader_of(n, key_in(&again, &again.sent[i])), &again, &again.sent[i]);
+    share_fini(&again);
+    return true;
+}
+
+bool nodes_send(struct nodes *n, uint32_t db, unsigned tag, const struct slice *argv, size_t argc)
+{
+    struct leader *l;
+    struct sent *command;
+    struct buf *b;
+
+    if (GM_UNLIKELY(n->again.n != 0) && !send_again(n))
+        return false;
+    if (GM_UNLIKELY(n->stale))
+        look_again(n);
+    l = leader_of(n, argv[1]);
+    b = &l->next.bytes;
+    if (l->db != db)
+        put_select(&l->next, db);
+    l->db = db;
+    command = share_add(&l->next);
+    command->db = db;
+    command->tag = tag;
+    command->key_len = argv[1].len;
+    buf_printf(b, "*%zu\r\n", argc);
+    for (size_t i = 0; i < argc; i++) {
+        put_argument(b, argv[i]);
+        if (i == 1)
+            command->key_at = b->len - argv[i].len - 2 - command->at;
+    }
+    command->len = b->len - command->at;
+    if (b->len >= SHARE_BYTES || l->next.n >= SHARE_COMMANDS)
+        take_turn(n, l);
+    return true;
+}
+
+bool nodes_finish(struct nodes *n)
+{
+    for (bool busy = true; busy;) {
+        busy = false;
+        for (unsigned i = 0; i < n->count; i++) {
+            struct leader *l = &n->leaders[i];
+
+            if (l->next.n + l->under_way.n != 0) {
+                take_turn(n, l);
+                busy = true;
+            }
+        }
+        if (n->again.n != 0) {
+            if (!send_again(n))
+                return false;
+            busy = true;
+        }
+    }
+    return true;
+}

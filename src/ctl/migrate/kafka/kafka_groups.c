@@ -1,0 +1,274 @@
+/* The committed offsets of consumer groups, translated by the trails. An offset that is further at the target
+ * stays: its consumers have gone on there. */
+#include "base/check.h"
+#include "base/mem.h"
+#include "ctl/migrate/kafka/kafka_move.h"
+
+enum { PASSES_MAX = 5 };
+
+static const struct link_api list = LINK_API(LIST_GROUPS, list_groups, 2, NULL, NULL);
+static const struct link_api fetch = LINK_API(OFFSET_FETCH, offset_fetch, 5, NULL, NULL);
+static const struct link_api commit = LINK_API(OFFSET_COMMIT, offset_commit, 7, "Topics", "Partitions");
+
+struct offset {
+    struct lane *lane;      /* borrowed */
+    int64_t wanted, theirs; /* at the target; -1: none */
+    struct buf metadata;
+};
+
+struct group {
+    struct slice name;
+    struct buf offsets; /* struct offset; each lane knows the place of its own */
+    size_t count;
+    bool same;    /* no offset changes */
+    int16_t code; /* the first error about one of its offsets */
+};
+
+static struct offset *offset_at(const struct group *g, size_t i)
+{
+    return (struct offset *)(void *)g->offsets.data + i;
+}
+
+static struct offset *offset_of(const struct group *g, const struct lane *lane)
+{
+    return lane->in_group < g->count && offset_at(g, lane->in_group)->lane == lane
+               ? offset_at(g, lane->in_group)
+               : NULL;
+}
+
+static bool is_fine(struct side *s, const struct group *g, int16_t code)
+{
+    char *name = render_name(g->name);
+    bool fine = side_is_fine(s, code, "the offsets of group ", name);
+
+    mem_free(name);
+    return fine;
+}
+
+/* ---- reading ---- */
+
+static void take_offset(struct group *g, struct lane *lane, struct kin *in, bool of_source)
+{
+    int64_t committed = kin_i64(in, "CommittedOffset", -1);
+    struct slice metadata = kin_string(in, "Metadata");
+    struct offset *known = offset_of(g, lane), added = {.lane = lane, .theirs = -1};
+
+    if (g->code == 0)
+        g->code = kin_i16(in, "ErrorCode", 0);
+    if (!of_source && known != NULL)
+        known->theirs = committed;
+    if (!of_source || known != NULL || committed < 0)
+        return;
+    added.wanted = trail_translate(&lane->trail, committed);
+    /* In front of the log's start a consumer would be reset, by default to its end. */
+    added.wanted = MAX_OF(added.wanted, lane->to->offset);
+    buf_put_slice(&added.metadata, metadata);
+    buf_put(&g->offsets, &added, sizeof(added));
+    lane->in_group = g->count++;
+    g->same &= added.wanted == committed;
+}
+
+static bool read_offsets(struct move *m, struct side *s, struct group *g)
+{
+    struct link_request r;
+    struct kout *o = side_begin(s, &r, &fetch);
+    struct kin in;
+    int16_t code;
+
+    kout_string(o, "GroupId", g->name);
+    kout_array_null(o, "Topics");
+    kout_array(o, "Groups");
+    kout_array_end(o);
+    kout_bool(o, "RequireStable", false);
+    code = side_ask_coordinator(s, g->name, &r, &in);
+    if (code != 0)
+        return code == KAFKA_ERR_GROUP_ID_NOT_FOUND || is_fine(s, g, code);
+    (void)kin_array(&in, "Topics");
+    while (kin_item(&in)) {
+        const struct move_topic *t = move_topic_named(m, kin_string(&in, "Name"));
+
+        (void)kin_array(&in, "Partitions");
+        while (kin_item(&in)) {
+            struct lane *lane = move_lane(t, kin_i32(&in, "PartitionIndex", -1));
+
+            if (lane != NULL)
+                take_offset(g, lane, &in, s == &m->source);
+        }
+    }
+    return is_fine(s, g, g->code);
+}
+
+/* ---- writing ---- */
+
+/* False: the target has them all. */
+static bool put_offsets(struct kout *o, const struct group *g)
+{
+    const struct move_topic *open = NULL;
+
+    kout_array(o, "Topics");
+    for (size_t i = 0; i < g->count; i++) {
+        const struct offset *x = offset_at(g, i);
+
+        if (x->theirs >= x->wanted)
+            continue;
+        if (open != x->lane->topic) {
+            if (open != NULL)
+                kout_array_end(o);
+            open = x->lane->topic;
+            kout_item(o);
+            kout_str(o, "Name", open->to->name);
+            kout_uuid(o, "TopicId", NULL);
+            kout_array(o, "Partitions");
+        }
+        kout_item(o);
+        kout_i32(o, "PartitionIndex", x->lane->to->index);
+        kout_i64(o, "CommittedOffset", x->wanted);
+        kout_i32(o, "CommittedLeaderEpoch", -1);
+        kout_i64(o, "CommitTimestamp", -1);
+        kout_string(o, "CommittedMetadata", buf_slice(&x->metadata));
+    }
+    if (open != NULL)
+        kout_array_end(o);
+    kout_array_end(o);
+    return open != NULL;
+}
+
+static bool write_offsets(struct move *m, struct group *g)
+{
+    struct side *s = &m->target;
+    struct link_request r;
+    struct kout *o = side_begin(s, &r, &commit);
+    struct kin in;
+    int16_t code;
+
+    kout_string(o, "GroupId", g->name);
+    kout_i32(o, "GenerationIdOrMemberEpoch", -1);
+    kout_str(o, "MemberId", "");
+    kout_str(o, "GroupInstanceId", NULL);
+    kout_i64(o, "RetentionTimeMs", -1);
+    if (!put_offsets(o, g))
+        return true;
+    code = side_ask_coordinator(s, g->name, &r, &in);
+    /* The other groups go on; the table shows this one as different. */
+    if (code != 0 && code != SIDE_FAILED)
+        side_warn(s, "cannot commit offsets for group %.*s: %s (%s)", (int)g->name.len,
+                  (const char *)g->name.data,
+                  code == KAFKA_ERR_UNKNOWN_MEMBER_ID ? "it has active members" : kafka_error_text(code),
+                  kafka_error_name(code));
+    return code != SIDE_FAILED && read_offsets(m, s, g);
+}
+
+/* ---- the groups ---- */
+
+static void add_offset(struct move_sum *sum, const struct lane *lane, int64_t offset)
+{
+    sum->count++;
+    sum->sum +=
+        move_hash(move_hash_number((uint64_t)lane->to->index, offset), slice_str(lane->to->topic->name));
+}
+
+static json_t *row_of(struct move *m, const struct group *g)
+{
+    struct move_sum source = {0}, target = {0};
+    size_t further = 0;
+
+    for (size_t i = 0; i < g->count; i++) {
+        const struct offset *x = offset_at(g, i);
+
+        add_offset(&source, x->lane, x->wanted);
+        if (x->theirs >= 0)
+            add_offset(&target, x->lane, MIN_OF(x->theirs, x->wanted));
+        further += x->theirs > x->wanted;
+    }
+    if (further != 0)
+        side_warn(&m->target, "group %.*s is ahead of the source in %zu partitions; keeping those offsets",
+                  (int)g->name.len, (const char *)g->name.data, further);
+    return move_row(m, "group", g->name, source, target, g->same);
+}
+
+static bool move_group(struct move *m, struct slice name, json_t *rows)
+{
+    struct group g = {.name = name, .same = true};
+    bool fine = read_offsets(m, &m->source, &g) &&
+                (g.count == 0 || (read_offsets(m, &m->target, &g) && write_offsets(m, &g)));
+
+    if (fine && g.count != 0)
+        json_array_append_new(rows, row_of(m, &g));
+    for (size_t i = 0; i < g.count; i++)
+        buf_fini(&offset_at(&g, i)->metadata);
+    buf_fini(&g.offsets);
+    return fine;
+}
+
+/* Adds those that one broker coordinates to `names`: true for a share group. */
+static bool list_groups(struct move *m, int32_t broker, json_t *names)
+{
+    struct link_request r;
+    struct kout *o = side_begin(&m->source, &r, &list);
+    struct kin in;
+    int16_t code;
+
+    kout_list(o, "StatesFilter");
+    kout_list_end(o);
+    kout_list(o, "TypesFilter");
+    kout_list_end(o);
+    link_end(&r);
+    if (!side_ask_once(&m->source, broker, &r, &in, &code) ||
+        !side_is_fine(&m->source, code, "the groups cannot be listed", ""))
+        return false;
+    (void)kin_array(&in, "Groups");
+    while (kin_item(&in)) {
+        struct slice name = kin_string(&in, "GroupId");
+
+        if (move_matches(m->group_patterns, name))
+            json_object_setn_new_nocheck(
+                names, (const char *)name.data, name.len,
+                json_boolean(slice_eq(kin_string(&in, "ProtocolType"), SLICE_LIT("share"))));
+    }
+    return true;
+}
+
+/* No broker lists the groups of a partition that has no leader. */
+static bool has_all_coordinators(struct side *s)
+{
+    const struct side_topic *t = side_topic(s, SLICE_LIT("__consumer_offsets"));
+
+    for (int32_t i = 0; t != NULL && t->listed && i < t->count; i++)
+        if (t->parts[i]->leader < 0)
+            return side_trouble(s, "not all groups can be listed: partition %d of %s has no leader", i,
+                                t->name);
+    return true;
+}
+
+/* A group may move to a broker that has been asked already. So all are asked until that brings no news. */
+static bool list_all_groups(struct move *m, json_t *names)
+{
+    for (int passes = 0; passes < PASSES_MAX;) {
+        size_t before = json_object_size(names);
+        bool fine = side_refresh(&m->source) && has_all_coordinators(&m->source);
+
+        for (size_t i = 0; fine && i < m->source.broker_count; i++)
+            fine = list_groups(m, m->source.brokers[i].id, names);
+        if (!fine && !side_retry(&m->source))
+            return false;
+        if (fine && passes++ != 0 && json_object_size(names) == before)
+            break;
+    }
+    side_calm(&m->source);
+    return true;
+}
+
+bool move_groups(struct move *m, json_t *rows)
+{
+    json_t *names = json_object();
+    bool fine = list_all_groups(m, names) && side_offsets(&m->target, m->target_parts, m->count, SIDE_START);
+
+    for (void *at = json_object_iter(names); fine && at != NULL; at = json_object_iter_next(names, at)) {
+        if (json_is_true(json_object_iter_value(at)))
+            side_warn(&m->source, "share group %s is skipped", json_object_iter_key(at));
+        else
+            fine = move_group(m, slice_of(json_object_iter_key(at), json_object_iter_key_len(at)), rows);
+    }
+    json_decref(names);
+    return fine;
+}

@@ -1,0 +1,482 @@
+/* Which topics are copied, and their partitions and settings at the target. A topic that is there already is
+ * changed only when it is known to hold nothing foreign. */
+#include "base/check.h"
+#include "base/mem.h"
+#include "ctl/migrate/kafka/kafka_move.h"
+
+enum { RESOURCE_TOPIC = 2, SOURCE_TOPIC = 1, SETTINGS_MAX = 256 };
+
+static const struct link_api describe = LINK_API(DESCRIBE_CONFIGS, describe_configs, 2, "Results", NULL);
+static const struct link_api alter =
+    LINK_API(INCREMENTAL_ALTER_CONFIGS, incremental_alter_configs, 0, "Responses", NULL);
+static const struct link_api grow = LINK_API(CREATE_PARTITIONS, create_partitions, 1, "Results", NULL);
+
+/* These decide what is kept, so they go along even where they are a broker's defaults. */
+static const char *const vital[] = {"cleanup.policy",    "retention.ms",        "retention.bytes",
+                                    "max.message.bytes", "delete.retention.ms", "min.compaction.lag.ms"};
+/* These are about the source's brokers. */
+static const char *const local[] = {"min.insync.replicas", "leader.replication.throttled.replicas",
+                                    "follower.replication.throttled.replicas"};
+/* While records are copied, the target has to take their times as they are. */
+static const struct link_setting lenient[] = {{"message.timestamp.type", "CreateTime"},
+                                              {"message.timestamp.before.max.ms", "9223372036854775807"},
+                                              {"message.timestamp.after.max.ms", "9223372036854775807"},
+                                              {"message.timestamp.difference.max.ms", "9223372036854775807"}};
+
+/* ---- looking up ---- */
+
+/* The first of the `patterns`. */
+static bool first_matches(const char *patterns, struct slice name)
+{
+    bool hidden = name.len >= 2 && memcmp(name.data, "__", 2) == 0 && strncmp(patterns, "__", 2) != 0;
+
+    return !hidden && slice_glob(slice_of(patterns, strcspn(patterns, ",")), name, false);
+}
+
+static const char *rest_of(const char *patterns)
+{
+    const char *comma = strchr(patterns, ',');
+
+    return comma == NULL ? NULL : comma + 1;
+}
+
+bool move_matches(const char *patterns, struct slice name)
+{
+    for (const char *p = patterns; p != NULL; p = rest_of(p))
+        if (first_matches(p, name))
+            return true;
+    return false;
+}
+
+void move_name_idle_patterns(const struct move *m)
+{
+    for (const char *p = m->topic_patterns; p != NULL; p = rest_of(p)) {
+        bool used = false;
+
+        for (size_t i = 0; !used && i < m->topic_count; i++)
+            used = m->topics[i] != NULL && first_matches(p, slice_str(m->topics[i]->from->name));
+        if (!used)
+            side_warn(&m->source, "no topic matches '%.*s'", (int)strcspn(p, ","), p);
+    }
+}
+
+struct move_topic *move_topic_named(const struct move *m, struct slice name)
+{
+    const struct side_topic *t = side_topic(&m->source, name);
+
+    return t != NULL && t->place < m->topic_count ? m->topics[t->place] : NULL;
+}
+
+struct lane *move_lane(const struct move_topic *t, int64_t index)
+{
+    return t != NULL && index >= 0 && index < t->count ? t->lanes[index] : NULL;
+}
+
+int64_t move_setting(const struct move_topic *t, const char *name, int64_t otherwise)
+{
+    const char *text = json_string_value(json_object_get(t->settings, name));
+    int64_t n;
+
+    return text != NULL && slice_to_i64(slice_str(text), &n) ? n : otherwise;
+}
+
+/* ---- settings ---- */
+
+static bool is_among(struct slice name, const char *const *names, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        if (slice_eq(name, slice_str(names[i])))
+            return true;
+    return false;
+}
+
+static const char *lenient_value(struct slice name)
+{
+    for (size_t i = 0; i < ARRAY_LEN(lenient); i++)
+        if (slice_eq(name, slice_str(lenient[i].name)))
+            return lenient[i].value;
+    return NULL;
+}
+
+/* All of them, or those that go along. Owned; NULL: the side has failed. */
+static json_t *settings_of(struct side *s, const char *topic, bool all)
+{
+    struct link_request r;
+    struct kout *o = side_begin(s, &r, &describe);
+    json_t *settings;
+    struct kin in;
+
+    kout_array(o, "Resources");
+    kout_item(o);
+    kout_i8(o, "ResourceType", RESOURCE_TOPIC);
+    kout_str(o, "ResourceName", topic);
+    kout_array_null(o, "ConfigurationKeys");
+    kout_array_end(o);
+    kout_bool(o, "IncludeSynonyms", false);
+    kout_bool(o, "IncludeDocumentation", false);
+    if (!side_is_fine(s, side_ask(s, SIDE_CONTROLLER, &r, &in), "cannot read the settings of topic ", topic))
+        return NULL;
+    settings = json_object();
+    (void)kin_array(&in, "Results");
+    (void)kin_item(&in);
+    (void)kin_array(&in, "Configs");
+    while (kin_item(&in) && json_object_size(settings) < SETTINGS_MAX) {
+        struct slice name = kin_string(&in, "Name"), value = kin_string(&in, "Value");
+        bool own = kin_i8(&in, "ConfigSource", 0) == SOURCE_TOPIC && !is_among(name, local, ARRAY_LEN(local));
+
+        if (value.data != NULL &&
+            (all || own || is_among(name, vital, ARRAY_LEN(vital)) || lenient_value(name) != NULL))
+            json_object_setn_new(settings, (const char *)name.data, name.len,
+                                 json_stringn((const char *)value.data, value.len));
+    }
+    return settings;
+}
+
+/* As side_is_fine, with the broker's own words, which name what it does not take. */
+static bool is_taken(struct side *s, int16_t code, const struct link_api *api, struct kin *in,
+                     const char *what, const char *topic)
+{
+    struct slice why;
+
+    if (code == 0 || code == SIDE_FAILED)
+        return code == 0;
+    (void)kin_array(in, api->path[0]);
+    why = kin_item(in) ? kin_string(in, "ErrorMessage") : (struct slice){0};
+    if (why.len == 0)
+        why = slice_str(kafka_error_text(code));
+    return side_fail(s, "topic %s: %s (%s): %.*s", topic, what, kafka_error_name(code), (int)why.len,
+                     (const char *)why.data);
+}
+
+static bool set(struct side *s, const char *topic, const char *name, const char *value, bool quiet)
+{
+    struct link_request r;
+    struct kout *o = side_begin(s, &r, &alter);
+    struct kin in;
+    int16_t code;
+
+    kout_array(o, "Resources");
+    kout_item(o);
+    kout_i8(o, "ResourceType", RESOURCE_TOPIC);
+    kout_str(o, "ResourceName", topic);
+    kout_array(o, "Configs");
+    kout_item(o);
+    kout_str(o, "Name", name);
+    kout_i8(o, "ConfigOperation", 0);
+    kout_str(o, "Value", value);
+    kout_array_end(o);
+    kout_array_end(o);
+    kout_bool(o, "ValidateOnly", false);
+    code = side_ask(s, SIDE_CONTROLLER, &r, &in);
+    if ((code != KAFKA_ERR_INVALID_CONFIG && code != KAFKA_ERR_POLICY_VIOLATION) ||
+        is_among(slice_str(name), vital, ARRAY_LEN(vital))) {
+        char what[200];
+
+        snprintf(what, sizeof(what), "the setting %s=%s was rejected", name, value);
+        return is_taken(s, code, &alter, &in, what, topic);
+    }
+    if (!quiet)
+        side_warn(s, "topic %s: the setting %s=%s was rejected and is skipped", topic, name, value);
+    return true;
+}
+
+static bool apply_settings(struct move *m, const struct move_topic *t, bool copying)
+{
+    json_t *has = settings_of(&m->target, t->from->name, true), *value;
+    const char *name;
+    bool fine = has != NULL;
+
+    json_object_foreach (has, name, value) {
+        const char *wanted = lenient_value(slice_str(name));
+
+        if (fine && copying && wanted != NULL && strcmp(wanted, json_string_value(value)) != 0)
+            fine = set(&m->target, t->from->name, name, wanted, false);
+    }
+    json_object_foreach (t->settings, name, value) {
+        bool of_time = lenient_value(slice_str(name)) != NULL;
+
+        /* The releases of Kafka differ in those that they have about times. */
+        if (fine && !json_equal(value, json_object_get(has, name)) &&
+            !(of_time && (copying || json_object_get(has, name) == NULL)))
+            fine = set(&m->target, t->from->name, name, json_string_value(value), copying);
+    }
+    json_decref(has);
+    return fine;
+}
+
+static bool read_settings(struct move *m, struct move_topic *t)
+{
+    const char *policy;
+
+    json_decref(t->settings);
+    t->settings = settings_of(&m->source, t->from->name, false);
+    policy = json_string_value(json_object_get(t->settings, "cleanup.policy"));
+    t->compacted = policy != NULL && strstr(policy, "compact") != NULL;
+    return t->settings != NULL;
+}
+
+bool move_finish_topics(struct move *m)
+{
+    for (size_t i = 0; i < m->topic_count; i++)
+        if (m->topics[i] != NULL &&
+            !(read_settings(m, m->topics[i]) && apply_settings(m, m->topics[i], false)))
+            return false;
+    return true;
+}
+
+/* ---- topics at the target ---- */
+
+static int32_t partitions_at(const struct side *s, const char *topic)
+{
+    const struct side_topic *t = side_topic(s, slice_str(topic));
+
+    return t != NULL && t->listed ? t->count : 0;
+}
+
+static bool await_partitions(struct side *s, const char *topic, int32_t count)
+{
+    if (partitions_at(s, topic) < count)
+        (void)side_refresh(s);
+    while (partitions_at(s, topic) < count) {
+        (void)side_trouble(s, "topic %s still does not have %d partitions", topic, count);
+        if (!side_retry(s))
+            return false;
+    }
+    side_calm(s);
+    side_topic(s, slice_str(topic))->used = true;
+    return s->code == EXIT_DONE;
+}
+
+static bool create(struct side *s, const char *topic, int32_t partitions, const struct link_setting *settings,
+                   size_t count)
+{
+    struct link_request r;
+    struct kin in;
+    int16_t code;
+
+    if (partitions_at(s, topic) != 0)
+        return true;
+    link_put_create(side_begin(s, &r, &link_create_topics), topic, partitions, settings, count,
+                    s->options.timeout_ms / 2);
+    code = side_ask(s, SIDE_CONTROLLER, &r, &in);
+    return code == KAFKA_ERR_TOPIC_ALREADY_EXISTS ||
+           is_taken(s, code, &link_create_topics, &in, "cannot create it", topic);
+}
+
+/* With the settings that must be in force before the first record comes. */
+static bool create_topic(struct move *m, const struct move_topic *t)
+{
+    struct link_setting settings[ARRAY_LEN(vital) + 1] = {lenient[0]};
+    size_t n = 1;
+
+    for (size_t i = 0; i < ARRAY_LEN(vital); i++) {
+        settings[n] =
+            (struct link_setting){vital[i], json_string_value(json_object_get(t->settings, vital[i]))};
+        n += settings[n].value != NULL;
+    }
+    return create(&m->target, t->from->name, t->from->count, settings, n);
+}
+
+static bool create_journal(struct side *s)
+{
+    static const struct link_setting settings[] = {{"cleanup.policy", "delete"},
+                                                   {"retention.ms", "-1"},
+                                                   {"retention.bytes", "-1"},
+                                                   {"max.message.bytes", "1048588"}};
+
+    return create(s, MOVE_JOURNAL, 1, settings, ARRAY_LEN(settings)) && await_partitions(s, MOVE_JOURNAL, 1);
+}
+
+static bool add_partitions(struct side *s, const char *topic, int32_t count)
+{
+    struct link_request r;
+    struct kout *o = side_begin(s, &r, &grow);
+    struct kin in;
+    int16_t code;
+
+    kout_array(o, "Topics");
+    kout_item(o);
+    kout_str(o, "Name", topic);
+    kout_i32(o, "Count", count);
+    kout_array_null(o, "Assignments");
+    kout_array_end(o);
+    kout_i32(o, "TimeoutMs", s->options.timeout_ms / 2);
+    kout_bool(o, "ValidateOnly", false);
+    code = side_ask(s, SIDE_CONTROLLER, &r, &in);
+    /* It has them already if the request was sent twice. */
+    return (code == KAFKA_ERR_INVALID_PARTITIONS ||
+            is_taken(s, code, &grow, &in, "cannot add partitions", topic)) &&
+           await_partitions(s, topic, count);
+}
+
+/* ---- lanes ---- */
+
+static void add_lanes(struct move *m, struct move_topic *t)
+{
+    int32_t count = MIN_OF(t->from->count, t->to->count);
+
+    t->lanes = mem_realloc(t->lanes, (size_t)count * sizeof(struct lane *));
+    for (; t->count < count; t->count++, m->count++) {
+        struct lane *lane = t->lanes[t->count] = mem_alloc(sizeof(*lane));
+
+        *lane = (struct lane){.topic = t,
+                              .from = {.part = t->from->parts[t->count], .end = SIDE_OFFSET_MAX},
+                              .to = t->to->parts[t->count],
+                              .fresh = true,
+                              .unsure = true};
+    }
+}
+
+static void list_lanes(struct move *m)
+{
+    size_t n = 0, bytes = (m->count + 1) * sizeof(void *);
+
+    m->lanes = mem_realloc(m->lanes, bytes);
+    m->cursors = mem_realloc(m->cursors, bytes);
+    m->source_parts = mem_realloc(m->source_parts, bytes);
+    m->target_parts = mem_realloc(m->target_parts, bytes);
+    for (size_t i = 0; i < m->topic_count; i++) {
+        for (int32_t k = 0; m->topics[i] != NULL && k < m->topics[i]->count; k++, n++) {
+            struct lane *lane = m->lanes[n] = m->topics[i]->lanes[k];
+
+            m->cursors[n] = &lane->from;
+            m->source_parts[n] = lane->from.part;
+            m->target_parts[n] = lane->to;
+        }
+    }
+}
+
+/* Finds where the fresh lanes stand. */
+static bool start_lanes(struct move *m)
+{
+    list_lanes(m);
+    if (!move_read_journals(m) || !move_settle(m) ||
+        !side_offsets(&m->source, m->source_parts, m->count, SIDE_START))
+        return false;
+    for (size_t i = 0; i < m->count; i++)
+        if (m->lanes[i]->fresh && !m->lanes[i]->trail.begun)
+            cursor_seek(m->cursors[i], m->source_parts[i]->offset);
+    if (!create_journal(&m->target) || !move_write_positions(m, true))
+        return false;
+    for (size_t i = 0; i < m->count; i++)
+        m->lanes[i]->fresh = false;
+    return true;
+}
+
+/* ---- taking topics up ---- */
+
+static bool choose_topics(struct move *m)
+{
+    size_t count = m->source.topic_count;
+
+    m->topics = mem_realloc(m->topics, (count + 1) * sizeof(struct move_topic *));
+    for (; m->topic_count < count; m->topic_count++)
+        m->topics[m->topic_count] = NULL;
+    for (size_t i = 0; i < count; i++) {
+        struct side_topic *from = m->source.topics[i];
+
+        if (m->topics[i] != NULL || !from->listed || from->internal ||
+            strcmp(from->name, MOVE_JOURNAL) == 0 || !move_matches(m->topic_patterns, slice_str(from->name)))
+            continue;
+        m->topics[i] = mem_zalloc(sizeof(struct move_topic));
+        m->topics[i]->from = from;
+        from->used = true;
+        if (!read_settings(m, m->topics[i]))
+            return false;
+    }
+    return true;
+}
+
+static bool lacks_lanes(const struct move_topic *t)
+{
+    return t != NULL && t->count < t->from->count;
+}
+
+/* Gives lanes to the partitions that both sides have. */
+static bool join_topics(struct move *m)
+{
+    size_t before = m->count;
+
+    for (size_t i = 0; i < m->topic_count; i++) {
+        struct move_topic *t = m->topics[i];
+        int32_t there = lacks_lanes(t) ? partitions_at(&m->target, t->from->name) : 0;
+
+        if (there == 0)
+            continue;
+        if (there > t->from->count)
+            return side_fail(&m->target,
+                             "topic %s has %d partitions, not %d as in %s; delete the target topic, or "
+                             "exclude it with --topics",
+                             t->from->name, there, t->from->count, m->source.options.server);
+        t->to = side_topic(&m->target, slice_str(t->from->name));
+        t->to->used = true;
+        add_lanes(m, t);
+    }
+    return m->count == before || start_lanes(m);
+}
+
+/* Makes what the target lacks. */
+static bool complete_topics(struct move *m)
+{
+    bool fine = true;
+
+    for (size_t i = 0; fine && i < m->topic_count; i++) {
+        const struct move_topic *t = m->topics[i];
+
+        if (lacks_lanes(t))
+            fine = t->to == NULL ? create_topic(m, t)
+                                 : add_partitions(&m->target, t->from->name, t->from->count);
+    }
+    for (size_t i = 0; fine && i < m->topic_count; i++)
+        fine = !lacks_lanes(m->topics[i]) || await_partitions(&m->target, m->topics[i]->from->name, 1);
+    return fine;
+}
+
+static bool lack_lanes(const struct move *m)
+{
+    for (size_t i = 0; i < m->topic_count; i++)
+        if (lacks_lanes(m->topics[i]))
+            return true;
+    return false;
+}
+
+bool move_take_topics(struct move *m)
+{
+    if (!choose_topics(m) || !join_topics(m))
+        return false;
+    while (lack_lanes(m))
+        if (!complete_topics(m) || !join_topics(m))
+            return false;
+    for (size_t i = 0; i < m->topic_count; i++) {
+        struct move_topic *t = m->topics[i];
+
+        if (t != NULL && !t->lenient && !(t->lenient = apply_settings(m, t, true)))
+            return false;
+    }
+    return true;
+}
+
+void move_free_topics(struct move *m)
+{
+    for (size_t i = 0; i < m->topic_count; i++) {
+        struct move_topic *t = m->topics[i];
+
+        if (t == NULL)
+            continue;
+        for (int32_t k = 0; k < t->count; k++) {
+            cursor_seek(&t->lanes[k]->from, 0);
+            trail_fini(&t->lanes[k]->trail);
+            trail_fini(&t->lanes[k]->reverse);
+            buf_fini(&t->lanes[k]->batch);
+            mem_free(t->lanes[k]);
+        }
+        json_decref(t->settings);
+        mem_free(t->lanes);
+        mem_free(t);
+    }
+    mem_free(m->topics);
+    mem_free(m->lanes);
+    mem_free(m->cursors);
+    mem_free(m->source_parts);
+    mem_free(m->target_parts);
+}

@@ -1,0 +1,11 @@
+/* `gomsgctl import rabbitmq` and `export rabbitmq`: definitions and messages move between this cluster and
+ * a running RabbitMQ. One thread. */
+#ifndef GM_CTL_MIGRATE_RABBITMQ_RABBIT_H
+#define GM_CTL_MIGRATE_RABBITMQ_RABBIT_H
+
+#include "ctl/command_line.h"
+#include "ctl/verbs.h"
+
+int rabbit_main(const struct ctl_line *l, const struct verb *v); /* the exit code */
+
+#endif

@@ -1,0 +1,380 @@
+/* Many keys are read at once on both sides, in rounds: the first asks for type and time to live, each further
+ * one for the next page of every value that has more. Only one answer is in memory at a time.
+ *
+ * A sum covers database, name, type, whether there is a time to live, and the value. Elements in an order are
+ * chained and those of sets and hashes added up, so neither encodings nor the ends of pages matter.
+ *
+ * A key that differs is read again: it or a field may have expired between two answers, and a scan may give
+ * an element twice. */
+#include "ctl/migrate/redis/checksum.h"
+
+#include <hiredis/hiredis.h>
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "ctl/client/client.h"
+
+enum { PAGE_BYTES = 64 << 10, PAGE_ELEMENTS = 256, ATTEMPTS = 3, FAILURES_MAX = 5 };
+enum { NO_KEY = -2 /* of PTTL */, EXPIRING_MS = 2000 /* the two clocks may differ by this */ };
+
+enum step { HEAD, STRING, LIST, SET, HASH, ZSET, STREAM, DONE };
+
+/* One key on one side. */
+struct reading {
+    redisContext *c; /* borrowed */
+    struct slice key;
+    enum step step;
+    uint64_t at, sequence; /* an index, a cursor, or the two halves of an entry's id */
+    uint64_t sum;
+    int64_t ttl_ms;
+};
+
+struct link {
+    const struct ctl_options *leader; /* borrowed */
+    redisContext *c;                  /* owned */
+    uint32_t db;
+};
+
+struct checksum {
+    struct intake *intake; /* borrowed */
+    const char *address;   /* borrowed */
+    const char *target;    /* borrowed */
+    struct link *links;    /* owned */
+    size_t links_count;
+    struct reading readings[2 * CHECKSUM_KEYS_MAX]; /* there and here, key after key */
+    const struct reading *failed;                   /* borrowed: one of them */
+    char why[200];
+};
+
+/* ---- sums ---- */
+
+static uint64_t with_bytes(uint64_t sum, const void *data, size_t len)
+{
+    return siphash13(data, len, sum, 0);
+}
+
+static uint64_t with_number(uint64_t sum, uint64_t n)
+{
+    uint8_t bytes[8];
+
+    be64_put(bytes, n);
+    return with_bytes(sum, bytes, sizeof(bytes));
+}
+
+static uint64_t with_reply(uint64_t sum, const redisReply *r)
+{
+    if (r->type != REDIS_REPLY_ARRAY)
+        return with_bytes(sum, r->str != NULL ? r->str : "", r->len);
+    sum = with_number(sum, r->elements);
+    for (size_t i = 0; i < r->elements; i++)
+        sum = with_reply(sum, r->element[i]);
+    return sum;
+}
+
+/* As a number: versions of Redis spell a score differently, and some encodings lose the sign of 0. */
+static uint64_t with_score(uint64_t sum, const redisReply *r)
+{
+    double score = r->str != NULL ? strtod(r->str, NULL) : 0;
+    uint64_t bits = 0;
+
+    if (score != 0)
+        memcpy(&bits, &score, sizeof(bits));
+    return with_number(sum, bits);
+}
+
+/* ---- one key ---- */
+
+static void ask(const struct reading *g)
+{
+    const uint8_t *key = g->key.data;
+    size_t len = g->key.len;
+    unsigned long long at = g->at;
+
+    switch (g->step) {
+    case HEAD:
+        redisAppendCommand(g->c, "TYPE %b", key, len);
+        redisAppendCommand(g->c, "PTTL %b", key, len);
+        break;
+    case STRING:
+        redisAppendCommand(g->c, "GETRANGE %b %llu %llu", key, len, at, at + PAGE_BYTES - 1);
+        break;
+    case LIST:
+        redisAppendCommand(g->c, "LRANGE %b %llu %llu", key, len, at, at + PAGE_ELEMENTS - 1);
+        break;
+    case SET:
+    case HASH:
+        redisAppendCommand(g->c, "%s %b %llu COUNT %d", g->step == SET ? "SSCAN" : "HSCAN", key, len, at,
+                           PAGE_ELEMENTS);
+        break;
+    case ZSET:
+        redisAppendCommand(g->c, "ZRANGE %b %llu %llu WITHSCORES", key, len, at, at + PAGE_ELEMENTS - 1);
+        break;
+    case STREAM:
+        redisAppendCommand(g->c, "XRANGE %b %llu-%llu + COUNT %d", key, len, at,
+                           (unsigned long long)g->sequence, PAGE_ELEMENTS);
+        break;
+    case DONE:
+        break;
+    }
+}
+
+/* These return false for an answer of another shape than expected. */
+static bool take_head(struct reading *g, const redisReply *type, const redisReply *ttl)
+{
+    static const char *const types[] = {[STRING] = "string", [LIST] = "list", [SET] = "set",
+                                        [HASH] = "hash",     [ZSET] = "zset", [STREAM] = "stream"};
+
+    if (type->type != REDIS_REPLY_STATUS || ttl->type != REDIS_REPLY_INTEGER)
+        return false;
+    g->ttl_ms = ttl->integer;
+    g->sum = with_number(with_reply(g->sum, type), g->ttl_ms >= 0);
+    g->step = STRING;
+    while (g->step < DONE && strcmp(type->str, types[g->step]) != 0)
+        g->step++;
+    return true;
+}
+
+static bool take_bytes(struct reading *g, const redisReply *r)
+{
+    g->sum = with_reply(g->sum, r);
+    g->at += PAGE_BYTES;
+    if (r->len < PAGE_BYTES)
+        g->step = DONE;
+    return r->type == REDIS_REPLY_STRING;
+}
+
+static bool take_scan(struct reading *g, const redisReply *r)
+{
+    size_t width = g->step == HASH ? 2 : 1;
+    const redisReply *page;
+
+    if (r->elements != 2 || r->element[0]->str == NULL)
+        return false;
+    page = r->element[1];
+    for (size_t i = 0; i + width <= page->elements; i += width) {
+        uint64_t one = with_reply(0, page->element[i]);
+
+        g->sum += width == 2 ? with_reply(one, page->element[i + 1]) : one;
+    }
+    g->at = strtoull(r->element[0]->str, NULL, 10);
+    if (g->at == 0)
+        g->step = DONE;
+    return true;
+}
+
+/* Redis before 6.2 has no range that leaves its start out. */
+static bool go_behind(struct reading *g, const redisReply *entry)
+{
+    char *end;
+
+    if (entry->elements != 2 || entry->element[0]->str == NULL)
+        return false;
+    g->at = strtoull(entry->element[0]->str, &end, 10);
+    if (*end != '-')
+        return false;
+    g->sequence = strtoull(end + 1, NULL, 10) + 1;
+    if (g->sequence == 0 && ++g->at == 0)
+        g->step = DONE;
+    return true;
+}
+
+static bool take_range(struct reading *g, const redisReply *r)
+{
+    bool scored = g->step == ZSET;
+
+    for (size_t i = 0; i < r->elements; i++)
+        g->sum = scored && i % 2 == 1 ? with_score(g->sum, r->element[i]) : with_reply(g->sum, r->element[i]);
+    g->at += PAGE_ELEMENTS;
+    if (r->elements < PAGE_ELEMENTS * (scored ? 2U : 1U))
+        g->step = DONE;
+    else if (g->step == STREAM)
+        return go_behind(g, r->element[r->elements - 1]);
+    return r->type == REDIS_REPLY_ARRAY;
+}
+
+static bool fail(struct checksum *s, const struct reading *g, const char *why)
+{
+    s->failed = g;
+    snprintf(s->why, sizeof(s->why), "%s", why);
+    return false;
+}
+
+static bool take(struct checksum *s, struct reading *g)
+{
+    redisReply *r = NULL, *ttl = NULL;
+    bool ok = true;
+
+    if (redisGetReply(g->c, (void **)&r) != REDIS_OK ||
+        (g->step == HEAD && redisGetReply(g->c, (void **)&ttl) != REDIS_OK))
+        ok = fail(s, g, g->c->errstr);
+    else if (r->type == REDIS_REPLY_ERROR && strncmp(r->str, "WRONGTYPE ", 10) == 0)
+        g->step = DONE; /* it was replaced meanwhile, and differs */
+    else if (r->type == REDIS_REPLY_ERROR)
+        ok = fail(s, g, r->str);
+    else if (ttl != NULL && ttl->type == REDIS_REPLY_ERROR)
+        ok = fail(s, g, ttl->str);
+    else if (!(ttl != NULL                         ? take_head(g, r, ttl)
+               : g->step == STRING                 ? take_bytes(g, r)
+               : g->step == SET || g->step == HASH ? take_scan(g, r)
+                                                   : take_range(g, r)))
+        ok = fail(s, g, "unexpected reply");
+    freeReplyObject(r);
+    freeReplyObject(ttl);
+    return ok;
+}
+
+/* ---- connections to the leaders ---- */
+
+static void drop_links(struct checksum *s)
+{
+    while (s->links_count > 0)
+        redisFree(s->links[--s->links_count].c);
+}
+
+static bool link_up(struct checksum *s, struct reading *g, uint32_t db)
+{
+    const struct ctl_options *leader = nodes_leader_of(s->intake->nodes, g->key);
+    struct link *l;
+    redisReply *r;
+    size_t i = 0;
+    int code;
+    bool ok;
+
+    while (i < s->links_count && s->links[i].leader != leader)
+        i++;
+    if (i == s->links_count) {
+        redisContext *c = client_connect(leader, true, &code);
+
+        if (c == NULL)
+            return fail(s, g, "a node cannot be reached");
+        s->links = mem_realloc(s->links, (i + 1) * sizeof(s->links[0]));
+        s->links[s->links_count++] = (struct link){leader, c, 0};
+    }
+    l = &s->links[i];
+    g->c = l->c;
+    if (l->db == db)
+        return true;
+    l->db = db;
+    r = redisCommand(l->c, "SELECT %u", db);
+    ok = (r != NULL && r->type == REDIS_REPLY_STATUS) || fail(s, g, "a database cannot be selected");
+    freeReplyObject(r);
+    return ok;
+}
+
+/* ---- many keys ---- */
+
+/* So that all servers work at the same time. An error shows when the answer is read. */
+static void flush(redisContext *c)
+{
+    int done = 0;
+
+    while (done == 0 && redisBufferWrite(c, &done) == REDIS_OK)
+        ;
+}
+
+/* After a failure here the Redis' answers are still taken, so that its connection stays of use. */
+static void read_all(struct checksum *s, redisContext *redis, size_t n)
+{
+    bool more = true;
+
+    while (more && s->failed == NULL) {
+        more = false;
+        for (size_t i = 0; i < n; i++)
+            ask(&s->readings[i]);
+        flush(redis);
+        for (size_t i = 0; i < s->links_count; i++)
+            flush(s->links[i].c);
+        for (size_t i = 0; i < n; i++) {
+            struct reading *g = &s->readings[i];
+
+            if (g->step == DONE || (s->failed != NULL && g->c != redis))
+                continue;
+            if (!take(s, g) && g->c == redis)
+                return;
+            more |= g->step != DONE;
+        }
+    }
+}
+
+static bool read_keys(struct checksum *s, redisContext *redis, uint32_t db, const struct checksum_key *keys,
+                      size_t n)
+{
+    for (unsigned failures = 1;; failures++) {
+        s->failed = NULL;
+        for (size_t i = 0; i < n && s->failed == NULL; i++) {
+            struct reading g = {.key = keys[i].name,
+                                .sum = with_bytes(db, keys[i].name.data, keys[i].name.len)};
+
+            s->readings[2 * i] = s->readings[2 * i + 1] = g;
+            s->readings[2 * i].c = redis;
+            link_up(s, &s->readings[2 * i + 1], db);
+        }
+        read_all(s, redis, 2 * n);
+        if (s->failed == NULL)
+            return true;
+        if (s->failed->c == redis || failures == FAILURES_MAX)
+            break;
+        drop_links(s);
+        if (!intake_find(s->intake, db, s->failed->key))
+            break;
+    }
+    fprintf(stderr, "gomsgctl: cannot read the values of %s to compute checksums: %s\n",
+            s->failed->c == redis ? s->address : s->target, s->why);
+    return false;
+}
+
+static uint64_t sum_of(const struct reading *g)
+{
+    return g->ttl_ms == NO_KEY ? 0 : with_number(g->sum, 0);
+}
+
+static bool expires(const struct reading *g)
+{
+    return g->ttl_ms == NO_KEY || (g->ttl_ms >= 0 && g->ttl_ms <= EXPIRING_MS);
+}
+
+bool checksum_keys(struct checksum *s, redisContext *redis, uint32_t db, struct checksum_key *keys, size_t n)
+{
+    CHECK(n <= CHECKSUM_KEYS_MAX);
+    for (int attempt = 0; attempt < ATTEMPTS && n > 0; attempt++) {
+        size_t differing = 0; /* they move to the front */
+
+        if (!read_keys(s, redis, db, keys, n))
+            return false;
+        for (size_t i = 0; i < n; i++) {
+            const struct reading *there = &s->readings[2 * i];
+            struct checksum_key k = {keys[i].name, sum_of(there), sum_of(there + 1)};
+
+            if (k.there != k.here && expires(there))
+                k.there = k.here = 0;
+            keys[i] = k;
+            if (k.there != k.here) {
+                keys[i] = keys[differing];
+                keys[differing++] = k;
+            }
+        }
+        n = differing;
+    }
+    return true;
+}
+
+struct checksum *checksum_new(struct intake *m, const char *address, const char *target)
+{
+    struct checksum *s = mem_calloc(1, sizeof(*s));
+
+    s->intake = m;
+    s->address = address;
+    s->target = target;
+    return s;
+}
+
+void checksum_free(struct checksum *s)
+{
+    if (s == NULL)
+        return;
+    drop_links(s);
+    mem_free(s->links);
+    mem_free(s);
+}

@@ -1,0 +1,10 @@
+/* `gomsgctl export`: the keys of this server or cluster as a file that Redis loads. One thread. */
+#ifndef GM_CTL_MIGRATE_REDIS_EXPORT_H
+#define GM_CTL_MIGRATE_REDIS_EXPORT_H
+
+#include "ctl/command_line.h"
+
+/* Returns the exit code. */
+int export_rdb_main(const struct ctl_options *o, const char *file);
+
+#endif

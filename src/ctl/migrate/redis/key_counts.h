@@ -1,0 +1,16 @@
+/* How many keys were moved, by kind, and libraries of functions. One thread. */
+#ifndef GM_CTL_MIGRATE_REDIS_KEY_COUNTS_H
+#define GM_CTL_MIGRATE_REDIS_KEY_COUNTS_H
+
+#include <jansson.h>
+
+#include "rdb/rdb.h"
+
+struct tally { /* zero-initialised */
+    uint64_t kinds[RDB_KINDS], libraries;
+};
+
+uint64_t tally_keys(const struct tally *t); /* of all kinds */
+json_t *tally_facts(const struct tally *t); /* an object, the caller's */
+
+#endif

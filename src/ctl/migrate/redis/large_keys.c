@@ -1,0 +1,165 @@
+#include "ctl/migrate/redis/large_keys.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/mem.h"
+
+enum { PART_BYTES = 128 << 10, PART_ELEMENTS = 512, ATTEMPTS = 1000 };
+
+bool parts_are_for(const struct rdb_item *item)
+{
+    enum rdb_kind kind;
+
+    return item->value_bytes >= PARTS_LEAST && !rdb_has_field_times(item->type) &&
+           rdb_kind_of(item->type, &kind) == 0 && kind >= RDB_LIST && kind <= RDB_HASH;
+}
+
+void parts_answer(struct parts *p, const struct nodes_answer *a)
+{
+    p->lost |= a->lost;
+    p->there |= a->error != NULL && strncmp(a->error, "BUSYKEY ", 8) == 0;
+    if (a->error != NULL && p->error == NULL)
+        p->error = mem_strdup(a->error);
+}
+
+void parts_fini(struct parts *p)
+{
+    buf_fini(&p->part);
+    mem_free(p->error);
+    p->error = NULL;
+}
+
+/* The elements that were gathered, as a value of their own. */
+static bool send_first(struct parts *p)
+{
+    static const uint8_t plain[] = {[RDB_LIST] = RDB_PUT_LIST,
+                                    [RDB_SET] = RDB_PUT_SET,
+                                    [RDB_ZSET] = RDB_PUT_ZSET,
+                                    [RDB_HASH] = RDB_PUT_HASH};
+    struct reader r = reader_of(buf_slice(&p->part));
+    struct buf payload = {0};
+    bool ok;
+
+    buf_put_u8(&payload, plain[p->kind]);
+    rdb_put_count(&payload, p->elements);
+    while (reader_left(&r) > 0) {
+        rdb_put_string(&payload, reader_lslice(&r));
+        if (p->kind == RDB_HASH)
+            rdb_put_string(&payload, reader_lslice(&r));
+        if (p->kind == RDB_ZSET)
+            buf_put_slice(&payload, reader_lslice(&r));
+    }
+    rdb_payload_end(&payload, 0);
+    struct slice argv[] = {SLICE_LIT("RESTORE"), p->item->key, SLICE_LIT("0"), buf_slice(&payload),
+                           SLICE_LIT("REPLACE")};
+    ok = nodes_send(p->nodes, p->item->db, p->tag, argv, p->replace || p->ours ? 5 : 4) &&
+         nodes_finish(p->nodes);
+    p->ours |= ok && p->error == NULL;
+    buf_fini(&payload);
+    return ok;
+}
+
+static bool send_next(struct parts *p)
+{
+    static const char *const commands[] = {
+        [RDB_LIST] = "RPUSH", [RDB_SET] = "SADD", [RDB_ZSET] = "ZADD", [RDB_HASH] = "HSET"};
+    struct slice argv[2 + 2 * PART_ELEMENTS] = {slice_str(commands[p->kind]), p->item->key};
+    char scores[PART_ELEMENTS][32];
+    struct reader r = reader_of(buf_slice(&p->part));
+    size_t n = 2;
+
+    for (unsigned i = 0; reader_left(&r) > 0; i++) {
+        struct slice name = reader_lslice(&r);
+        double score;
+
+        if (p->kind == RDB_ZSET) {
+            memcpy(&score, reader_lslice(&r).data, sizeof(score));
+            argv[n++] = slice_of(scores[i], (size_t)snprintf(scores[i], sizeof(scores[i]), "%.17g", score));
+        }
+        argv[n++] = name;
+        if (p->kind == RDB_HASH)
+            argv[n++] = reader_lslice(&r);
+    }
+    return nodes_send(p->nodes, p->item->db, p->tag, argv, n);
+}
+
+/* ERR_CANCELLED: there is no use in going on. */
+static int send_part(struct parts *p)
+{
+    bool ok = p->elements == 0 || (p->begun ? send_next(p) : send_first(p));
+
+    p->begun = true;
+    p->elements = 0;
+    buf_clear(&p->part);
+    return ok && p->error == NULL ? 0 : ERR_CANCELLED;
+}
+
+static int gather(const struct rdb_element *e, void *arg)
+{
+    struct parts *p = arg;
+
+    buf_put_lslice(&p->part, e->name);
+    if (p->kind == RDB_HASH)
+        buf_put_lslice(&p->part, e->value);
+    if (p->kind == RDB_ZSET)
+        buf_put_lslice(&p->part, slice_of(&e->score, sizeof(e->score)));
+    p->elements++;
+    return p->part.len < PART_BYTES && p->elements < PART_ELEMENTS ? 0 : send_part(p);
+}
+
+static bool send_time(struct parts *p)
+{
+    char at[24];
+    int len = snprintf(at, sizeof(at), "%lld", (long long)p->item->expire_at_ms);
+    struct slice argv[] = {SLICE_LIT("PEXPIREAT"), p->item->key, slice_of(at, (size_t)len)};
+
+    return p->item->expire_at_ms == 0 || nodes_send(p->nodes, p->item->db, p->tag, argv, 3);
+}
+
+/* False: no node takes anything, which was said. */
+static bool send_all(struct parts *p)
+{
+    struct reader r = reader_of(p->item->value);
+    int err;
+
+    mem_free(p->error);
+    p->error = NULL;
+    p->begun = p->there = p->lost = false;
+    p->elements = 0;
+    buf_clear(&p->part);
+    err = rdb_value_each(&r, p->item->type, gather, p);
+    if (err == 0)
+        err = send_part(p);
+    if (err == 0)
+        err = send_time(p) ? 0 : ERR_CANCELLED;
+    if (!nodes_finish(p->nodes) || (err == ERR_CANCELLED && p->error == NULL))
+        return false;
+    if (err != 0 && p->error == NULL)
+        p->error = mem_strdup("ERR Bad data format");
+    return true;
+}
+
+/* A part that was lost with a leader, or came before another took over, would be missing or stand in the
+ * wrong place, so the key begins again; it is replaced when it was made by the attempt before. */
+enum parts_end parts_send(struct parts *p, const struct rdb_item *item, bool replace, char **ret_why)
+{
+    bool ok = nodes_finish(p->nodes);
+
+    p->item = item;
+    p->replace = replace;
+    p->ours = false;
+    CHECK(rdb_kind_of(item->type, &p->kind) == 0);
+    nodes_hold_order(p->nodes, true);
+    for (int i = 0; ok && i < ATTEMPTS && (i == 0 || p->lost); i++)
+        ok = send_all(p);
+    nodes_hold_order(p->nodes, false);
+    if (!ok)
+        return PARTS_GIVEN_UP;
+    if (p->there)
+        return PARTS_THERE;
+    *ret_why = p->error;
+    p->error = NULL;
+    return *ret_why == NULL ? PARTS_TAKEN : PARTS_LEFT_OUT;
+}

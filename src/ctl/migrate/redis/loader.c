@@ -1,0 +1,320 @@
+#include "ctl/migrate/redis/loader.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/mem.h"
+#include "ctl/render.h"
+#include "ctl/migrate/transfer.h"
+#include "kv/kv.h"
+
+enum { NAMES_MAX = 10 /* keys that are named for each reason */, NAME_MAX_BYTES = 200 };
+
+/* ---- what became of keys ---- */
+
+static struct intake_reason *reason_of(struct intake *m, const char *text)
+{
+    struct intake_reason *r;
+
+    for (unsigned i = 0; i < m->reasons_count; i++)
+        if (strcmp(m->reasons[i].text, text) == 0)
+            return &m->reasons[i];
+    if (m->reasons_count == INTAKE_REASONS - 1)
+        text = "other reasons";
+    if (m->reasons_count == INTAKE_REASONS)
+        return &m->reasons[INTAKE_REASONS - 1];
+    r = &m->reasons[m->reasons_count++];
+    *r = (struct intake_reason){.text = mem_strdup(text), .names = json_array()};
+    return r;
+}
+
+void intake_leave_out(struct intake *m, uint32_t db, struct slice key, const char *why)
+{
+    struct intake_reason *r;
+    char *name;
+
+    if (key.data != NULL && !names_add_key(&m->left_out, db, key)) /* it changed since, and came again */
+        return;
+    r = reason_of(m, why);
+    r->keys++;
+    if (key.data == NULL || json_array_size(r->names) >= NAMES_MAX)
+        return;
+    name = render_name(slice_of(key.data, MIN_OF(key.len, (size_t)NAME_MAX_BYTES)));
+    json_array_append_new(r->names, json_string(name));
+    mem_free(name);
+}
+
+/* Errors that the next key would meet, too. */
+static bool ends_all(const char *error)
+{
+    static const char *const codes[] = {"OOM ",    "MISCONF ", "NOPERM ",
+                                        "NOAUTH ", "DENIED ",  "ERR unknown command"};
+
+    for (size_t i = 0; i < ARRAY_LEN(codes); i++)
+        if (strncmp(error, codes[i], strlen(codes[i])) == 0)
+            return true;
+    return false;
+}
+
+static const char *words_of(const char *error)
+{
+    return strncmp(error, "ERR ", 4) == 0 ? error + 4 : error;
+}
+
+/* Tags beside the kinds: of collections in parts, of DEL, FUNCTION and EXISTS; of a hash on trial. */
+enum { PARTS = RDB_KINDS, DELETED, LIBRARY, FOUND, TRIAL };
+
+static void judge_trial(struct intake *m, const struct nodes_answer *a)
+{
+    if (a->error == NULL) {
+        m->times = INTAKE_TIMES_SENT;
+        m->taken.kinds[RDB_HASH]++;
+    } else if (strstr(a->error, "DUMP payload version") != NULL ||
+               strstr(a->error, "Bad data format") != NULL) {
+        m->times = INTAKE_TIMES_DROPPED;
+        fprintf(stderr, "\ngomsgctl: the target refuses hash field TTLs, which need Redis 7.4: copying "
+                        "hashes without them\n");
+    } else {
+        intake_leave_out(m, a->db, a->key, words_of(a->error));
+    }
+}
+
+static void take_answer(void *arg, const struct nodes_answer *a)
+{
+    struct intake *m = arg;
+    bool there = a->error != NULL && strncmp(a->error, "BUSYKEY ", 8) == 0;
+
+    if (a->error != NULL && !a->lost && ends_all(a->error) && m->fatal == NULL)
+        m->fatal = mem_strdup(words_of(a->error));
+    if (a->tag == PARTS)
+        parts_answer(&m->parts, a);
+    else if (a->tag == TRIAL)
+        judge_trial(m, a);
+    else if (a->tag == FOUND || (a->tag == DELETED && a->error == NULL))
+        return;
+    else if (a->tag == LIBRARY && a->error == NULL)
+        m->taken.libraries++;
+    else if (a->tag == LIBRARY)
+        intake_leave_out(m, 0, SLICE_NONE, words_of(a->error));
+    else if (a->error == NULL || (there && a->repeated))
+        m->taken.kinds[a->tag]++;
+    else if (there)
+        m->existing++;
+    else
+        intake_leave_out(m, a->db, a->key, words_of(a->error));
+}
+
+/* ---- sending ---- */
+
+static bool send_whole(struct intake *m, const struct rdb_item *item, unsigned tag)
+{
+    char at[24];
+    int len = snprintf(at, sizeof(at), "%lld", (long long)item->expire_at_ms);
+    struct slice argv[] = {SLICE_LIT("RESTORE"), item->key,           slice_of(at, (size_t)len),
+                           SLICE_NONE,           SLICE_LIT("ABSTTL"), SLICE_LIT("REPLACE")};
+
+    buf_clear(&m->payload);
+    buf_put_u8(&m->payload, item->type);
+    buf_put_slice(&m->payload, item->value);
+    rdb_payload_end(&m->payload, 0);
+    argv[3] = buf_slice(&m->payload);
+    return nodes_send(m->nodes, item->db, tag, argv, m->replace ? 6 : 5);
+}
+
+static bool send_in_parts(struct intake *m, const struct rdb_item *item, enum rdb_kind kind)
+{
+    char *why = NULL;
+
+    switch (parts_send(&m->parts, item, m->replace, &why)) {
+    case PARTS_TAKEN:
+        m->taken.kinds[kind]++;
+        break;
+    case PARTS_THERE:
+        m->existing++;
+        break;
+    case PARTS_LEFT_OUT:
+        intake_leave_out(m, item->db, item->key, words_of(why));
+        mem_free(why);
+        break;
+    case PARTS_GIVEN_UP:
+        return false;
+    }
+    return true;
+}
+
+static bool send_value(struct intake *m, const struct rdb_item *item, enum rdb_kind kind)
+{
+    return parts_are_for(item) ? send_in_parts(m, item, kind) : send_whole(m, item, kind);
+}
+
+static int count_field(const struct rdb_element *e, void *count)
+{
+    (void)e;
+    ++*(uint64_t *)count;
+    return 0;
+}
+
+static int put_field(const struct rdb_element *e, void *out)
+{
+    rdb_put_string(out, e->name);
+    rdb_put_string(out, e->value);
+    return 0;
+}
+
+static bool send_untimed(struct intake *m, const struct rdb_item *item)
+{
+    struct reader r = reader_of(item->value), ahead = r;
+    struct rdb_item plain = *item;
+    struct buf value = {0};
+    uint64_t count = 0;
+    bool ok;
+
+    if (rdb_value_each(&ahead, item->type, count_field, &count) != 0) {
+        intake_leave_out(m, item->db, item->key, "Bad data format");
+        return true;
+    }
+    rdb_put_count(&value, count);
+    CHECK(rdb_value_each(&r, item->type, put_field, &value) == 0);
+    plain.type = RDB_PUT_HASH;
+    plain.value = buf_slice(&value);
+    names_add_key(&m->untimed, item->db, item->key);
+    ok = send_value(m, &plain, RDB_HASH);
+    buf_fini(&value);
+    return ok;
+}
+
+static bool has_database(const struct intake *m, uint32_t db)
+{
+    return db == 0 || (db < KV_DATABASES && !nodes_are_cluster(m->nodes));
+}
+
+bool intake_key(struct intake *m, const struct rdb_item *item)
+{
+    enum rdb_kind kind;
+
+    if (item->expire_at_ms != 0 && item->expire_at_ms <= clock_wall_ms()) {
+        m->expired++;
+        return true;
+    }
+    if (!has_database(m, item->db)) {
+        intake_leave_out(m, item->db, item->key,
+                         item->db < KV_DATABASES ? "a cluster has database 0 only"
+                                                 : "the databases are 0 to 15");
+        return true;
+    }
+    CHECK(rdb_kind_of(item->type, &kind) == 0);
+    if (item->annotated)
+        intake_leave_out(m, 0, SLICE_NONE, "module data");
+    if (m->pace != NULL)
+        transfer_pace(m->pace, item->key.len + item->value.len);
+    if (m->times == INTAKE_TIMES_SENT || !rdb_has_field_times(item->type))
+        return send_value(m, item, kind);
+    if (m->times == INTAKE_TIMES_TRIED && !(send_whole(m, item, TRIAL) && nodes_finish(m->nodes)))
+        return false;
+    return m->times != INTAKE_TIMES_DROPPED || send_untimed(m, item);
+}
+
+bool intake_delete(struct intake *m, uint32_t db, struct slice key)
+{
+    struct slice argv[] = {SLICE_LIT("DEL"), key};
+
+    return !has_database(m, db) || nodes_send(m->nodes, db, DELETED, argv, 2);
+}
+
+bool intake_find(struct intake *m, uint32_t db, struct slice key)
+{
+    struct slice argv[] = {SLICE_LIT("EXISTS"), key};
+
+    return nodes_send(m->nodes, db, FOUND, argv, 2) && nodes_finish(m->nodes);
+}
+
+bool intake_library(struct intake *m, struct slice code)
+{
+    struct slice argv[] = {SLICE_LIT("FUNCTION"), SLICE_LIT("LOAD"), code, code};
+
+    if (m->replace)
+        argv[2] = SLICE_LIT("REPLACE");
+    return nodes_send(m->nodes, 0, LIBRARY, argv, m->replace ? 4 : 3);
+}
+
+/* ---- the end ---- */
+
+static void tell_untimed(const struct names *hashes)
+{
+    struct reader r = reader_of(buf_slice(&hashes->all));
+
+    fprintf(stderr, "gomsgctl: hashes copied without their field TTLs: %llu:", (unsigned long long)hashes->n);
+    for (int i = 0; i < NAMES_MAX && reader_left(&r) > 0; i++) {
+        struct slice key;
+        uint32_t db;
+        char *name;
+
+        names_split_key(reader_lslice(&r), &db, &key);
+        name = render_name(slice_of(key.data, MIN_OF(key.len, (size_t)NAME_MAX_BYTES)));
+        fprintf(stderr, " %s", name);
+        mem_free(name);
+    }
+    fprintf(stderr, reader_left(&r) > 0 ? " ...\n" : "\n");
+}
+
+void intake_tell_left_out(const struct intake *m)
+{
+    if (m->untimed.n != 0)
+        tell_untimed(&m->untimed);
+    for (unsigned i = 0; i < m->reasons_count; i++) {
+        const struct intake_reason *r = &m->reasons[i];
+        const json_t *name;
+        size_t k;
+
+        fprintf(stderr, "gomsgctl: skipped: %llu (%s):", (unsigned long long)r->keys, r->text);
+        json_array_foreach (r->names, k, name)
+            fprintf(stderr, " %s", json_string_value(name));
+        fprintf(stderr, r->keys > json_array_size(r->names) ? " ...\n" : "\n");
+    }
+}
+
+void intake_tell(const struct intake *m, const struct ctl_options *o)
+{
+    json_t *end = tally_facts(&m->taken), *left_out = json_array();
+
+    json_object_set_new(end, "expired", json_integer((json_int_t)m->expired));
+    json_object_set_new(end, "there_already", json_integer((json_int_t)m->existing));
+    for (unsigned i = 0; i < m->reasons_count; i++)
+        json_array_append_new(left_out,
+                              json_pack("{s:s, s:I, s:O}", "reason", m->reasons[i].text, "keys",
+                                        (json_int_t)m->reasons[i].keys, "names", m->reasons[i].names));
+    if (o->json) {
+        json_object_set(end, "left_out", left_out);
+        render_as_json(end);
+    } else {
+        render_object(end);
+    }
+    intake_tell_left_out(m);
+    json_decref(left_out);
+    json_decref(end);
+}
+
+bool intake_open(struct intake *m, const struct ctl_options *o, bool replace, int *ret_code)
+{
+    *m = (struct intake){.replace = replace};
+    m->nodes = nodes_open(o, take_answer, m, ret_code);
+    m->parts = (struct parts){.nodes = m->nodes, .tag = PARTS};
+    return m->nodes != NULL;
+}
+
+void intake_close(struct intake *m)
+{
+    nodes_free(m->nodes);
+    parts_fini(&m->parts);
+    buf_fini(&m->payload);
+    names_fini(&m->left_out);
+    names_fini(&m->untimed);
+    mem_free(m->fatal);
+    for (unsigned i = 0; i < m->reasons_count; i++) {
+        mem_free(m->reasons[i].text);
+        json_decref(m->reasons[i].names);
+    }
+}

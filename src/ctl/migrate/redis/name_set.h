@@ -1,0 +1,19 @@
+/* A set of names. Zero-initialised is empty and valid. One thread at a time. */
+#ifndef GM_CTL_MIGRATE_REDIS_NAME_SET_H
+#define GM_CTL_MIGRATE_REDIS_NAME_SET_H
+
+#include "base/buf.h"
+
+struct names {
+    struct buf all; /* lslices, in the order in which they came */
+    size_t *places; /* owned table by hash: where a name stands in `all`, and 1; 0: free */
+    size_t cap, n;
+};
+
+/* Names that are keys of databases: the number (uvarint) and the key. */
+bool names_add_key(struct names *s, uint32_t db, struct slice key);
+void names_split_key(struct slice name, uint32_t *ret_db, struct slice *ret_key);
+void names_clear(struct names *s);
+void names_fini(struct names *s);
+
+#endif

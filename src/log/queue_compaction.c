@@ -1,0 +1,148 @@
+/* See queue_compaction.h. Counts of records only nominate a segment: it is read to measure the bytes that are needed,
+ * and rewritten if that halves it. So all rewrites of a segment together write less than its first size.
+ *
+ * Segments are never joined, since their owner drops them by base offsets that it noted earlier. */
+#include "log/queue_compaction.h"
+
+#include "log/clean_private.h"
+
+enum { PASS_SEGMENTS = 4 };
+
+struct sparse_pass {
+    struct pass pass;
+    const struct log_sparse_rules *rules;
+    uint64_t needed_bytes; /* of the segment that is being measured */
+};
+
+static int sift(struct pass *p, const struct batch_header *h, const uint8_t *data, struct sifted *ret)
+{
+    const struct log_sparse_rules *rules = CONTAINER_OF(p, struct sparse_pass, pass)->rules;
+    struct batch_header kept = *h;
+    struct record_iter it;
+    struct record r;
+    int rc;
+
+    *ret = (struct sifted){.fate = FATE_GOES, .removed = h->record_count};
+    if (!rules->needs(rules->arg, h->base_offset, batch_next(h)))
+        return 0;
+    buf_clear(&p->batch);
+    buf_put(&p->batch, data, BATCH_HEADER_SIZE);
+    record_iter_init(&it, h, slice_of(data + BATCH_HEADER_SIZE, h->length - BATCH_HEADER_SIZE));
+    for (const uint8_t *at = it.r.p; (rc = record_iter_next(&it, &r)) == 1; at = it.r.p) {
+        if (rules->needs(rules->arg, r.offset, r.offset + 1)) {
+            buf_put(&p->batch, at, (size_t)(it.r.p - at));
+            ret->removed--;
+        }
+    }
+    kept.record_count -= ret->removed;
+    kept.length = (uint32_t)p->batch.len;
+    batch_header_write(p->batch.data, &kept);
+    ret->fate = ret->removed == 0 ? FATE_STAYS : FATE_CHANGES;
+    return rc;
+}
+
+static int measure(struct pass *p, void *arg, const struct batch_header *h, const uint8_t *data)
+{
+    struct sparse_pass *s = arg;
+    struct sifted sifted;
+    int err = sift(p, h, data, &sifted);
+
+    s->needed_bytes += sifted.fate == FATE_GOES ? 0 : p->batch.len;
+    return err;
+}
+
+/* The number of needed records; -1: it is left alone. A segment is measured again when a quarter of what
+ * was needed has gone. */
+static int64_t nominate(const struct sparse_pass *s, const struct segment *seg)
+{
+    struct log_segment_info info = {seg->base, seg->next, seg->bytes, seg->max_ts,
+                                    !(seg->flags & SEG_SEALED)};
+    int64_t count;
+
+    if (seg->next > MIN_OF(s->rules->below, s->pass.committed))
+        return -1;
+    count = s->rules->count(s->rules->arg, &info);
+    return seg->measured != 0 && 4 * count >= 3 * ((int64_t)seg->measured - 1) ? -1 : count;
+}
+
+/* The head of a long backlog is sparse for a moment, and goes by itself. */
+static bool is_worthwhile(const struct sparse_pass *s)
+{
+    uint64_t all = 0, nominated = 0;
+
+    for (uint32_t i = 0; i < s->pass.seg_count; i++) {
+        all += s->pass.segs[i].bytes;
+        nominated += nominate(s, &s->pass.segs[i]) < 0 ? 0 : s->pass.segs[i].bytes;
+    }
+    return nominated > all / LOG_SPARSE_SHARE;
+}
+
+static void note_measured(struct log *l, int64_t base, int64_t count)
+{
+    int i;
+
+    mutex_lock(log_stripe(l));
+    i = segment_find(l, base);
+    if (i >= 0 && seg_at(l, (uint32_t)i)->base == base)
+        seg_at(l, (uint32_t)i)->measured = (uint32_t)count + 1;
+    mutex_unlock(log_stripe(l));
+}
+
+static int compact_segment(struct sparse_pass *s, const struct segment *seg, int64_t count)
+{
+    struct pass *p = &s->pass;
+    int err;
+
+    if ((seg->flags & SEG_SEALED) && !(seg->flags & SEG_SUMMED))
+        return ERR_AGAIN; /* the janitor is about to sum it */
+    s->needed_bytes = 0;
+    err = pass_read(p, seg, measure, s);
+    if (err == 0 && s->needed_bytes <= seg->bytes / 2) {
+        if (!(seg->flags & SEG_SEALED))
+            return pass_seal(p, seg);
+        err = p->dirfd < 0 ? pass_prepare(p, false) : 0;
+        if (err == 0)
+            err = pass_rewrite(p, seg, 1);
+    }
+    if (err == 0 && (seg->flags & SEG_SEALED))
+        note_measured(p->log, seg->base, count);
+    return err;
+}
+
+static int compact_some(struct sparse_pass *s, bool *ret_more)
+{
+    unsigned done = 0;
+    int err = 0;
+
+    for (uint32_t i = 0; err == 0 && i < s->pass.seg_count && done < PASS_SEGMENTS; i++) {
+        const struct segment *seg = &s->pass.segs[i];
+        int64_t count = nominate(s, seg);
+
+        if (count < 0)
+            continue;
+        err = compact_segment(s, seg, count);
+        done++;
+    }
+    *ret_more = err == 0 && done == PASS_SEGMENTS;
+    return err;
+}
+
+int log_compact_sparse(struct log *l, const struct log_sparse_rules *rules, bool *ret_more)
+{
+    static const struct log_clean_rules unpaced;
+    struct log_clean_result result = {0};
+    struct sparse_pass s = {
+        .pass = {.log = l, .rules = &unpaced, .result = &result, .dirfd = -1, .sift = sift}, .rules = rules};
+    int err = log_failed(l);
+
+    CHECK(l->kind == LOG_QUEUE);
+    *ret_more = false;
+    if (err != 0 || log_suspect(l) || log_store_level(l->store) < LOG_SPARSE_LEVEL)
+        return err;
+    pass_begin(&s.pass);
+    s.pass.committed = log_hw(l);
+    err = s.pass.cuts & 1 ? ERR_AGAIN : rules->begin(rules->arg);
+    if (err == 0 && is_worthwhile(&s))
+        err = compact_some(&s, ret_more);
+    return pass_end(&s.pass, err);
+}

@@ -1,0 +1,23 @@
+/* The memory of the partitions' keyspaces, for kv.maxmemory and the engine budgets. Any thread. */
+#ifndef GM_PARTITION_MEMORY_ACCOUNTING_H
+#define GM_PARTITION_MEMORY_ACCOUNTING_H
+
+#include "partition/partition.h"
+
+struct partitions_memory {
+    uint64_t led_bytes;     /* keys of the partitions that this node leads */
+    uint64_t replica_bytes; /* keys of the others */
+    uint64_t outbox_bytes;
+    uint32_t led, held; /* partitions that it leads; those of which it has a copy, these included */
+};
+
+/* Exact, and takes no lock. Brings the engines' usage up to date. */
+void partitions_measure_memory(struct partitions *ps, struct partitions_memory *ret);
+/* Writes that take led_bytes above the limit start eviction at once. UINT64_MAX: no limit. */
+void partitions_limit_memory(struct partitions *ps, uint64_t led_bytes);
+bool partitions_exceed_memory(const struct partitions *ps);
+
+/* The disk space that the largest partition's snapshot needs, and how much of it a running one has used. */
+uint64_t partitions_snapshot_workspace(const struct partitions *ps, uint64_t *ret_written);
+
+#endif

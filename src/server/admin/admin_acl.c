@@ -1,0 +1,487 @@
+/* GOMSG acl, and RabbitMQ's topic permissions: all rules as one list, wherever they are kept. A rule
+ * is written into Redis' line or RabbitMQ's permission where that has words for it, else into the
+ * table. On the admin thread. */
+#include "base/check.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/peer.h"
+#include "cluster/topology/commands.h"
+#include "cluster/topology/precondition.h"
+#include "cluster/topology/state.h"
+#include "protocols/resp/acl/acl_rules.h"
+#include "server/internal.h"
+
+#define EVERYTHING SLICE_LIT(".*")
+/* An empty pattern of topics, which RabbitMQ reads as ^$. A rule needs a name, and tools such as Terraform
+ * want to read back which of the two they gave. */
+#define NOTHING "(^$)"
+#define NO_SUCH_RULE "there is no such rule; acl list shows the existing rules"
+
+/* Proposes the command unless `wrong` says why not, and frees it. */
+static json_t *carry_out(struct server *s, struct topology_proposal *p, const char *wrong, struct buf *why)
+{
+    int err = wrong != NULL || p->command.len == 0 ? 0 : topology_propose_wait(s->topology, p);
+
+    buf_fini(&p->command);
+    if (err == ERR_MISMATCH)
+        wrong = "the user was changed concurrently: try again";
+    else if (err < 0)
+        wrong = topology_answer_text(err);
+    if (wrong == NULL)
+        return json_pack("{s:b}", "ok", 1);
+    buf_put_str(why, wrong);
+    return NULL;
+}
+
+static json_t *take_text(struct buf *text)
+{
+    json_t *string = admin_json_slice(buf_slice(text));
+
+    buf_fini(text);
+    return string;
+}
+
+/* ---- acl list ---- */
+
+struct listing {
+    const struct topology *view;
+    struct slice user; /* data NULL: all */
+    const char *kept;
+    json_t *rows;
+};
+
+static bool add_row(const struct topo_rule *r, void *arg)
+{
+    const struct listing *l = arg;
+    struct buf operations = {0}, resource = {0};
+
+    if (l->user.data != NULL && !slice_eq(r->user, l->user) && !slice_eq(r->user, RULE_ANY))
+        return true;
+    rule_write_operations(&operations, r->operations);
+    rule_write_resource(&resource, r);
+    json_array_append_new(
+        l->rows, json_pack("{s:s, s:o, s:o, s:o, s:o, s:s}", "effect", r->deny ? "deny" : "allow", "user",
+                           admin_json_slice(r->user), "operations", take_text(&operations), "resource",
+                           take_text(&resource), "host", admin_json_slice(r->host), "kept", l->kept));
+    return true;
+}
+
+static void add_row_of_line(const struct topo_rule *r, uint32_t selector, void *arg)
+{
+    struct listing l = *(struct listing *)arg;
+    char *kept = selector == 1 ? mem_strdup("redis") : mem_printf("redis selector %u", selector - 1);
+
+    l.kept = kept;
+    (void)add_row(r, &l);
+    mem_free(kept);
+}
+
+static void list_line(struct listing *l, struct slice user)
+{
+    struct acl_rules line;
+
+    if (l->user.data != NULL && !slice_eq(user, l->user))
+        return;
+    (void)acl_rules_of(&line, l->view, user);
+    acl_rules_each(&line, user, add_row_of_line, l);
+    acl_rules_fini(&line);
+}
+
+static bool list_user(const struct topo_user *u, void *arg)
+{
+    if (!slice_eq(u->name, ACCESS_NOBODY_OF_REDIS))
+        list_line(arg, u->name);
+    return true;
+}
+
+static bool list_permission(const struct topo_permission *p, void *arg)
+{
+    topo_permission_rules(p, add_row, arg);
+    return true;
+}
+
+json_t *admin_acl_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    struct listing l = {topology_pin(s->topology), argc > 0 ? argv[0] : SLICE_NONE, "table", json_array()};
+
+    (void)why;
+    topo_each_rule(l.view, add_row, &l);
+    list_line(&l, ACCESS_NOBODY_OF_REDIS);
+    topo_each_user(l.view, list_user, &l);
+    l.kept = "rabbitmq";
+    topo_each_permission(l.view, list_permission, &l);
+    topology_unpin(s->topology);
+    return l.rows;
+}
+
+/* ---- acl add, acl delete: each edit_ writes a command, or says what is wrong ---- */
+
+/* The table has a rule for each operation. */
+static bool table_has(const struct topology *v, const struct topo_rule *rule)
+{
+    struct topo_rule one = *rule;
+
+    for (one.operations = 1; one.operations != 0; one.operations <<= 1)
+        if ((rule->operations & one.operations) && !topo_rule_exists(v, &one))
+            return false;
+    return true;
+}
+
+static const char *edit_table(bool add, const struct topo_rule *rule, struct buf *command)
+{
+    struct topo_rule one = *rule;
+
+    for (one.operations = 1; one.operations != 0; one.operations <<= 1) {
+        if (!(rule->operations & one.operations))
+            continue;
+        if (rule_check(&one) != NULL)
+            return rule_check(&one);
+        topo_cmd_rules_change(command, add, &one);
+    }
+    return NULL;
+}
+
+static const char *edit_line(const struct topology *v, bool add, const struct topo_rule *rule,
+                             struct buf *command)
+{
+    const struct topo_user *u = topo_user_find(v, rule->user);
+    struct acl_rules line;
+    struct buf text = {0};
+    const char *wrong =
+        acl_rules_of(&line, v, rule->user) ? acl_rules_edit(&line, add, rule) : "no such user";
+
+    acl_rules_write(&line, &text);
+    if (wrong == NULL && text.len > ACL_TEXT_MAX)
+        wrong = "the rules of this user are longer than 256 KiB";
+    if (wrong == NULL)
+        topo_cmd_user_rules(command, rule->user, u == NULL ? SLICE_NONE : u->rules, buf_slice(&text),
+                            line.keeps_password);
+    buf_fini(&text);
+    acl_rules_fini(&line);
+    return wrong;
+}
+
+static bool is_for_permission(const struct topo_rule *r)
+{
+    return !r->deny && !slice_eq(r->user, RULE_ANY) && slice_eq(r->host, RULE_ANY);
+}
+
+static void put_permission(const struct topology *v, const struct topo_permission *p, struct buf *command)
+{
+    struct buf key = {0};
+
+    topo_key_permission(&key, p->user, p->vhost);
+    topo_cmd_guard(command, v, TOPO_OF_PERMISSION, buf_slice(&key));
+    topo_cmd_permission_put(command, p);
+    buf_fini(&key);
+}
+
+/* "use" lets the user in, and "all" gives it every queue and exchange there, too. */
+static const char *edit_entry(const struct topology *v, bool add, const struct topo_rule *rule,
+                              struct buf *command)
+{
+    struct slice pattern = rule->operations & MAY_ALL ? EVERYTHING : SLICE_NONE;
+    bool has = topo_permission_find(v, rule->user, rule->name) != NULL;
+
+    if (topo_user_find(v, rule->user) == NULL)
+        return "no such user";
+    if (topo_vhost_find(v, rule->name) == NULL)
+        return "no such virtual host";
+    if (!add && !has)
+        return NO_SUCH_RULE;
+    if (!add)
+        topo_cmd_permission_delete(command, rule->user, rule->name);
+    else if (!has || pattern.len != 0)
+        put_permission(v, &(struct topo_permission){rule->user, rule->name, pattern, pattern, pattern},
+                       command);
+    return NULL;
+}
+
+/* One pattern of a permission is the rule for queues and that for exchanges, so both go. */
+static const char *delete_from_permission(const struct topology *v, const struct topo_rule *rule,
+                                          struct buf *command)
+{
+    static const uint32_t operations[] = {MAY_CONFIGURE, MAY_WRITE, MAY_READ};
+    const struct topo_permission *was = topo_permission_find(v, rule->user, rule->vhost);
+    bool all = rule->form == RULE_LITERAL && slice_eq(rule->name, RULE_ANY), found = false;
+    struct topo_permission now;
+    struct slice *patterns[] = {&now.configure, &now.write, &now.read};
+
+    if (was == NULL || (!all && rule->form != RULE_REGEX))
+        return NO_SUCH_RULE;
+    now = *was;
+    for (size_t i = 0; i < ARRAY_LEN(operations); i++) {
+        if ((rule->operations & (operations[i] | MAY_ALL)) &&
+            slice_eq(*patterns[i], all ? EVERYTHING : rule->name)) {
+            *patterns[i] = SLICE_NONE;
+            found = true;
+        }
+    }
+    put_permission(v, &now, command);
+    return found ? NULL : NO_SUCH_RULE;
+}
+
+static const char *edit(const struct topology *v, bool add, const struct topo_rule *r, struct buf *command)
+{
+    if (!add && table_has(v, r))
+        return edit_table(false, r, command);
+    if (acl_has_words_for(r))
+        return edit_line(v, add, r, command);
+    if (r->kind == RULE_COMMAND)
+        return "command rules belong to one user's Redis ACL and apply to all hosts";
+    if (r->kind == RULE_VHOST && is_for_permission(r) && r->form == RULE_LITERAL &&
+        !slice_eq(r->name, RULE_ANY))
+        return edit_entry(v, add, r, command);
+    if (add)
+        return edit_table(true, r, command);
+    if ((r->kind == RULE_QUEUE || r->kind == RULE_EXCHANGE) && is_for_permission(r))
+        return delete_from_permission(v, r, command);
+    return NO_SUCH_RULE;
+}
+
+/* A rule that never applies is a mistake, and a denial of that kind a dangerous one. */
+static bool makes_sense(const struct topo_rule *r, uint32_t besides, struct buf *why)
+{
+    uint32_t known = rule_kinds[r->kind].operations | besides;
+    struct rule_hosts hosts;
+
+    if (r->operations & ~known) {
+        buf_printf(why, "the operations on %s are ", rule_kinds[r->kind].word);
+        rule_write_operations(why, known);
+    } else if (!rule_hosts_read(r->host, &hosts)) {
+        buf_put_str(why, "a host must be an address, or a range such as 10.0.0.0/8 or 2001:db8::/32");
+    } else if (r->kind == RULE_VERB && !admin_has_verb(r->name, r->form == RULE_PREFIX, NULL)) {
+        buf_put_str(why,
+                    "there is no such subcommand; its words are joined by dots, as in verb:cluster.drain");
+    }
+    return why->len == 0;
+}
+
+static json_t *change(struct server *s, bool add, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    unsigned deny = slice_eq(argv[0], SLICE_LIT("--deny"));
+    struct topology_proposal p = {0};
+    struct buf space = {0};
+    struct topo_rule rule;
+    json_t *answer = NULL;
+
+    if (argc - deny < 3) {
+        buf_put_str(why, "a rule is USER OPERATION RESOURCE");
+    } else if (rule_parse(argv + deny, argc - deny, false, &space, &rule, why) &&
+               (!add || makes_sense(&rule, MAY_ALL, why))) {
+        const char *wrong;
+
+        rule.deny = deny;
+        wrong = edit(topology_pin(s->topology), add, &rule, &p.command);
+        topology_unpin(s->topology);
+        answer = carry_out(s, &p, wrong, why);
+    }
+    buf_fini(&space);
+    return answer;
+}
+
+json_t *admin_acl_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    return change(s, true, argc, argv, why);
+}
+
+json_t *admin_acl_delete(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    return change(s, false, argc, argv, why);
+}
+
+/* ---- acl explain ---- */
+
+/* As the protocols ask: Redis selector by selector, AMQP for the virtual host first. */
+static struct access_verdict decide(const struct topology *v, const struct acl_rules *line,
+                                    struct access_question *q)
+{
+    struct access_question entry = {
+        .kind = RULE_VHOST, .operations = MAY_USE, .name = q->vhost, .host = q->host};
+    struct access_verdict d = {0};
+
+    if (q->kind == RULE_COMMAND) {
+        d.why = acl_rules_explain_command(line, q->name, &d.allowed);
+        return d;
+    }
+    if (q->vhost.len != 0 && !(d = access_decide(line->rights, v, &entry)).allowed) {
+        d.why = "no rule gives the user access to the virtual host";
+        return d;
+    }
+    do {
+        q->selector++;
+        d = access_decide(line->rights, v, q);
+    } while (!d.allowed && q->selector < line->count);
+    return d;
+}
+
+json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    const struct topology *v;
+    struct access_question q;
+    struct access_verdict d;
+    struct rule_hosts hosts;
+    struct acl_rules line;
+    struct buf rule = {0};
+    struct topo_rule r;
+    json_t *answer;
+
+    if (!rule_parse(argv, argc, true, NULL, &r, why) || !makes_sense(&r, 0, why))
+        return NULL;
+    /* Without "from" the client is on some other machine, which no rule names. */
+    (void)rule_hosts_read(slice_eq(r.host, RULE_ANY) ? SLICE_LIT("::") : r.host, &hosts);
+    q = (struct access_question){.kind = r.kind,
+                                 .operations = r.operations,
+                                 .name = r.name,
+                                 .vhost = r.vhost,
+                                 .exchange = r.exchange,
+                                 .host = hosts.address};
+    q.local = peer_ip_is_local(q.host) && CONFIG_GET(s->config, security_trust_loopback);
+    if (r.kind == RULE_VERB)
+        (void)admin_has_verb(r.name, false, &q.verb);
+    v = topology_pin(s->topology);
+    (void)acl_rules_of(&line, v, r.user);
+    acl_rules_bind(&line, v, r.user);
+    d = decide(v, &line, &q);
+    topology_unpin(s->topology);
+    if (d.rule != NULL)
+        rule_write(&rule, d.rule);
+    else
+        buf_put_str(&rule, d.why);
+    answer = json_pack("{s:s, s:o}", "verdict", d.allowed ? "allowed" : "denied",
+                       d.rule != NULL ? "rule" : "because", take_text(&rule));
+    acl_rules_fini(&line);
+    return answer;
+}
+
+/* ---- topic permissions: the table's rules that allow routing keys to one user from all hosts ---- */
+
+struct topics {
+    struct slice user, vhost, exchange; /* data NULL: all */
+    struct buf *command;                /* that removes them, or ... */
+    json_t *rows;                       /* ... an object of the rows that show them */
+};
+
+static bool is_chosen(const struct topics *t, const struct topo_rule *r)
+{
+    return r->kind == RULE_ROUTING_KEY && is_for_permission(r) &&
+           (t->user.data == NULL || slice_eq(t->user, r->user)) &&
+           (t->vhost.data == NULL || slice_eq(t->vhost, r->vhost)) &&
+           (t->exchange.data == NULL || slice_eq(t->exchange, r->exchange));
+}
+
+static bool remove_topic_rule(const struct topo_rule *r, void *arg)
+{
+    const struct topics *t = arg;
+
+    if (is_chosen(t, r))
+        topo_cmd_rules_change(t->command, false, r);
+    return true;
+}
+
+static void add_alternative(json_t *row, const char *column, const struct topo_rule *r)
+{
+    struct buf text = {0};
+
+    buf_put_str(&text, json_string_value(json_object_get(row, column)));
+    if (text.len != 0)
+        buf_put_u8(&text, '|');
+    rule_write_regex(&text, r);
+    json_object_set_new(row, column, take_text(&text));
+}
+
+static bool show_topic_rule(const struct topo_rule *r, void *arg)
+{
+    const struct topics *t = arg;
+    json_t *row, *id;
+    char *key;
+
+    if (!is_chosen(t, r))
+        return true;
+    id = json_pack("{s:o, s:o, s:o, s:s, s:s}", "user", admin_json_slice(r->user), "vhost",
+                   admin_json_slice(r->vhost), "exchange", admin_json_slice(r->exchange), "write", "", "read",
+                   "");
+    key = json_dumps(id, JSON_COMPACT);
+    CHECK(key != NULL);
+    if (json_object_get(t->rows, key) == NULL)
+        json_object_set(t->rows, key, id);
+    row = json_object_get(t->rows, key);
+    free(key);
+    json_decref(id);
+    if (r->operations & (MAY_WRITE | MAY_ALL))
+        add_alternative(row, "write", r);
+    if (r->operations & (MAY_READ | MAY_ALL))
+        add_alternative(row, "read", r);
+    return true;
+}
+
+static json_t *as_given(json_t *row)
+{
+    static const char *const columns[] = {"write", "read"};
+
+    for (size_t i = 0; i < ARRAY_LEN(columns); i++)
+        if (strcmp(json_string_value(json_object_get(row, columns[i])), NOTHING) == 0)
+            json_object_set_new(row, columns[i], json_string(""));
+    return row;
+}
+
+json_t *admin_permission_list_topic(struct server *s, unsigned argc, const struct slice *argv,
+                                    struct buf *why)
+{
+    struct topics t = {.user = argc > 0 ? argv[0] : SLICE_NONE, .rows = json_object()};
+    json_t *rows = json_array();
+
+    (void)why;
+    topo_each_rule(topology_pin(s->topology), show_topic_rule, &t);
+    topology_unpin(s->topology);
+    for (void *at = json_object_iter(t.rows); at != NULL; at = json_object_iter_next(t.rows, at))
+        json_array_append(rows, as_given(json_object_iter_value(at)));
+    json_decref(t.rows);
+    return rows;
+}
+
+/* Begins the command that takes the topic permissions away. NULL, or what is wrong. */
+static const char *clear_topics(struct server *s, unsigned argc, const struct slice *argv,
+                                struct buf *command)
+{
+    const struct topology *v = topology_pin(s->topology);
+    const char *wrong = topo_user_find(v, argv[0]) == NULL    ? "no such user"
+                        : topo_vhost_find(v, argv[1]) == NULL ? "no such virtual host"
+                                                              : NULL;
+
+    topo_each_rule(v, remove_topic_rule,
+                   &(struct topics){argv[0], argv[1], argc > 2 ? argv[2] : SLICE_NONE, command, NULL});
+    topology_unpin(s->topology);
+    return wrong;
+}
+
+json_t *admin_permission_set_topic(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    struct topo_rule r = {.user = argv[0],
+                          .vhost = argv[1],
+                          .exchange = argv[2],
+                          .host = RULE_ANY,
+                          .kind = RULE_ROUTING_KEY,
+                          .form = RULE_REGEX};
+    struct topology_proposal p = {0};
+    const char *wrong;
+
+    if (!rule_regex_check(argv[3], why) || !rule_regex_check(argv[4], why))
+        return NULL;
+    wrong = clear_topics(s, argc, argv, &p.command);
+    for (unsigned i = 3; i < 5 && wrong == NULL; i++) {
+        r.operations = i == 3 ? MAY_WRITE : MAY_READ;
+        r.name = argv[i].len == 0 ? SLICE_LIT(NOTHING) : argv[i];
+        wrong = edit_table(true, &r, &p.command);
+    }
+    return carry_out(s, &p, wrong, why);
+}
+
+json_t *admin_permission_clear_topic(struct server *s, unsigned argc, const struct slice *argv,
+                                     struct buf *why)
+{
+    struct topology_proposal p = {0};
+    const char *wrong = clear_topics(s, argc, argv, &p.command);
+
+    return carry_out(s, &p, wrong, why);
+}

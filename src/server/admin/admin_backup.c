@@ -1,0 +1,385 @@
+/* See admin_backup.h.
+ *
+ *     begun --hold--> held --cut--> cut --resume--> resumed --finish--> finished
+ *
+ * A step that fails ends its session. gomsgctl may go away at any moment, so a thread watches: it ends a
+ * hold that lasts too long, and sessions that nobody uses or whose links keep a filling disk from being freed.
+ *
+ * Locks: `steps` (the sessions; held during a step), then `watch` (the hold; never held for long). */
+#include "server/admin/admin_backup.h"
+
+#include <time.h>
+
+#include "base/clock.h"
+#include "base/crc32c.h"
+#include "base/diag.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/mutex.h"
+#include "base/rand.h"
+#include "base/thread.h"
+#include "cluster/backup/steps.h"
+#include "server/backup_point.h"
+
+#define BACKUPS_MAGIC 0x42414b53u
+
+enum { SESSIONS = 4, NUMBERS_MAX = 5, LOCKS_MS = 100, LOOK_MS = 1000 };
+
+enum phase { FREE, BEGUN, HELD, CUT, RESUMED, FINISHED, ANY_PHASE };
+
+struct session {
+    enum phase phase;
+    uint64_t handle, used_us;
+    bool had_room;          /* the disk, at the beginning */
+    struct backup_cut *cut; /* owned */
+    struct buf listing;
+};
+
+struct backups {
+    uint32_t magic;
+    struct server *server;
+    struct mutex steps;
+    struct session sessions[SESSIONS];
+    struct mutex watch;
+    pthread_cond_t news;
+    struct backup_cut *holder GUARDED_BY(watch); /* borrowed; NULL: nothing is held */
+    uint64_t hold_until_us GUARDED_BY(watch);
+    bool stopping GUARDED_BY(watch);
+    bool watching; /* the thread is there: from the first backup on */
+    pthread_t thread;
+};
+
+/* False: it held nothing any more. */
+static bool let_go(struct backups *b, struct backup_cut *cut)
+{
+    bool held;
+
+    mutex_lock(&b->watch);
+    held = b->holder == cut;
+    if (held) {
+        backup_cut_let_go(cut);
+        b->holder = NULL;
+    }
+    mutex_unlock(&b->watch);
+    return held;
+}
+
+static void end_session(struct backups *b, struct session *s)
+{
+    if (s->phase == FREE)
+        return;
+    (void)let_go(b, s->cut);
+    backup_cut_free(s->cut);
+    buf_fini(&s->listing);
+    *s = (struct session){0};
+}
+
+/* ---- watching ---- */
+
+static void end_forsaken(struct backups *b)
+{
+    if (!mutex_trylock(&b->steps))
+        return;
+    for (struct session *s = b->sessions; s < b->sessions + SESSIONS; s++) {
+        bool idle = clock_mono_us() - s->used_us > (uint64_t)BACKUP_IDLE_MS * 1000;
+
+        if (s->phase == FREE || (!idle && (!s->had_room || log_store_may_grow(b->server->logs))))
+            continue;
+        diag_warn("backup aborted", "why=\"%s\"", idle ? "gomsgctl disconnected" : "the disk is full");
+        end_session(b, s);
+    }
+    mutex_unlock(&b->steps);
+}
+
+static void *watch_thread(void *arg)
+{
+    struct backups *b = arg;
+
+    MAGIC_CHECK(b, BACKUPS_MAGIC);
+    mutex_lock(&b->watch);
+    while (!b->stopping) {
+        uint64_t at = b->holder != NULL ? b->hold_until_us : clock_mono_us() + (uint64_t)LOOK_MS * 1000;
+
+        cond_wait_until(&b->news, &b->watch, at);
+        if (b->holder == NULL) {
+            mutex_unlock(&b->watch);
+            end_forsaken(b);
+            mutex_lock(&b->watch);
+        } else if (clock_mono_us() >= b->hold_until_us) {
+            backup_cut_let_go(b->holder);
+            b->holder = NULL;
+        }
+    }
+    mutex_unlock(&b->watch);
+    return NULL;
+}
+
+struct backups *backups_new(struct server *s)
+{
+    struct backups *b = mem_zalloc(sizeof(*b));
+
+    MAGIC_INIT(b, BACKUPS_MAGIC);
+    b->server = s;
+    mutex_init(&b->steps);
+    mutex_init(&b->watch);
+    cond_init_monotonic(&b->news);
+    return b;
+}
+
+void backups_free(struct backups *b)
+{
+    if (b == NULL)
+        return;
+    mutex_lock(&b->watch);
+    b->stopping = true;
+    pthread_cond_signal(&b->news);
+    mutex_unlock(&b->watch);
+    if (b->watching)
+        CHECK(pthread_join(b->thread, NULL) == 0);
+    for (unsigned i = 0; i < SESSIONS; i++)
+        end_session(b, &b->sessions[i]);
+    pthread_cond_destroy(&b->news);
+    mutex_fini(&b->watch);
+    mutex_fini(&b->steps);
+    MAGIC_FINI(b, BACKUPS_MAGIC);
+    mem_free(b);
+}
+
+/* ---- beginning ---- */
+
+static int refuse(struct buf *answer, int err, const char *text)
+{
+    buf_put_str(answer, text);
+    return err;
+}
+
+struct leaders {
+    const struct topology *view;
+    enum topo_listener listener;
+    struct buf *out;
+};
+
+static bool put_leader(const struct topo_node *n, void *arg)
+{
+    const struct leaders *l = arg;
+    struct buf address = {0};
+    bool leads = false;
+    char host[256];
+    uint16_t port;
+
+    for (uint32_t i = 0; i < l->view->total_partitions && !leads; i++)
+        leads = topo_partition_at(l->view, i) != NULL && topo_partition_at(l->view, i)->leader == n->id;
+    if (!leads)
+        return true;
+    if (topo_node_address(n, l->listener, host, sizeof(host), &port))
+        buf_printf(&address, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
+    buf_put_be32(l->out, n->id);
+    buf_put_lslice(l->out, buf_slice(&address));
+    buf_fini(&address);
+    return true;
+}
+
+static void introduce(struct server *s, bool tls, struct buf *out)
+{
+    const struct topology *v = topology_pin(s->topology);
+
+    buf_put(out, v->cluster_id, sizeof(v->cluster_id));
+    buf_put_be32(out, v->total_partitions);
+    buf_put_be32(out, topology_node_id(s->topology));
+    topo_each_node(v, put_leader, &(struct leaders){v, tls ? TOPO_RESP_TLS : TOPO_RESP, out});
+    topology_unpin(s->topology);
+}
+
+/* Where there are too many, the one that was not used for the longest time has most likely been killed. */
+static int begin(struct backups *b, bool tls, struct buf *answer)
+{
+    struct session *s = b->sessions;
+    int err;
+
+    for (unsigned i = 1; i < SESSIONS; i++)
+        s = b->sessions[i].used_us < s->used_us ? &b->sessions[i] : s;
+    end_session(b, s);
+    rand_secure(&s->handle, sizeof(s->handle));
+    s->handle >>= 1;
+    err = backup_cut_new(b->server, s->handle, answer, &s->cut);
+    if (err != 0)
+        return err;
+    s->phase = BEGUN;
+    s->used_us = clock_mono_us();
+    s->had_room = log_store_may_grow(b->server->logs);
+    if (!b->watching) {
+        CHECK(thread_start(&b->thread, "backup-watch", watch_thread, b) == 0);
+        b->watching = true;
+    }
+    buf_put_be64(answer, s->handle);
+    introduce(b->server, tls, answer);
+    return 0;
+}
+
+/* ---- the other steps ---- */
+
+struct step_call {
+    struct backups *backups;
+    struct session *session;
+    const uint64_t *numbers; /* behind the handle */
+    struct buf *answer;
+};
+
+static int step_hold(const struct step_call *c)
+{
+    struct backups *b = c->backups;
+    int err = backup_cut_advance(c->session->cut, c->answer);
+
+    if (err != 0)
+        return err;
+    if (!backup_cut_hold(c->session->cut, LOCKS_MS))
+        return refuse(c->answer, ERR_BUSY, "a partition is busy with a long command or another backup");
+    mutex_lock(&b->watch);
+    if (b->holder != NULL) /* of other partitions, so one of the two is out of date */
+        backup_cut_let_go(b->holder);
+    b->holder = c->session->cut;
+    b->hold_until_us = clock_mono_us() + (uint64_t)BACKUP_HOLD_MS * 1000;
+    pthread_cond_signal(&b->news);
+    mutex_unlock(&b->watch);
+    return 0;
+}
+
+static int step_cut(const struct step_call *c)
+{
+    return backup_cut_advance(c->session->cut, c->answer);
+}
+
+static int step_resume(const struct step_call *c)
+{
+    if (!let_go(c->backups, c->session->cut))
+        return refuse(c->answer, ERR_TIMEOUT, "the nodes took too long to pause for the backup");
+    return 0;
+}
+
+static int step_finish(const struct step_call *c)
+{
+    uint64_t index = 0;
+    int err = backup_cut_finish(c->session->cut, c->answer, &c->session->listing, &index);
+
+    if (err != 0)
+        return err;
+    buf_put_be64(c->answer, index);
+    buf_put_be64(c->answer, c->session->listing.len);
+    return 0;
+}
+
+static int step_list(const struct step_call *c)
+{
+    const struct buf *listing = &c->session->listing;
+    uint64_t pos = c->numbers[0], len = c->numbers[1];
+
+    if (len > BACKUP_RANGE_MAX || pos + len > listing->len)
+        return refuse(c->answer, ERR_RANGE, "the backup has no such range");
+    buf_put(c->answer, listing->data + pos, len);
+    return 0;
+}
+
+static int step_read(const struct step_call *c)
+{
+    uint64_t file = c->numbers[0], pos = c->numbers[1], len = c->numbers[2];
+    int err = len > BACKUP_RANGE_MAX
+                  ? ERR_RANGE
+                  : log_keep_read(backup_cut_files(c->session->cut), file, pos, len, c->answer);
+
+    if (err != 0)
+        buf_printf(c->answer, "a file of the backup cannot be read: %s",
+                   err_text(err == ERR_MORE ? ERR_RANGE : err));
+    if (err == ERR_MORE || err == ERR_IO)
+        (void)backup_cut_check(c->session->cut, file);
+    return err;
+}
+
+static int step_check(const struct step_call *c)
+{
+    buf_put_u8(c->answer, backup_cut_check(c->session->cut, c->numbers[0]));
+    return 0;
+}
+
+static int step_sum(const struct step_call *c)
+{
+    int err = step_read(c);
+    uint32_t crc;
+
+    if (err != 0)
+        return err;
+    crc = crc32c((uint32_t)c->numbers[3], c->answer->data, c->answer->len);
+    buf_clear(c->answer);
+    buf_put_be32(c->answer, crc);
+    return 0;
+}
+
+static const struct step {
+    const char *name;
+    unsigned numbers; /* behind the handle */
+    enum phase from, to;
+    int (*run)(const struct step_call *c); /* may be NULL */
+} steps[] = {
+    {"hold", 0, BEGUN, HELD, step_hold},          {"cut", 0, HELD, CUT, step_cut},
+    {"resume", 0, CUT, RESUMED, step_resume},     {"finish", 0, RESUMED, FINISHED, step_finish},
+    {"list", 2, FINISHED, FINISHED, step_list},   {"read", 3, FINISHED, FINISHED, step_read},
+    {"sum", 4, FINISHED, FINISHED, step_sum},     {"touch", 0, FINISHED, FINISHED, NULL},
+    {"check", 1, FINISHED, FINISHED, step_check}, {"end", 0, ANY_PHASE, FREE, NULL},
+};
+
+/* NULL: there is none with such arguments. */
+static const struct step *parse(unsigned argc, const struct slice *argv, uint64_t ret[NUMBERS_MAX])
+{
+    for (const struct step *step = steps; step < steps + ARRAY_LEN(steps); step++) {
+        if (!slice_ieq(argv[0], step->name) || argc != step->numbers + 2)
+            continue;
+        for (unsigned i = 1; i < argc; i++) {
+            int64_t n;
+
+            if (!slice_to_i64(argv[i], &n) || n < 0)
+                return NULL;
+            ret[i - 1] = (uint64_t)n;
+        }
+        return step;
+    }
+    return NULL;
+}
+
+static int run_step(struct backups *b, unsigned argc, const struct slice *argv, struct buf *answer)
+{
+    uint64_t numbers[NUMBERS_MAX] = {0};
+    const struct step *step = parse(argc, argv, numbers);
+    struct session *s = b->sessions;
+    int err = 0;
+
+    if (step == NULL)
+        return refuse(answer, ERR_SYNTAX, "no such step of a backup; gomsgctl backup DIR makes one");
+    while (s < b->sessions + SESSIONS && (s->phase == FREE || s->handle != numbers[0]))
+        s++;
+    if (s == b->sessions + SESSIONS)
+        return refuse(answer, ERR_NOT_FOUND, "the node has aborted this backup, or was restarted");
+    if (step->from != ANY_PHASE && step->from != s->phase)
+        err = refuse(answer, ERR_INVALID, "this step of the backup is out of order");
+    else if (step->run != NULL)
+        err = step->run(&(struct step_call){b, s, numbers + 1, answer});
+    if (err != 0 || step->to == FREE) {
+        end_session(b, s);
+        return err;
+    }
+    s->phase = step->to;
+    s->used_us = clock_mono_us();
+    return 0;
+}
+
+int backups_step(struct backups *b, unsigned argc, const struct slice *argv, struct buf *answer)
+{
+    int err;
+
+    MAGIC_CHECK(b, BACKUPS_MAGIC);
+    mutex_lock(&b->steps);
+    if (argc == 2 && slice_ieq(argv[0], "begin"))
+        err = begin(b, slice_ieq(argv[1], "tls"), answer);
+    else
+        err = run_step(b, argc, argv, answer);
+    mutex_unlock(&b->steps);
+    return err;
+}

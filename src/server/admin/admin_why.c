@@ -1,0 +1,484 @@
+/* GOMSG why: what holds clients up at this moment, anywhere in the cluster, and what to do about
+ * it. `doctor` looks at how a node is set up; this looks at what is happening. Causes stand before
+ * their effects. */
+#include <stdarg.h>
+
+#include "cluster/bus/bus.h"
+#include "protocols/amqp/stats/client_list.h"
+#include "server/status/groups.h"
+#include "server/status/node_stats.h"
+
+enum {
+    NAMED_MAX = 5,  /* groups, and queues */
+    BACKLOG = 1000, /* below it, consumers that run count as keeping up */
+    OUTBOX_SLOW_S = 5,
+};
+
+struct inquiry {
+    struct server *server;
+    json_t *rows;
+    const char *subject; /* of the findings that are being added */
+    json_t *nodes;       /* owned; NULL: this node is not ready */
+    bool one_subject;
+};
+
+__attribute__((format(printf, 4, 5))) static void tell(struct inquiry *q, const char *level,
+                                                       const char *advice, const char *format, ...)
+{
+    char text[1000];
+    va_list ap;
+
+    va_start(ap, format);
+    vsnprintf(text, sizeof(text), format, ap);
+    va_end(ap);
+    json_array_append_new(q->rows, json_pack("{s:s, s:s, s:o, s:s}", "level", level, "subject", q->subject,
+                                             "finding", admin_json_slice(slice_str(text)), "advice", advice));
+}
+
+static long long mib(const json_t *row, const char *key)
+{
+    return vitals_number(row, key) >> 20;
+}
+
+/* ---- nodes and partitions ---- */
+
+static void look_at_nodes(struct inquiry *q)
+{
+    json_t *n;
+    size_t i;
+
+    json_array_foreach (q->nodes, i, n) {
+        const char *state = vitals_text(n, "state"), *name = vitals_text(n, "name");
+        long long id = vitals_number(n, "node"), other = vitals_cut_from(q->nodes, n);
+
+        if (other != 0)
+            tell(q, "bad", "check that each node can reach the cluster.listen port of every other",
+                 "node %lld (%s) has no connection to node %lld, though both are running", id, name, other);
+        if (strcmp(state, "away") == 0)
+            tell(q, "bad", "start it, or run gomsgctl doctor to see why it is unreachable",
+                 "node %lld (%s) is down", id, name);
+        else if (strcmp(state, "silent") == 0)
+            tell(q, "warn",
+                 "query that node directly; it may be starting, stuck, unreachable, or running an older "
+                 "release",
+                 "node %lld (%s) does not answer, so this list may be incomplete", id, name);
+        else if (strcmp(state, "leaving") == 0)
+            tell(q, "note", "gomsgctl cluster moves shows the progress; cluster undrain keeps the node",
+                 "node %lld (%s) is being drained, and then leaves the cluster permanently", id, name);
+        else if (strcmp(state, "drained") == 0)
+            tell(q, "note", "gomsgctl cluster undrain returns it to service", "node %lld (%s) is drained", id,
+                 name);
+    }
+}
+
+static void tell_damage(void *q, const char *what)
+{
+    if (json_array_size(((struct inquiry *)q)->rows) < 50)
+        tell(q, "bad", "the server log names the files; put them back and restart, or restore a backup", "%s",
+             what);
+}
+
+static void look_at_writes(struct inquiry *q)
+{
+    json_t *findings = admin_doctor(q->server, 0, NULL, NULL), *row;
+    size_t i;
+
+    json_array_foreach (findings, i, row) {
+        const char *check = vitals_text(row, "check"), *level = vitals_text(row, "level");
+
+        if (strcmp(level, "ok") != 0 && (strcmp(check, "cluster") == 0 || strcmp(check, "majority") == 0 ||
+                                         strcmp(check, "partitions") == 0))
+            tell(q, level, vitals_text(row, "advice"), "%s", vitals_text(row, "finding"));
+    }
+    json_decref(findings);
+    (void)server_damage(q->server, topology_pin(q->server->topology), tell_damage, q);
+    topology_unpin(q->server->topology);
+    json_array_foreach (q->nodes, i, row)
+        if (vitals_flag(row, "paused"))
+            tell(q, "warn", "CLIENT UNPAUSE on that node ends it",
+                 "Redis clients of node %lld are paused by CLIENT PAUSE", vitals_number(row, "node"));
+}
+
+/* ---- room ---- */
+
+static bool is_exhausted(const json_t *node, enum engine e, enum engine_resource r)
+{
+    return vitals_flag(budgets_of_node(node, e, r), "exhausted");
+}
+
+/* Exhausted budgets, and the usage of each engine if one is exhausted or the subject was asked for. */
+static void report_budgets(struct inquiry *q, const json_t *node, enum engine_resource r)
+{
+    static const char *const effects[ENGINES][ENGINE_RESOURCES] = {
+        {"Redis writes get OOM", "Redis writes get MISCONF"},
+        {"AMQP publishers are blocked", "AMQP publishers are blocked"},
+        {"new Kafka groups and producers are refused", "writes to topics are refused"},
+    };
+    static const char *const remedies[ENGINES][ENGINE_RESOURCES] = {
+        {"delete keys", "delete keys"},
+        {"consume or purge queues", "consume or purge queues"},
+        {"delete unused groups", "delete topics or shorten their retention"},
+    };
+    long long id = vitals_number(node, "node");
+    bool show_usage = q->one_subject;
+    struct buf usage = {0};
+    char advice[200];
+
+    if (budgets_of_node(node, ENGINE_KEYS, r) == NULL)
+        return;
+    for (enum engine e = 0; e < ENGINES; e++) {
+        const json_t *budget = budgets_of_node(node, e, r);
+
+        buf_printf(&usage, "%s%s %lld of %lld MiB", e == 0 ? "" : ", ", engine_name(e),
+                   mib(budget, "used_bytes"), mib(budget, "budget_bytes"));
+        if (!is_exhausted(node, e, r))
+            continue;
+        snprintf(advice, sizeof(advice), "%s; or raise %s if it is set, else %s", remedies[e][r],
+                 budgets_option(e, r), r == ENGINE_MEMORY ? "node.memory_limit" : "add disk space");
+        tell(q, "bad", advice, "%s have exhausted their %s budget on node %lld: %s", engine_name(e),
+             engine_resource_name(r), id, effects[e][r]);
+        show_usage = true;
+    }
+    if (show_usage)
+        tell(q, "ok", "", "%s usage on node %lld: %.*s", engine_resource_name(r), id, (int)usage.len,
+             (const char *)usage.data);
+    buf_fini(&usage);
+}
+
+static void look_at_memory(struct inquiry *q)
+{
+    static const char advice[] = "delete keys, let consumers empty queues, or raise node.memory_limit";
+    json_t *n;
+    size_t i;
+
+    json_array_foreach (q->nodes, i, n) {
+        long long id = vitals_number(n, "node"), used = mib(n, "memory_bytes"),
+                  limit = mib(n, "memory_limit_bytes");
+
+        if (vitals_flag(n, "memory_short"))
+            tell(q, "bad", advice, "node %lld uses %lld of %lld MiB: it refuses writes that add data", id,
+                 used, limit);
+        else if (vitals_flag(n, "keys_refused") && !is_exhausted(n, ENGINE_KEYS, ENGINE_MEMORY))
+            tell(q, "bad", "delete keys, raise kv.maxmemory, or let kv.maxmemory_policy evict",
+                 "node %lld is above kv.maxmemory (%lld MiB) and cannot evict keys: Redis writes get OOM", id,
+                 mib(n, "maxmemory_bytes"));
+        else if (used > limit / 4 * 3)
+            tell(q, "warn", advice,
+                 "node %lld uses %lld of %lld MiB, and will soon refuse writes that add data", id, used,
+                 limit);
+        report_budgets(q, n, ENGINE_MEMORY);
+    }
+}
+
+static void look_at_disks(struct inquiry *q)
+{
+    static const char advice[] = "free disk space there, delete topics or queues, or shorten their retention";
+    json_t *n;
+    size_t i;
+
+    json_array_foreach (q->nodes, i, n) {
+        long long id = vitals_number(n, "node"), left = mib(n, "disk_free_bytes"),
+                  reserve = mib(n, "disk_reserve_bytes");
+
+        if (vitals_flag(n, "disk_failed"))
+            tell(q, "bad", "replace the disk and restart the node",
+                 "node %lld is read-only: an fsync of its disk failed", id);
+        else if (vitals_flag(n, "disk_full"))
+            tell(q, "bad", advice,
+                 "node %lld is read-only except for deletions: %lld MiB are free, and log.disk_reserve is "
+                 "%lld MiB",
+                 id, left, reserve);
+        else if (vitals_flag(n, "no_inodes"))
+            tell(q, "bad", "delete files there, or topics and queues; df -i counts them",
+                 "the disk of node %lld is out of inodes: writes that need a new file are refused", id);
+        else if (left != 0 && left < 4 * reserve)
+            tell(q, "warn", advice, "node %lld has %lld MiB free; at %lld MiB it refuses writes", id, left,
+                 reserve);
+        report_budgets(q, n, ENGINE_DISK);
+    }
+}
+
+static void look_at_connections(struct inquiry *q)
+{
+    json_t *n, *protocol;
+    const char *name;
+    size_t i;
+
+    json_array_foreach (q->nodes, i, n) {
+        long long id = vitals_number(n, "node");
+
+        if (vitals_flag(n, "no_descriptors"))
+            tell(q, "bad", "raise LimitNOFILE or ulimit -n, or look for a leak with gomsgctl connections",
+                 "node %lld refuses new clients: it has no file descriptors left for them", id);
+        json_object_foreach (json_object_get(n, "protocols"), name, protocol)
+            if (vitals_flag(protocol, "full"))
+                tell(q, "bad", "raise that option, or look for a leak with gomsgctl connections",
+                     "node %lld refuses new clients: %s.max_connections is reached", id, name);
+    }
+}
+
+/* ---- AMQP ---- */
+
+/* Clients that did not ask for connection.blocked are not among them. */
+static unsigned count_blocked(struct server *s)
+{
+    struct api_reports reports;
+    struct buf question = {0};
+    unsigned blocked = 0;
+
+    buf_put_u8(&question, API_ASK_CENSUS);
+    buf_put_u8(&question, AMQP_CENSUS_CONNECTIONS);
+    buf_put_lslice(&question, SLICE_NONE);
+    buf_put_lslice(&question, SLICE_NONE);
+    api_ask_nodes(s, &question, &reports);
+    for (unsigned i = 0; i < reports.count; i++) {
+        struct reader r = reader_of(buf_slice(&reports.of[i].bytes));
+        struct amqp_census_record record;
+        struct amqp_seen_connection c;
+
+        while (amqp_census_next(&r, &record)) {
+            amqp_census_connection(record.bytes, &c);
+            blocked += c.blocked != 0;
+        }
+    }
+    api_reports_fini(&reports);
+    return blocked;
+}
+
+static void look_at_publishers(struct inquiry *q)
+{
+    unsigned blocked = count_blocked(q->server);
+    json_t *n;
+    size_t i;
+
+    json_array_foreach (q->nodes, i, n) {
+        bool disk = (vitals_flag(n, "disk_full") || is_exhausted(n, ENGINE_QUEUES, ENGINE_DISK)) &&
+                    vitals_number(n, "leads") != 0,
+             memory = !disk;
+
+        /* A full node that leads nothing passes on what is published (amqp/alarm.c). */
+        if (!disk && !vitals_flag(n, "memory_short") && !is_exhausted(n, ENGINE_QUEUES, ENGINE_MEMORY))
+            continue;
+        tell(q, "bad",
+             "they resume automatically when that node has free space; consumers are served meanwhile",
+             "AMQP publishers%s are blocked, as node %lld is low on %s; connections notified: %u",
+             memory ? " whose messages stay in memory" : "", vitals_number(n, "node"),
+             memory ? "memory" : "disk", blocked);
+        return;
+    }
+    if (!server_has_majority(q->server))
+        tell(q, "bad", "they resume automatically when it reaches a majority; see gomsgctl why writes",
+             "AMQP publishers are blocked, as this node is cut off; connections notified: %u", blocked);
+    else if (blocked != 0)
+        tell(q, "warn", "try again: the cause may just have ended", "AMQP connections that are blocked: %u",
+             blocked);
+}
+
+static double how_stuck(const struct api_count *c)
+{
+    return c->stream || (c->consumers != 0 && c->now.ready < BACKLOG) ? 0 : (double)c->now.ready;
+}
+
+static void explain_queue(struct inquiry *q, const json_t *queue)
+{
+    long long ready = vitals_number(queue, "ready"), in = vitals_number(queue, "in"),
+              out = vitals_number(queue, "out");
+    char what[600];
+
+    snprintf(what, sizeof(what), "queue %s of virtual host %s has %lld ready", vitals_text(queue, "name"),
+             vitals_text(queue, "vhost"), ready);
+    if (vitals_number(queue, "consumers") == 0 && out == 0)
+        tell(q, ready < BACKLOG ? "note" : "warn",
+             "start a consumer, or limit the queue's length with a policy", "%s and no consumer", what);
+    else if (json_is_null(json_object_get(queue, "out")))
+        tell(q, "note", "try again in a few seconds, when its rates are known", "%s", what);
+    else if (out == 0)
+        tell(q, "warn", "check whether its consumers hang; gomsgctl consumers names them",
+             "%s; its consumers hold %lld and acknowledge none", what, vitals_number(queue, "unacked"));
+    else if (in >= out)
+        tell(q, "warn", "add consumers, or raise their prefetch",
+             "%s; %lld messages per second arrive and %lld leave", what, in, out);
+    else
+        tell(q, "note", "wait, or add consumers", "%s, and will be empty in about %lld s", what,
+             ready / (out - in));
+}
+
+static void look_at_queues(struct inquiry *q)
+{
+    struct api_counts counts;
+    json_t *queues, *queue;
+    size_t i;
+
+    api_counts_ask(q->server, NULL, 0, &counts);
+    queues = server_heaviest_queues(q->server, &counts, how_stuck, NAMED_MAX + 1);
+    json_array_foreach (queues, i, queue) {
+        if (i < NAMED_MAX)
+            explain_queue(q, queue);
+        else
+            tell(q, "note", "gomsgctl top shows more", "further queues have messages waiting");
+    }
+    json_decref(queues);
+    api_counts_fini(&counts);
+}
+
+/* ---- outboxes ---- */
+
+static void look_at_outboxes(struct inquiry *q)
+{
+    const char *advice =
+        "check whether the target is full or has no leader; gomsgctl outbox on that node lists all";
+    json_t *n;
+    size_t i;
+
+    json_array_foreach (q->nodes, i, n) {
+        const json_t *outbox = json_object_get(n, "outbox"), *worst = json_object_get(outbox, "worst");
+        bool full = vitals_number(outbox, "full") != 0;
+
+        if (full || vitals_number(worst, "age") >= OUTBOX_SLOW_S)
+            tell(q, full ? "bad" : "warn", advice,
+                 "the outbox for %s %s %s on node %lld; waiting there: %lld, for %lld s",
+                 vitals_text(worst, "kind"), vitals_text(worst, "target"), full ? "is full" : "is behind",
+                 vitals_number(n, "node"), vitals_number(worst, "waiting"), vitals_number(worst, "age"));
+    }
+}
+
+/* ---- Kafka ---- */
+
+static void explain_running_group(struct inquiry *q, const json_t *group, const json_t *worst,
+                                  const char *what)
+{
+    size_t members = json_array_size(json_object_get(group, "members")),
+           partitions = json_array_size(json_object_get(group, "partitions"));
+    bool shares = strcmp(vitals_text(group, "type"), "share") == 0;
+
+    if (strcmp(vitals_text(group, "state"), "Stable") != 0)
+        tell(q, "warn", "if that lasts, look for a member that restarts or polls too seldom",
+             "%s and rebalances (%s)", what, vitals_text(group, "state"));
+    else if (partitions > 1 && vitals_number(worst, "lag") > vitals_number(group, "lag") / 4 * 3)
+        tell(q, "warn", "look for a hot key or a stuck member; gomsgctl groups lag names the member",
+             "%s, %lld of them in partition %lld of %s", what, vitals_number(worst, "lag"),
+             vitals_number(worst, "partition"), vitals_text(worst, "topic"));
+    else
+        tell(q, "warn",
+             shares || members < partitions ? "if the lag grows, add consumers"
+                                            : "if the lag grows, add partitions or make the consumers faster",
+             "%s; members: %zu, partitions: %zu", what, members, partitions);
+}
+
+static void explain_group(struct inquiry *q, const json_t *group)
+{
+    long long lag = vitals_number(group, "lag"), missed = 0;
+    json_t *p, *worst = NULL;
+    char what[400];
+    size_t i;
+
+    json_array_foreach (json_object_get(group, "partitions"), i, p) {
+        if (vitals_number(p, "lag") > vitals_number(worst, "lag"))
+            worst = p;
+        if (vitals_number(p, "lag") != 0)
+            missed += MAX_OF(vitals_number(p, "start") - vitals_number(p, "committed"), 0LL);
+    }
+    snprintf(what, sizeof(what), "group %.300s is %lld record%s behind", vitals_text(group, "name"), lag,
+             lag == 1 ? "" : "s");
+    if (missed != 0)
+        tell(q, "bad", "increase the topic's retention; gomsgctl groups reset sets where the group resumes",
+             "%s; %lld of them were deleted before it read them", what, missed);
+    else if (json_array_size(json_object_get(group, "members")) == 0)
+        tell(q, lag < BACKLOG ? "note" : "warn",
+             "start its consumers, or gomsgctl groups delete if it is no longer used",
+             "%s and has no members", what);
+    else if (lag >= BACKLOG)
+        explain_running_group(q, group, worst, what);
+}
+
+static void look_at_lag(struct inquiry *q)
+{
+    json_t *survey = server_groups(q->server, SLICE_NONE), *groups = server_laggards(survey, UINT32_MAX),
+           *group;
+    size_t i, before = json_array_size(q->rows);
+
+    json_array_foreach (groups, i, group) {
+        if (vitals_number(group, "lag") == 0)
+            break;
+        if (json_array_size(q->rows) - before == NAMED_MAX) {
+            tell(q, "note", "gomsgctl groups lists them", "further groups are behind");
+            break;
+        }
+        explain_group(q, group);
+    }
+    if (!vitals_flag(survey, "whole"))
+        tell(q, "warn", "see gomsgctl why writes",
+             "the lag of some groups is not known: a leader does not answer");
+    json_decref(groups);
+    json_decref(survey);
+}
+
+/* ---- the verb ---- */
+
+static const struct {
+    const char *name;
+    void (*look)(struct inquiry *q);
+} subjects[] = {
+    {"nodes", look_at_nodes},   {"writes", look_at_writes},           {"memory", look_at_memory},
+    {"disk", look_at_disks},    {"connections", look_at_connections}, {"publishers", look_at_publishers},
+    {"queues", look_at_queues}, {"outbox", look_at_outboxes},         {"lag", look_at_lag},
+};
+
+static bool has_refusal(struct server *s)
+{
+    struct bus_peer_info peers[64];
+    unsigned count = s->bus == NULL ? 0 : bus_peers(s->bus, peers, ARRAY_LEN(peers));
+
+    for (unsigned i = 0; i < count && i < ARRAY_LEN(peers); i++)
+        if (peers[i].refused[0] != '\0')
+            return true;
+    return false;
+}
+
+static void tell_not_ready(struct inquiry *q)
+{
+    struct server *s = q->server;
+    json_t *health = admin_cluster_health(s, 0, NULL, NULL), *reason;
+    size_t i;
+
+    q->subject = "nodes";
+    tell(q, "bad",
+         has_refusal(s) ? "a connection between nodes is refused; gomsgctl doctor says what to do"
+                        : "wait; gomsgctl status shows the progress",
+         "this node is %s and serves no clients; partitions recovered: %u", server_state_text(s),
+         __atomic_load_n(&s->recovered, __ATOMIC_RELAXED));
+    json_array_foreach (json_object_get(health, "reasons"), i, reason)
+        tell(q, "bad", "gomsgctl doctor checks the connections to the other nodes", "%s",
+             json_string_value(reason));
+    json_decref(health);
+}
+
+json_t *admin_why(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    struct inquiry q = {.server = s, .one_subject = argc != 0};
+    size_t first = 0, end = ARRAY_LEN(subjects);
+
+    while (argc != 0 && first < end && !slice_ieq(argv[0], subjects[first].name))
+        first++;
+    if (first == end) {
+        buf_put_str(why, "the subjects are:");
+        for (size_t i = 0; i < end; i++)
+            buf_printf(why, " %s", subjects[i].name);
+        return NULL;
+    }
+    q.rows = json_array();
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_READY) {
+        tell_not_ready(&q);
+        return q.rows;
+    }
+    q.nodes = server_vitals(s);
+    for (size_t i = first; i < (argc == 0 ? end : first + 1); i++) {
+        q.subject = subjects[i].name;
+        subjects[i].look(&q);
+    }
+    q.subject = argc == 0 ? "all" : q.subject;
+    if (json_array_size(q.rows) == 0)
+        tell(&q, "ok", "", "nothing is blocking clients");
+    json_decref(q.nodes);
+    return q.rows;
+}

@@ -1,0 +1,358 @@
+/* /api/console: who asks and what it may, the verbs that only look, and questions to other nodes. */
+#include "server/api/console/console.h"
+
+#include <semaphore.h>
+
+#include "protocols/resp/databases.h"
+#include "sasl/base64.h"
+
+/* ---- who asks ---- */
+
+bool console_is_local(const struct api_request *r)
+{
+    return r->call->from_loopback && CONFIG_GET(r->server->config, security_trust_loopback) != 0;
+}
+
+struct slice console_redis_user(const struct api_request *r)
+{
+    return r->user.data == NULL ? ACCESS_NOBODY_OF_REDIS : r->user;
+}
+
+void console_rules(struct server *s, struct slice user, struct acl_rules *ret)
+{
+    const struct topology *v = topology_pin(s->topology);
+
+    (void)acl_rules_of(ret, v, user);
+    acl_rules_bind(ret, v, user);
+    topology_unpin(s->topology);
+}
+
+bool console_rules_allow(const struct acl_rules *rules, const uint8_t *host, const char *command,
+                         struct slice argument)
+{
+    const struct slice argv[] = {slice_str(command), argument};
+    uint32_t at;
+
+    return acl_rules_check(rules, host, command_find(argv[0]), argv, ARRAY_LEN(argv), &at) == ACL_ALLOWED;
+}
+
+/* The user "default" without a password is nobody, too, whatever was given as one. No dialog of the
+ * browser is asked for: the page has its own form. */
+bool console_admits(struct api_request *r, struct slice user)
+{
+    struct acl_rules rules;
+    bool on, nopass;
+
+    if (user.data != NULL && !slice_eq(user, ACCESS_NOBODY_OF_REDIS))
+        return true;
+    console_rules(r->server, ACCESS_NOBODY_OF_REDIS, &rules);
+    on = rules.on;
+    nopass = rules.nopass;
+    acl_rules_fini(&rules);
+    if (user.data != NULL && !nopass)
+        return true;
+    if (on && nopass && api_is_to_own_name(r) &&
+        (console_is_local(r) || CONFIG_GET(r->server->config, security_allow_unauthenticated) != 0))
+        return true;
+    return api_fail(r, 401, "not_authorized", "Log in to continue");
+}
+
+static bool may_send_verbs(const struct api_request *r)
+{
+    struct acl_rules rules;
+    bool allowed;
+
+    console_rules(r->server, console_redis_user(r), &rules);
+    allowed = console_rules_allow(&rules, r->host, "gomsg", SLICE_LIT("status"));
+    acl_rules_fini(&rules);
+    return allowed;
+}
+
+static bool may_look(const struct api_request *r, const char *verb)
+{
+    struct access_question q = {.kind = RULE_VERB,
+                                .operations = MAY_RUN,
+                                .name = slice_str(verb),
+                                .host = r->host,
+                                .local = console_is_local(r),
+                                .verb = ACCESS_LOOKS};
+    const struct topology *v = api_pin(r);
+    struct access_rights *rights = access_rights_new(v, console_redis_user(r));
+    bool allowed = access_decide(rights, v, &q).allowed;
+
+    api_unpin(r);
+    access_rights_free(rights);
+    return allowed && may_send_verbs(r);
+}
+
+bool console_require_verb(struct api_request *r, const char *verb)
+{
+    char reason[128];
+
+    snprintf(reason, sizeof(reason), "This needs the tag monitoring, and no rule against verb:%s", verb);
+    return may_look(r, verb) || api_refuse(r, reason);
+}
+
+void api_console_session(struct api_request *r)
+{
+    json_t *may =
+        json_pack("{s:b, s:b, s:b}", "monitor", may_look(r, "status"), "manage",
+                  (r->tags & API_MANAGEMENT) != 0, "administer", (r->tags & API_ADMINISTRATOR) != 0);
+
+    api_answer(r, 200,
+               json_pack("{s:o, s:o, s:s, s:b, s:i, s:o}", "user",
+                         r->user.data == NULL ? json_null() : api_text(r->user), "node",
+                         api_text(slice_str(r->server->config->node_name)), "version", PACKAGE_VERSION,
+                         "clustered", server_is_clustered(r->server), "databases",
+                         (int)databases_count(r->server->resp), "may", may));
+}
+
+/* ---- verbs ---- */
+
+/* Those that the pages show. Others that only look may list all queues, or hold partitions for long.
+ * An argument is taken only where it cannot make another verb of the words. */
+static const struct verb {
+    const char *name;
+    bool takes_argument;
+} verbs[] = {
+    {"status", false},
+    {"doctor", false},
+    {"why", false},
+    {"partitions", false},
+    {"groups", false},
+    {"groups.lag", true},
+    {"groups.members", true},
+    {"cluster.status", false},
+    {"cluster.nodes", false},
+    {"cluster.partitions", false},
+    {"cluster.health", false},
+    {"cluster.events", true},
+    {"cluster.moves", false},
+};
+
+struct verb_call {
+    struct resp_admin_call call;
+    sem_t done;
+};
+
+static void verb_done(struct resp_admin_call *call)
+{
+    sem_post(&CONTAINER_OF(call, struct verb_call, call)->done);
+}
+
+static void run_verb(struct api_request *r, struct slice *argv, unsigned argc)
+{
+    struct verb_call v = {.call = {.worker = workers_get(r->server->workers, 0),
+                                   .done = verb_done,
+                                   .argv = argv,
+                                   .argc = argc,
+                                   .from_loopback = console_is_local(r),
+                                   .by = api_who(r),
+                                   .user = r->user}};
+
+    memcpy(v.call.host, r->host, sizeof(v.call.host));
+    CHECK(sem_init(&v.done, 0, 0) == 0);
+    admin_submit(r->server->admin, &v.call);
+    while (sem_wait(&v.done) < 0)
+        continue;
+    sem_destroy(&v.done);
+    if (v.call.err == 0) {
+        buf_put_slice(&r->call->out, buf_slice(&v.call.answer));
+        api_answer(r, 200, NULL);
+    } else {
+        api_bad(r, "%.*s", SHOWN(buf_slice(&v.call.answer)));
+    }
+    buf_fini(&v.call.answer);
+}
+
+static const struct verb *find_verb(struct slice name)
+{
+    enum access_verb kind;
+
+    for (const struct verb *v = verbs; v < verbs + ARRAY_LEN(verbs); v++)
+        if (slice_eq(name, slice_str(v->name)))
+            return admin_has_verb(name, false, &kind) && kind == ACCESS_LOOKS ? v : NULL;
+    return NULL;
+}
+
+void api_console_verb(struct api_request *r)
+{
+    const struct verb *v = find_verb(r->path.name);
+    struct slice argv[3], argument = http_call_parameter(r->call, "argument");
+    unsigned argc = 0;
+    size_t first;
+
+    if (v == NULL) {
+        api_not_found(r);
+        return;
+    }
+    first = strcspn(v->name, ".");
+    argv[argc++] = slice_of(v->name, first);
+    if (v->name[first] != '\0')
+        argv[argc++] = slice_str(v->name + first + 1);
+    if (argument.data != NULL)
+        argv[argc++] = argument;
+    if (argument.data != NULL && !v->takes_argument)
+        api_bad(r, "%s takes no argument", v->name);
+    else if (console_require_verb(r, v->name))
+        run_verb(r, argv, argc);
+}
+
+/* ---- queues, for those without a tag of the management API ---- */
+
+static void put_parameter(struct buf *query, const char *name, struct slice value)
+{
+    if (value.data == NULL)
+        return;
+    buf_put_lslice(query, slice_str(name));
+    buf_put_lslice(query, value);
+}
+
+/* A page of what the verb `queues` tells: the query is written again, so that it asks for no more. */
+void api_console_queues(struct api_request *r)
+{
+    static const char *const passed[] = {"page", "page_size", "name", "sort_reverse"};
+    struct slice sort = http_call_parameter(r->call, "sort");
+    struct buf query = {0};
+
+    if (!console_require_verb(r, "queues"))
+        return;
+    put_parameter(&query, "columns",
+                  SLICE_LIT("name,vhost,durable,exclusive,auto_delete,messages_ready,"
+                            "messages_unacknowledged,consumers"));
+    for (size_t i = 0; i < ARRAY_LEN(passed); i++)
+        put_parameter(&query, passed[i], http_call_parameter(r->call, passed[i]));
+    put_parameter(&query, "page", SLICE_LIT("1")); /* the first of a name counts */
+    if (slice_ieq(sort, "messages_ready") || slice_ieq(sort, "messages_unacknowledged") ||
+        slice_ieq(sort, "consumers") || slice_ieq(sort, "name"))
+        put_parameter(&query, "sort", sort);
+    buf_fini(&r->call->query);
+    r->call->query = query;
+    access_rights_free(r->rights);
+    r->rights = NULL;
+    api_queues(r);
+}
+
+/* ---- what handlers share ---- */
+
+bool console_number(struct api_request *r, const char *name, int64_t max, int64_t *ret)
+{
+    struct slice text = http_call_parameter(r->call, name);
+    int64_t number;
+
+    if (text.data == NULL)
+        return true;
+    if (!slice_to_i64(text, &number) || number < 0 || number > max)
+        return api_bad(r, "%s must be a whole number from 0 to %lld", name, (long long)max);
+    *ret = number;
+    return true;
+}
+
+json_t *console_bytes(struct slice bytes, size_t max)
+{
+    struct buf text = {0};
+    json_t *object;
+
+    if (bytes.data == NULL)
+        return json_null();
+    base64_put(&text, slice_of(bytes.data, MIN_OF(bytes.len, max)));
+    object = json_pack("{s:o, s:I}", "base64", api_text(buf_slice(&text)), "size", (json_int_t)bytes.len);
+    buf_fini(&text);
+    return object;
+}
+
+/* ---- questions ---- */
+
+struct buf console_question(enum console_question kind)
+{
+    struct buf question = {0};
+
+    buf_put_u8(&question, API_ASK_CONSOLE);
+    buf_put_u8(&question, (uint8_t)kind);
+    return question;
+}
+
+/* 0: none. */
+static uint32_t leader_of(const struct server *s, const struct topology *v, uint32_t partition)
+{
+    return api_node_of_queue(s, v, &(struct topo_queue){.partition = partition});
+}
+
+/* Takes the reports. */
+static json_t *answers_of(struct api_reports *reports)
+{
+    json_t *all = json_array();
+
+    for (const struct api_report *r = reports->of; r < reports->of + reports->count; r++)
+        if (r->answered)
+            json_array_append_new(all, json_loadb((const char *)r->bytes.data, r->bytes.len, 0, NULL));
+    api_reports_fini(reports);
+    return all;
+}
+
+json_t *console_ask_leader(struct server *s, uint32_t partition, struct buf *question)
+{
+    uint32_t node = leader_of(s, topology_pin(s->topology), partition);
+    struct api_reports reports;
+    json_t *all, *answer;
+
+    topology_unpin(s->topology);
+    if (node == 0) {
+        buf_fini(question);
+        return NULL;
+    }
+    api_ask_node(s, node, question, &reports);
+    all = answers_of(&reports);
+    answer = json_incref(json_array_get(all, 0));
+    json_decref(all);
+    return answer;
+}
+
+json_t *console_ask_all(struct server *s, struct buf *question, bool *ret_whole)
+{
+    struct api_reports reports;
+
+    api_ask_nodes(s, question, &reports);
+    *ret_whole = reports.whole;
+    return answers_of(&reports);
+}
+
+void console_pass_on(struct api_request *r, json_t *answer)
+{
+    const char *refused = json_string_value(json_object_get(answer, "refused"));
+    const char *failed = json_string_value(json_object_get(answer, "failed"));
+
+    if (answer == NULL)
+        api_fail(r, 503, "service_unavailable", "The partition has no leader that answers: try again");
+    else if (refused != NULL)
+        api_refuse(r, refused);
+    else if (failed != NULL)
+        api_fail(r, 503, "service_unavailable", "%s", failed);
+    else if (json_object_get(answer, "absent") != NULL)
+        api_not_found(r);
+    else
+        api_answer(r, 200, json_incref(answer));
+    json_decref(answer);
+}
+
+int console_report(struct server *s, struct reader *question, struct buf *out)
+{
+    static console_reporter *const reporters[] = {
+        [CONSOLE_KEYS] = console_report_keys,   [CONSOLE_VALUE] = console_report_value,
+        [CONSOLE_SIZES] = console_report_sizes, [CONSOLE_MESSAGES] = console_report_messages,
+        [CONSOLE_PULSE] = console_report_pulse,
+    };
+    unsigned kind = reader_u8(question);
+    json_t *answer;
+    size_t len;
+
+    if (kind == 0 || kind >= ARRAY_LEN(reporters))
+        return ERR_UNSUPPORTED;
+    answer = reporters[kind](s, question);
+    if (answer == NULL)
+        return ERR_NOT_LEADER;
+    len = json_dumpb(answer, NULL, 0, JSON_COMPACT);
+    buf_advance(out, json_dumpb(answer, (char *)buf_reserve(out, len), len, JSON_COMPACT));
+    json_decref(answer);
+    return 0;
+}

@@ -1,0 +1,503 @@
+/* Keys for the console: those with a prefix, folded at the next colon, and a window of one value.
+ *
+ * Both questions: user, host, name (lslices), database, partition, two numbers that say where to go
+ * on (uvarints). The name is the prefix, or the key.
+ *
+ * The leader asks the user's rules for the Redis command that would tell the same. Looking is no use
+ * of a key, so eviction does not notice it. */
+#include <math.h>
+
+#include "base/clock.h"
+#include "partition/key_reservation.h"
+#include "kv/stream.h"
+#include "protocols/resp/databases.h"
+#include "server/api/console/console.h"
+
+enum {
+    NAME_SHOWN = 1024,
+    KEYS_A_PAGE = 100,
+    FOLDERS_A_PAGE = 200,
+    SCAN_STEP = 16,      /* keys between two looks at the lock's waiters */
+    HOLD_US = 1000,      /* of the lock, though no worker waits */
+    QUESTION_US = 50000, /* other questions wait meanwhile */
+    REQUEST_US = 150000, /* then the page hears how far it got */
+    STRING_SHOWN = 64 << 10,
+    ITEMS_A_PAGE = 100,
+    ITEMS_MAX = 1000, /* a compact value comes all at once */
+    PAIRS_SHOWN = 32, /* of an entry of a stream */
+    ITEM_SHOWN = 4 << 10,
+    ITEMS_SHOWN = 256 << 10, /* behind so many bytes, of each item only the next */
+    ITEM_GLIMPSE = 48,
+};
+
+static const struct {
+    const char *length, *read;
+} commands_of[] = {
+    [KV_STRING] = {"strlen", "get"}, [KV_LIST] = {"llen", "lrange"},  [KV_SET] = {"scard", "smembers"},
+    [KV_ZSET] = {"zcard", "zrange"}, [KV_HASH] = {"hlen", "hgetall"}, [KV_STREAM] = {"xlen", "xrange"},
+};
+
+struct asked {
+    struct slice user, host, name;
+    uint64_t database, partition, from[2];
+};
+
+/* ---- on the leader ---- */
+
+struct look {
+    struct asked asked;
+    struct partition *partition;
+    struct partition_guard guard;
+    struct acl_rules rules;
+    bool may_all;
+    uint32_t db;
+    json_t *items;
+    json_t *folders; /* counts by the bytes of a name */
+    size_t shown;
+    bool cut;
+    struct kv_stream_id last;
+};
+
+static bool look_begin(struct look *l, struct server *s, struct reader *question)
+{
+    struct asked *a = &l->asked;
+
+    a->user = reader_lslice(question);
+    a->host = reader_lslice(question);
+    a->name = reader_lslice(question);
+    a->database = reader_uvarint(question);
+    a->partition = reader_uvarint(question);
+    a->from[0] = reader_uvarint(question);
+    a->from[1] = reader_uvarint(question);
+    if (question->bad || a->host.len != 16 || a->database >= KV_DATABASES ||
+        a->partition >= partitions_count(s->partitions))
+        return false;
+    l->partition = partitions_get(s->partitions, (uint32_t)a->partition);
+    l->db = database_of(s->resp, (uint32_t)a->database);
+    console_rules(s, a->user, &l->rules);
+    l->may_all = acl_rules_allow_all(&l->rules);
+    l->items = json_array();
+    l->folders = json_object();
+    return true;
+}
+
+static void look_end(struct look *l)
+{
+    acl_rules_fini(&l->rules);
+    json_decref(l->items);
+    json_decref(l->folders);
+}
+
+/* The same thread reports on queues and groups, which must not wait for a long script. */
+enum { SCRIPT_WAIT_MS = 250 };
+
+static bool enter(struct look *l, struct server *s)
+{
+    if (partition_state(l->partition) != PARTITION_OPEN ||
+        !partition_enter_within(l->partition, l->db, SCRIPT_WAIT_MS, &l->guard))
+        return false;
+    l->guard.kv.uses = KV_USES_UNTOLD;
+    if (partition_role(l->partition) == PARTITION_LEADER && partitions_lease_ok(s->partitions))
+        return true;
+    (void)partition_leave(&l->guard);
+    return false;
+}
+
+static bool may(const struct look *l, const char *command, struct slice key)
+{
+    return l->may_all || console_rules_allow(&l->rules, l->asked.host.data, command, key);
+}
+
+static uint64_t length_of(struct kv_ctx *c, struct slice key, enum kv_type type)
+{
+    struct kv_stream_info stream = {0};
+    uint64_t length = 0;
+
+    if (type == KV_STRING)
+        (void)kv_string_len(c, key, &length);
+    else if (type == KV_LIST)
+        (void)kv_list_len(c, key, &length);
+    else if (type != KV_STREAM)
+        (void)kv_elements_len(c, key, type, &length);
+    else if (kv_stream_info(c, key, &stream) == 0)
+        length = stream.length;
+    return length;
+}
+
+static json_t *describe(struct look *l, struct slice key, enum kv_type type)
+{
+    struct kv_ctx *c = &l->guard.kv;
+    json_t *row = json_pack("{s:o, s:s}", "name", console_bytes(key, NAME_SHOWN), "type", kv_type_name(type));
+    int64_t at_ms = kv_key_expire_time(c, key);
+
+    if (may(l, "pttl", key))
+        json_object_set_new(row, "ttl_ms", at_ms < 0 ? json_null() : json_integer(at_ms - c->now_ms));
+    if (may(l, commands_of[type].length, key))
+        json_object_set_new(row, "length", json_integer((json_int_t)length_of(c, key, type)));
+    return row;
+}
+
+static void count_in(json_t *counts, struct slice name, json_int_t more)
+{
+    json_t *count = json_object_getn(counts, (const char *)name.data, name.len);
+
+    if (count != NULL)
+        json_integer_set(count, json_integer_value(count) + more);
+    else
+        json_object_setn_new_nocheck(counts, (const char *)name.data, name.len, json_integer(more));
+}
+
+static void note_key(struct slice key, enum kv_type type, void *arg)
+{
+    struct look *l = arg;
+    struct slice prefix = l->asked.name;
+    size_t shown = MIN_OF(key.len, (size_t)NAME_SHOWN);
+    const uint8_t *colon;
+
+    if (key.len < prefix.len || !slice_eq(slice_of(key.data, prefix.len), prefix) || !may(l, "type", key))
+        return;
+    colon = shown <= prefix.len ? NULL : memchr(key.data + prefix.len, ':', shown - prefix.len);
+    if (colon != NULL)
+        count_in(l->folders, slice_of(key.data, (size_t)(colon + 1 - key.data)), 1);
+    else
+        json_array_append_new(l->items, describe(l, key, type));
+}
+
+static bool has_room(const json_t *keys, size_t room, const json_t *folders)
+{
+    return json_array_size(keys) < room && json_object_size(folders) < FOLDERS_A_PAGE;
+}
+
+/* from[0] is the cursor, from[1] how many keys are wanted. False: the partition is not available. */
+static bool scan(struct look *l, struct server *s)
+{
+    uint64_t *cursor = &l->asked.from[0], until_us = clock_mono_us() + QUESTION_US;
+    bool more;
+
+    do {
+        uint64_t leave_us;
+
+        if (!enter(l, s))
+            return false;
+        leave_us = clock_mono_us() + HOLD_US;
+        do {
+            *cursor = kv_scan(&l->guard.kv, *cursor, SCAN_STEP, note_key, l);
+            more = *cursor != 0 && has_room(l->items, l->asked.from[1], l->folders);
+        } while (more && !partition_is_wanted(l->partition) && clock_mono_us() < leave_us);
+        (void)partition_leave(&l->guard);
+    } while (more && clock_mono_us() < until_us);
+    return true;
+}
+
+/* The same counts by the base64 of each name. */
+static json_t *encoded(json_t *folders)
+{
+    json_t *all = json_object();
+
+    for (void *at = json_object_iter(folders); at != NULL; at = json_object_iter_next(folders, at)) {
+        json_t *name =
+            console_bytes(slice_of(json_object_iter_key(at), json_object_iter_key_len(at)), NAME_SHOWN);
+
+        json_object_set(all, json_string_value(json_object_get(name, "base64")), json_object_iter_value(at));
+        json_decref(name);
+    }
+    return all;
+}
+
+static json_t *refusal(const char *command)
+{
+    return json_pack("{s:o}", "refused", json_sprintf("The user's rules do not allow %s here", command));
+}
+
+/* NULL: it is allowed, and so is its database. */
+static json_t *refusal_of(const struct look *l, const char *command, struct slice argument)
+{
+    if (l->asked.database != 0 && !may(l, "select", SLICE_LIT("1")))
+        return refusal("select");
+    return may(l, command, argument) ? NULL : refusal(command);
+}
+
+json_t *console_report_keys(struct server *s, struct reader *question)
+{
+    struct look l = {0};
+    json_t *answer;
+
+    if (!look_begin(&l, s, question))
+        return NULL;
+    answer = refusal_of(&l, "scan", SLICE_LIT("0"));
+    if (answer == NULL && scan(&l, s))
+        answer = json_pack("{s:O, s:o, s:I}", "keys", l.items, "folders", encoded(l.folders), "cursor",
+                           (json_int_t)l.asked.from[0]);
+    look_end(&l);
+    return answer;
+}
+
+/* ---- a value ---- */
+
+static json_t *item_bytes(struct look *l, struct slice bytes)
+{
+    size_t max = l->shown < ITEMS_SHOWN ? ITEM_SHOWN : ITEM_GLIMPSE;
+
+    l->shown += MIN_OF(bytes.len, max);
+    return console_bytes(bytes.data == NULL ? SLICE_LIT("") : bytes, max);
+}
+
+static bool takes_item(struct look *l)
+{
+    l->cut = json_array_size(l->items) == ITEMS_MAX;
+    return !l->cut;
+}
+
+static void note_value(struct slice value, void *arg)
+{
+    struct look *l = arg;
+
+    if (takes_item(l))
+        json_array_append_new(l->items, json_pack("{s:o}", "value", item_bytes(l, value)));
+}
+
+static void note_member(struct slice name, struct slice value, void *arg)
+{
+    (void)value;
+    note_value(name, arg);
+}
+
+static void note_field(struct slice name, struct slice value, void *arg)
+{
+    struct look *l = arg;
+
+    if (takes_item(l))
+        json_array_append_new(
+            l->items, json_pack("{s:o, s:o}", "field", item_bytes(l, name), "value", item_bytes(l, value)));
+}
+
+/* JSON has no number for an infinite score. */
+static void note_scored(struct slice member, double score, void *arg)
+{
+    struct look *l = arg;
+    json_t *number = isinf(score) ? json_string(score < 0 ? "-inf" : "inf") : json_real(score);
+
+    json_array_append_new(l->items, json_pack("{s:o, s:o}", "score", number, "value", item_bytes(l, member)));
+}
+
+static json_t *pair_text(uint64_t first, uint64_t second)
+{
+    return json_sprintf("%llu-%llu", (unsigned long long)first, (unsigned long long)second);
+}
+
+static void note_entry(struct kv_stream_entry *e, void *arg)
+{
+    struct look *l = arg;
+    json_t *fields = json_array();
+    uint64_t pairs = e->pairs;
+
+    for (uint64_t i = 0; i < MIN_OF(pairs, (uint64_t)PAIRS_SHOWN); i++) {
+        struct slice name, value;
+
+        kv_stream_pair(e, &name, &value);
+        json_array_append_new(fields, json_pack("[o, o]", item_bytes(l, name), item_bytes(l, value)));
+    }
+    l->last = e->id;
+    json_array_append_new(l->items, json_pack("{s:o, s:o, s:I}", "id", pair_text(e->id.ms, e->id.seq),
+                                              "fields", fields, "field_count", (json_int_t)pairs));
+}
+
+/* These return where the next window begins; NULL: there is none. */
+static json_t *read_string(struct look *l)
+{
+    struct slice value = SLICE_NONE;
+    uint64_t from;
+
+    (void)kv_string_get(&l->guard.kv, l->asked.name, &value);
+    from = MIN_OF(l->asked.from[0], (uint64_t)value.len);
+    value = value.len == 0 ? SLICE_LIT("") : slice_of(value.data + from, value.len - from);
+    json_array_append_new(l->items, json_pack("{s:o}", "value", console_bytes(value, STRING_SHOWN)));
+    return value.len > STRING_SHOWN ? pair_text(from + STRING_SHOWN, 0) : NULL;
+}
+
+static json_t *read_stream(struct look *l)
+{
+    struct kv_stream_id from = {l->asked.from[0], l->asked.from[1]};
+    struct kv_stream_info info = {0};
+    uint64_t count = 0;
+
+    (void)kv_stream_info(&l->guard.kv, l->asked.name, &info);
+    (void)kv_stream_range(&l->guard.kv, l->asked.name, from, KV_STREAM_ID_MAX, ITEMS_A_PAGE, false,
+                          note_entry, l, &count);
+    if (count == 0 || kv_stream_id_cmp(l->last, info.last) >= 0 || !kv_stream_id_next(&l->last))
+        return NULL;
+    return pair_text(l->last.ms, l->last.seq);
+}
+
+static json_t *read_ordered(struct look *l, enum kv_type type)
+{
+    struct kv_ctx *c = &l->guard.kv;
+    uint64_t from = l->asked.from[0], length = length_of(c, l->asked.name, type), count;
+
+    if (from >= length)
+        return NULL;
+    count = MIN_OF(length - from, (uint64_t)ITEMS_A_PAGE);
+    if (type == KV_ZSET)
+        (void)kv_zset_walk(c, l->asked.name, from, count, false, note_scored, l);
+    else
+        (void)kv_list_range(c, l->asked.name, (int64_t)from, (int64_t)(from + count - 1), note_value, l,
+                            &count);
+    return from + count < length ? pair_text(from + count, 0) : NULL;
+}
+
+static json_t *read_window(struct look *l, enum kv_type type)
+{
+    uint64_t cursor;
+
+    if (type == KV_STRING)
+        return read_string(l);
+    if (type == KV_STREAM)
+        return read_stream(l);
+    if (type == KV_LIST || type == KV_ZSET)
+        return read_ordered(l, type);
+    cursor = kv_elements_scan(&l->guard.kv, l->asked.name, type, l->asked.from[0], ITEMS_A_PAGE,
+                              type == KV_HASH ? note_field : note_member, l);
+    return cursor == 0 ? NULL : pair_text(cursor, 0);
+}
+
+static json_t *read_key(struct look *l)
+{
+    struct slice key = l->asked.name;
+    enum kv_type type = kv_key_type(&l->guard.kv, key);
+    json_t *answer, *next;
+
+    if (type == KV_NONE)
+        return json_pack("{s:b}", "absent", 1);
+    if (!may(l, commands_of[type].read, key))
+        return refusal(commands_of[type].read);
+    answer = describe(l, key, type);
+    next = read_window(l, type);
+    json_object_update_new(answer, json_pack("{s:O, s:o?, s:b, s:I}", "items", l->items, "next", next, "cut",
+                                             l->cut, "partition", (json_int_t)l->asked.partition));
+    return answer;
+}
+
+json_t *console_report_value(struct server *s, struct reader *question)
+{
+    struct look l = {0};
+    json_t *answer;
+
+    if (!look_begin(&l, s, question))
+        return NULL;
+    answer = refusal_of(&l, "type", l.asked.name);
+    if (answer == NULL && enter(&l, s)) {
+        answer = read_key(&l);
+        (void)partition_leave(&l.guard);
+    }
+    look_end(&l);
+    return answer;
+}
+
+/* ---- on the node that was asked ---- */
+
+static bool read_digits(struct slice *text, uint64_t *ret)
+{
+    size_t n = 0;
+
+    for (*ret = 0; n < text->len && text->data[n] >= '0' && text->data[n] <= '9'; n++)
+        if (__builtin_mul_overflow(*ret, 10, ret) || __builtin_add_overflow(*ret, text->data[n] - '0', ret))
+            return false;
+    *text = slice_of(text->data + n, text->len - n);
+    return n != 0;
+}
+
+static bool read_pair(struct slice text, uint64_t ret[2])
+{
+    if (!read_digits(&text, &ret[0]) || text.len == 0 || text.data[0] != '-')
+        return false;
+    text = slice_of(text.data + 1, text.len - 1);
+    return read_digits(&text, &ret[1]) && text.len == 0;
+}
+
+static bool read_request(struct api_request *r, const char *name, struct asked *ret)
+{
+    struct slice from = http_call_parameter(r->call, "from");
+    int64_t database = 0;
+
+    *ret = (struct asked){console_redis_user(r),
+                          slice_of(r->host, sizeof(r->host)),
+                          http_call_parameter(r->call, name),
+                          0,
+                          0,
+                          {0, 0}};
+    if (!console_number(r, "db", (int64_t)databases_count(r->server->resp) - 1, &database))
+        return false;
+    ret->database = (uint64_t)database;
+    return from.data == NULL || read_pair(from, ret->from) ||
+           api_bad(r, "from must be the `next` of an earlier answer");
+}
+
+static json_t *ask(struct server *s, enum console_question kind, const struct asked *a)
+{
+    struct buf question = console_question(kind);
+
+    buf_put_lslice(&question, a->user);
+    buf_put_lslice(&question, a->host);
+    buf_put_lslice(&question, a->name);
+    buf_put_uvarint(&question, a->database);
+    buf_put_uvarint(&question, a->partition);
+    buf_put_uvarint(&question, a->from[0]);
+    buf_put_uvarint(&question, a->from[1]);
+    return console_ask_leader(s, (uint32_t)a->partition, &question);
+}
+
+/* Takes a leader's answer into the page, and moves on. A partition without one is passed over. */
+static void gather(json_t *page, json_t *answer, struct asked *a)
+{
+    json_t *folders = json_object_get(answer, "folders");
+
+    if (answer == NULL)
+        json_array_append_new(json_object_get(page, "missing"), json_integer((json_int_t)a->partition));
+    json_array_extend(json_object_get(page, "keys"), json_object_get(answer, "keys"));
+    for (void *at = json_object_iter(folders); at != NULL; at = json_object_iter_next(folders, at))
+        count_in(json_object_get(page, "folders"), slice_str(json_object_iter_key(at)),
+                 json_integer_value(json_object_iter_value(at)));
+    if (json_object_get(answer, "refused") != NULL)
+        json_object_update(page, answer);
+    a->from[0] = (uint64_t)json_integer_value(json_object_get(answer, "cursor"));
+    a->partition += a->from[0] == 0;
+    json_decref(answer);
+}
+
+void api_console_keys(struct api_request *r)
+{
+    uint64_t partitions = partitions_count(r->server->partitions), until_us = clock_mono_us() + REQUEST_US;
+    json_t *page, *keys;
+    struct asked a;
+
+    if (!read_request(r, "prefix", &a))
+        return;
+    a.partition = a.from[0];
+    a.from[0] = a.from[1];
+    page = json_pack("{s:[], s:{}, s:[], s:I}", "keys", "folders", "missing", "partitions",
+                     (json_int_t)partitions);
+    keys = json_object_get(page, "keys");
+    while (a.partition < partitions && has_room(keys, KEYS_A_PAGE, json_object_get(page, "folders"))) {
+        a.from[1] = KEYS_A_PAGE - json_array_size(keys);
+        gather(page, ask(r->server, CONSOLE_KEYS, &a), &a);
+        if (json_object_get(page, "refused") != NULL || clock_mono_us() >= until_us)
+            break;
+    }
+    json_object_set_new(page, "next",
+                        a.partition < partitions ? pair_text(a.partition, a.from[0]) : json_null());
+    console_pass_on(r, page);
+}
+
+void api_console_key(struct api_request *r)
+{
+    struct asked a;
+
+    if (!read_request(r, "name", &a))
+        return;
+    if (a.name.data == NULL) {
+        api_bad(r, "name is missing");
+        return;
+    }
+    a.partition = placement_of_key(a.name, partitions_count(r->server->partitions));
+    console_pass_on(r, ask(r->server, CONSOLE_VALUE, &a));
+}

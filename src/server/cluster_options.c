@@ -1,0 +1,208 @@
+/* Options that all nodes of a cluster have alike (SHARED and AGREED in options.def).
+ *
+ * The topology keeps their values, and each node follows it: a client finds the same promises whichever node
+ * leads, and leases end when the controller believes so (rule 20, leases). A cluster that has no value yet
+ * takes the controller's own. `config set` on any node, and a file that was changed and is read again,
+ * propose another; it is answered when every node that is not fenced has it (rule 17, metadata). */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/diag.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/topology/commands.h"
+#include "cluster/topology/precondition.h"
+#include "server/internal.h"
+
+#define FACTOR "cluster.replication_factor"
+#define MIN_INSYNC "cluster.min_insync"
+
+enum { VALUE_MAX = 64, SETTLE_AGAIN_US = 5000000 };
+
+/* The cluster's value as text; false: it has none. Two have a place of their own in the topology. */
+static bool value_in(const struct topology *v, const char *name, char text[VALUE_MAX])
+{
+    struct slice value = topo_config(v, name);
+    uint32_t number = strcmp(name, FACTOR) == 0       ? v->replication_factor
+                      : strcmp(name, MIN_INSYNC) == 0 ? v->min_insync
+                                                      : 0;
+
+    if (number != 0)
+        snprintf(text, VALUE_MAX, "%u", number);
+    else if (value.data != NULL && value.len < VALUE_MAX)
+        snprintf(text, VALUE_MAX, "%.*s", (int)value.len, (const char *)value.data);
+    else
+        return false;
+    return true;
+}
+
+static bool has_own_place(const char *name)
+{
+    return strcmp(name, FACTOR) == 0 || strcmp(name, MIN_INSYNC) == 0;
+}
+
+static void each_shared(struct server *s, void (*fn)(struct server *s, const char *name))
+{
+    for (unsigned i = 0; i < config_option_count(); i++) {
+        struct config_option o;
+        char name[VALUE_MAX];
+
+        config_option_at(i, &o);
+        if (!o.shared)
+            continue;
+        CHECK(snprintf(name, sizeof(name), "%s.%s", o.section, o.name) < (int)sizeof(name));
+        fn(s, name);
+    }
+}
+
+/* ---- following, on the control worker
+ * ------------------------------------------------------------------------------ */
+
+static void follow(struct server *s, const char *name)
+{
+    struct buf own = {0}, where = {0};
+    char value[VALUE_MAX];
+
+    if (!value_in(topology_view(s->topology), name, value) || config_take(s->config, name, value) != 0)
+        return;
+    if (config_differs(s->config, name, &own, &where))
+        diag_warn(
+            "local option ignored: the cluster-wide value overrides it",
+            "option=%s cluster=%s own=%.*s at=\"%.*s\" hint=\"gomsgctl config set %s VALUE changes it on all "
+            "nodes\"",
+            name, value, (int)own.len, (const char *)own.data, (int)where.len, (const char *)where.data,
+            name);
+    buf_fini(&own);
+    buf_fini(&where);
+}
+
+/* A proposal that nobody waits for. */
+struct sharing {
+    struct topology_proposal p;
+    struct server *s;
+    char *name, *value; /* owned; NULL unless this node follows it already */
+    unsigned tries;
+};
+
+/* CLUSTER_SETTINGS writes both of its options, so the other one is guarded. */
+static void encode(struct server *s, const char *name, const char *value, struct buf *out)
+{
+    const struct topology *v = topology_pin(s->topology);
+    uint32_t number = (uint32_t)strtoul(value, NULL, 10);
+
+    if (strcmp(name, FACTOR) == 0) {
+        topo_cmd_guard(out, v, TOPO_OF_MIN_INSYNC, SLICE_NONE);
+        topo_cmd_cluster_settings(out, number, MIN_OF(v->min_insync, number));
+    } else if (strcmp(name, MIN_INSYNC) == 0) {
+        topo_cmd_guard(out, v, TOPO_OF_FACTOR, SLICE_NONE);
+        topo_cmd_cluster_settings(out, v->replication_factor, number);
+    } else {
+        topo_cmd_config_put(out, slice_str(name), slice_str(value));
+    }
+    topology_unpin(s->topology);
+}
+
+/* On the control worker. */
+static void done(struct topology_proposal *p)
+{
+    struct sharing *x = CONTAINER_OF(p, struct sharing, p);
+
+    buf_fini(&p->command);
+    if (p->err == ERR_MISMATCH && x->name != NULL && ++x->tries < TOPO_GUARD_TRIES) {
+        encode(x->s, x->name, x->value, &p->command);
+        topology_propose(x->s->topology, p);
+        return;
+    }
+    if (p->err < 0 && x->name != NULL && p->err != ERR_CLOSED) {
+        diag_warn("an option was not changed on all nodes", "error=\"%s\"", topology_answer_text(p->err));
+        each_shared(x->s, follow);
+    }
+    mem_free(x->name);
+    mem_free(x->value);
+    mem_free(x);
+}
+
+static struct sharing *sharing_new(struct server *s)
+{
+    struct sharing *x = mem_zalloc(sizeof(*x));
+
+    x->s = s;
+    x->p.done = done;
+    return x;
+}
+
+/* The controller's own value, where the cluster has none. */
+static void settle(struct server *s, const char *name)
+{
+    const struct topology *v = topology_view(s->topology);
+    struct sharing *x;
+    char value[VALUE_MAX];
+    struct buf own = {0};
+
+    if (has_own_place(name) || value_in(v, name, value))
+        return;
+    x = sharing_new(s);
+    CHECK(config_get(s->config, name, &own) == 0);
+    topo_cmd_guard(&x->p.command, v, TOPO_OF_SETTING, slice_str(name));
+    topo_cmd_config_put(&x->p.command, slice_str(name), buf_slice(&own));
+    buf_fini(&own);
+    topology_propose(s->topology, &x->p);
+}
+
+void server_follow_shared(struct server *s)
+{
+    const struct topology *v = topology_view(s->topology);
+    uint64_t now = clock_mono_us();
+
+    if (v->configs.root != s->shared_root || v->replication_factor != s->shared_factor ||
+        v->min_insync != s->shared_min_insync) {
+        s->shared_root = v->configs.root;
+        s->shared_factor = v->replication_factor;
+        s->shared_min_insync = v->min_insync;
+        s->shared_settled_us = 0;
+        each_shared(s, follow);
+    }
+    if (topology_is_leading(s->topology) && v->partitions != NULL &&
+        (s->shared_settled_us == 0 || now - s->shared_settled_us > SETTLE_AGAIN_US)) {
+        s->shared_settled_us = now;
+        each_shared(s, settle);
+    }
+}
+
+/* ---- changing
+ * ------------------------------------------------------------------------------------------------------ */
+
+int server_share_option(void *arg, const char *name, const char *value, struct buf *why)
+{
+    struct server *s = arg;
+    int err = ERR_MISMATCH;
+
+    if (!server_has_majority(s)) {
+        buf_printf(why, "%s is the same on all nodes, and this one reaches no majority of them\n", name);
+        return ERR_NO_LEADER;
+    }
+    /* A client's CONFIG SET on a worker does not wait, and its next CONFIG GET shows the value. */
+    if (worker_current() != NULL) {
+        struct sharing *x = sharing_new(s);
+
+        encode(s, name, value, &x->p.command);
+        (void)config_take(s->config, name, value);
+        x->name = mem_strdup(name);
+        x->value = mem_strdup(value);
+        topology_propose(s->topology, &x->p);
+        return 0;
+    }
+    for (unsigned i = 0; i < TOPO_GUARD_TRIES && err == ERR_MISMATCH; i++) {
+        struct topology_proposal p = {0};
+
+        encode(s, name, value, &p.command);
+        err = topology_propose_wait(s->topology, &p);
+        buf_fini(&p.command);
+    }
+    if (err < 0)
+        buf_printf(why, "%s: %s\n", name, topology_answer_text(err));
+    return err;
+}

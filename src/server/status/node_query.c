@@ -1,0 +1,325 @@
+/* Asking the other nodes, and answering them. Answers are made on a thread of their own, since
+ * they wait for workers and for partitions; it also opens the queues that a report had no time for,
+ * and makes the notes for rates. */
+#include "server/status/node_query.h"
+
+#include <semaphore.h>
+
+#include "base/clock.h"
+#include "base/thread.h"
+#include "protocols/amqp/stats/client_list.h"
+#include "server/api/console/console.h"
+#include "server/status/groups.h"
+#include "server/sink/sink.h"
+#include "server/status/node_stats.h"
+
+enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, REPORT_LEVEL = 3, READY_AGAIN_US = 500000 };
+
+struct api {
+    struct server *server;
+    struct bus *bus; /* NULL: a node alone */
+    struct mutex lock;
+    pthread_cond_t news;
+    struct list questions GUARDED_BY(lock);
+    unsigned waiting GUARDED_BY(lock);
+    bool opens GUARDED_BY(lock);
+    bool stopping GUARDED_BY(lock);
+    pthread_t thread;
+    struct api_notes *notes; /* owned */
+    uint64_t note_due_us;    /* the thread's own */
+};
+
+struct question {
+    struct list node;
+    struct bus *bus;
+    struct bus_request *request;
+    struct buf bytes, answer;
+    int err;
+};
+
+static struct worker *data_worker(const struct server *s)
+{
+    return workers_extra(s->workers, 1);
+}
+
+struct api_notes *api_notes_of(const struct server *s)
+{
+    return s->api->notes;
+}
+
+/* ---- answering ---- */
+
+static void open_the_rest(struct api *a)
+{
+    mutex_lock(&a->lock);
+    a->opens = true;
+    pthread_cond_signal(&a->news);
+    mutex_unlock(&a->lock);
+}
+
+static void report_node(struct server *s, struct buf *out)
+{
+    json_t *facts = api_node_facts(s);
+    size_t len = json_dumpb(facts, NULL, 0, JSON_COMPACT);
+
+    buf_advance(out, json_dumpb(facts, (char *)buf_reserve(out, len), len, JSON_COMPACT));
+    json_decref(facts);
+}
+
+static int report(struct api *a, struct slice question, struct buf *out)
+{
+    struct server *s = a->server;
+    struct reader r = reader_of(question);
+    enum api_question kind = reader_u8(&r);
+    enum amqp_census_depth depth = kind == API_ASK_CENSUS ? reader_u8(&r) : AMQP_CENSUS_COUNTS;
+    struct amqp_choice which = {0};
+
+    if (kind == API_ASK_CENSUS || kind == API_ASK_CLOSE) {
+        which.name = reader_lslice(&r);
+        which.user = reader_lslice(&r);
+    }
+    if (r.bad)
+        return ERR_MALFORMED;
+    switch (kind) {
+    case API_ASK_COUNTS:
+        if (api_counts_report(s, &r, out))
+            open_the_rest(a);
+        return 0;
+    case API_ASK_CENSUS:
+        amqp_census_take(s->amqp, &which, depth, out);
+        return 0;
+    case API_ASK_CLOSE:
+        buf_put_uvarint(out, amqp_census_close(s->amqp, &which, reader_lslice(&r)));
+        return 0;
+    case API_ASK_CONSOLE:
+        return console_report(s, &r, out);
+    case API_ASK_FLOWS:
+        api_notes_of_flows(a->notes, s, out);
+        return 0;
+    case API_ASK_GROUPS:
+        return server_groups_report(s, &r, out);
+    case API_ASK_SINKS:
+        return sinks_report(s, &r, out);
+    case API_ASK_VITALS:
+        server_vitals_report(s, out);
+        return 0;
+    case API_ASK_NODE:
+        report_node(s, out);
+        return 0;
+    }
+    return ERR_UNSUPPORTED;
+}
+
+static void reply(struct worker *w, void *arg)
+{
+    struct question *q = arg;
+
+    (void)w;
+    bus_reply(q->bus, q->request, q->err, buf_slice(&q->answer));
+}
+
+static void answer(struct api *a, struct question *q, bool stopping)
+{
+    q->err = stopping ? ERR_CLOSED : report(a, buf_slice(&q->bytes), &q->answer);
+    worker_run(data_worker(a->server), reply, q);
+    buf_fini(&q->bytes);
+    buf_fini(&q->answer);
+    mem_free(q);
+}
+
+/* Returns when the next one is due. */
+static uint64_t note_if_due(struct api *a)
+{
+    if (clock_mono_us() >= a->note_due_us) {
+        bool ready = __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) == SERVER_READY;
+        uint64_t rest_us = ready ? api_notes_take(a->notes, a->server) : READY_AGAIN_US;
+
+        a->note_due_us = clock_mono_us() + rest_us;
+    }
+    return a->note_due_us;
+}
+
+static void *reports_main(void *arg)
+{
+    struct api *a = arg;
+
+    for (;;) {
+        struct question *q = NULL;
+        struct buf unused = {0};
+        uint64_t due_us = note_if_due(a);
+        bool stopping, opens = false;
+
+        mutex_lock(&a->lock);
+        while (a->waiting == 0 && !a->opens && !a->stopping && cond_wait_until(&a->news, &a->lock, due_us))
+            continue;
+        stopping = a->stopping;
+        if (a->waiting != 0) {
+            q = CONTAINER_OF(list_pop_front(&a->questions), struct question, node);
+            a->waiting--;
+        } else {
+            opens = a->opens;
+            a->opens = false;
+        }
+        mutex_unlock(&a->lock);
+        if (q != NULL)
+            answer(a, q, stopping);
+        else if (stopping)
+            return NULL;
+        else if (opens)
+            (void)report(a, slice_of(&(uint8_t){API_ASK_COUNTS}, 1), &unused);
+        buf_fini(&unused);
+    }
+}
+
+static void hear_question(void *arg, const struct bus_peer *from, struct bus_request *request,
+                          struct slice payload)
+{
+    struct api *a = arg;
+    struct question *q = NULL;
+
+    (void)from;
+    if (request == NULL)
+        return;
+    mutex_lock(&a->lock);
+    if (!a->stopping && a->waiting < QUESTIONS_MAX &&
+        __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) == SERVER_READY) {
+        q = mem_zalloc(sizeof(*q));
+        q->bus = a->bus;
+        q->request = request;
+        buf_put_slice(&q->bytes, payload);
+        list_push_back(&a->questions, &q->node);
+        a->waiting++;
+        pthread_cond_signal(&a->news);
+    }
+    mutex_unlock(&a->lock);
+    if (q == NULL)
+        bus_reply(a->bus, request, ERR_BUSY, SLICE_NONE);
+}
+
+struct api *api_new(struct server *s)
+{
+    struct api *a = mem_zalloc(sizeof(*a));
+
+    a->server = s;
+    a->notes = api_notes_new();
+    a->bus = s->bus;
+    mutex_init(&a->lock);
+    list_init(&a->questions);
+    cond_init_monotonic(&a->news);
+    CHECK(thread_start(&a->thread, "reports", reports_main, a) == 0);
+    if (a->bus != NULL)
+        bus_handle(a->bus, BUS_REPORT, hear_question, a);
+    return a;
+}
+
+void api_stop(struct api *a)
+{
+    if (a == NULL)
+        return;
+    mutex_lock(&a->lock);
+    a->stopping = true;
+    pthread_cond_signal(&a->news);
+    mutex_unlock(&a->lock);
+    CHECK(pthread_join(a->thread, NULL) == 0);
+}
+
+void api_free(struct api *a)
+{
+    if (a == NULL)
+        return;
+    api_notes_free(a->notes);
+    pthread_cond_destroy(&a->news);
+    mutex_fini(&a->lock);
+    mem_free(a);
+}
+
+/* ---- asking ---- */
+
+struct asking {
+    struct bus *bus;
+    struct slice question;
+    struct api_reports *reports; /* the first is this node's */
+    struct call {
+        struct bus_call call;
+        struct api_report *report;
+        sem_t *answers;
+    } * calls;
+    sem_t answers;
+};
+
+static void hear_answer(struct bus_call *c, int err, struct slice payload)
+{
+    struct call *call = CONTAINER_OF(c, struct call, call);
+
+    call->report->answered = err == 0;
+    if (err == 0)
+        buf_put_slice(&call->report->bytes, payload);
+    sem_post(call->answers);
+}
+
+static void ask_others(struct worker *w, void *arg)
+{
+    struct asking *a = arg;
+
+    for (unsigned i = 1; i < a->reports->count; i++) {
+        a->calls[i] = (struct call){{.worker = w, .done = hear_answer}, &a->reports->of[i], &a->answers};
+        bus_call(a->bus, a->reports->of[i].node, BUS_REPORT, a->question, ANSWER_MS, &a->calls[i].call);
+    }
+}
+
+static bool note_node(const struct topo_node *n, void *arg)
+{
+    struct api_reports *reports = arg;
+
+    if (n->id == reports->of[0].node || n->state == TOPO_NODE_FENCED)
+        return true;
+    reports->of[reports->count++].node = n->id;
+    return true;
+}
+
+/* `only` 0: all nodes. */
+static void ask(struct server *s, uint32_t only, struct buf *question, struct api_reports *ret)
+{
+    struct asking a = {.bus = s->api->bus, .question = buf_slice(question), .reports = ret};
+    const struct topology *v = topology_pin(s->topology);
+    bool others_can = v->level >= REPORT_LEVEL;
+
+    *ret = (struct api_reports){.of = mem_calloc(v->nodes.count + 1, sizeof(*ret->of)), .count = 1};
+    ret->of[0].node = topology_node_id(s->topology);
+    if (a.bus != NULL && only == 0)
+        topo_each_node(v, note_node, ret);
+    else if (a.bus != NULL && topo_node_find(v, only) != NULL)
+        note_node(topo_node_find(v, only), ret);
+    topology_unpin(s->topology);
+    a.calls = mem_calloc(ret->count, sizeof(*a.calls));
+    CHECK(sem_init(&a.answers, 0, 0) == 0);
+    if (others_can && ret->count > 1)
+        worker_run(data_worker(s), ask_others, &a);
+    if (only == 0 || only == ret->of[0].node)
+        ret->whole = ret->of[0].answered = report(s->api, a.question, &ret->of[0].bytes) == 0;
+    for (unsigned i = 1; others_can && i < ret->count; i++)
+        while (sem_wait(&a.answers) < 0)
+            continue;
+    for (unsigned i = 1; i < ret->count; i++)
+        ret->whole = ret->whole && ret->of[i].answered;
+    sem_destroy(&a.answers);
+    mem_free(a.calls);
+    buf_fini(question);
+}
+
+void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *ret)
+{
+    ask(s, 0, question, ret);
+}
+
+void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret)
+{
+    ask(s, node, question, ret);
+}
+
+void api_reports_fini(struct api_reports *reports)
+{
+    for (unsigned i = 0; i < reports->count; i++)
+        buf_fini(&reports->of[i].bytes);
+    mem_free(reports->of);
+}

@@ -1,0 +1,416 @@
+/* See node_stats.h. */
+#include "server/status/node_stats.h"
+
+#include <stdlib.h>
+#include <time.h>
+
+#include "base/budget.h"
+#include "base/clock.h"
+#include "cluster/topology/moves.h"
+#include "io/connection_limit.h"
+#include "metrics/totals.h"
+#include "protocols/resp/admin/write_status.h"
+#include "server/admin/admin_outbox.h"
+#include "server/status/groups.h"
+#include "server/system_limits.h"
+
+enum { ROWS_MAX = 1000 };
+
+/* ---- this node ---- */
+
+/* "latency" has a bucket of struct hist and its count in turn, for those that are not empty. */
+static json_t *protocol_json(struct server *s, const char *protocol)
+{
+    json_t *latency = json_array();
+    struct metrics_totals t;
+
+    metrics_protocol_totals(protocol, "gomsg", &t); /* watching is no traffic */
+    for (unsigned i = 0; i < HIST_BUCKETS; i++) {
+        if (t.latency.buckets[i] == 0)
+            continue;
+        json_array_append_new(latency, json_integer(i));
+        json_array_append_new(latency, json_integer((json_int_t)t.latency.buckets[i]));
+    }
+    return json_pack("{s:i, s:I, s:I, s:I, s:I, s:o}", "connections", (int)server_connections(s, protocol),
+                     "requests", (json_int_t)hist_count(&t.latency), "errors", (json_int_t)t.errors,
+                     "bytes_in", (json_int_t)t.bytes_in, "bytes_out", (json_int_t)t.bytes_out, "latency",
+                     latency);
+}
+
+static void set_number(json_t *row, const char *key, uint64_t number)
+{
+    json_object_set_new(row, key, json_integer((json_int_t)number));
+}
+
+static void add_partitions(struct server *s, json_t *row)
+{
+    uint64_t keys = 0, leads = 0;
+
+    for (uint32_t i = 0; i < partitions_count(s->partitions); i++) {
+        struct partition *p = partitions_get(s->partitions, i);
+        struct partition_info info;
+
+        if (partition_role(p) < PARTITION_LEADER)
+            continue;
+        partition_info(p, &info);
+        keys += info.keys;
+        leads++;
+    }
+    set_number(row, "keys", keys);
+    set_number(row, "leads", leads);
+}
+
+static void add_listeners(struct server *s, json_t *row)
+{
+    unsigned count = __atomic_load_n(&s->listener_count, __ATOMIC_ACQUIRE);
+
+    for (const struct server_listener *l = s->listeners; l < s->listeners + count; l++) {
+        json_t *protocol = json_object_get(json_object_get(row, "protocols"), l->protocol);
+
+        if (protocol != NULL && listener_is_full(l->listener))
+            json_object_set_new(protocol, "full", json_true());
+        if (listener_lacks_descriptors(l->listener))
+            json_object_set_new(row, "no_descriptors", json_true());
+    }
+}
+
+json_t *server_unreached(struct server *s)
+{
+    struct bus_peer_info peers[64];
+    unsigned count = s->bus == NULL ? 0 : bus_peers(s->bus, peers, ARRAY_LEN(peers));
+    const struct topology *v = topology_pin(s->topology);
+    json_t *ids = json_array();
+
+    for (unsigned i = 0; i < count && i < ARRAY_LEN(peers); i++) {
+        const struct topo_node *n = topo_node_find(v, peers[i].node_id);
+
+        if (n != NULL && n->id != topology_node_id(s->topology) && n->state != TOPO_NODE_FENCED &&
+            !(peers[i].control_up && peers[i].data_up))
+            json_array_append_new(ids, json_integer(n->id));
+    }
+    topology_unpin(s->topology);
+    return ids;
+}
+
+json_t *server_own_vitals(struct server *s)
+{
+    json_t *row = json_pack("{s:b, s:b, s:b, s:b, s:b, s:{s:o, s:o, s:o}}", "memory_short", budget_is_short(),
+                            "keys_refused", resp_is_out_of_memory(s->resp), "paused", resp_is_paused(s->resp),
+                            "disk_full", !log_store_may_grow(s->logs), "disk_failed",
+                            log_store_health(s->logs) != 0, "protocols", "resp", protocol_json(s, "resp"),
+                            "kafka", protocol_json(s, "kafka"), "amqp", protocol_json(s, "amqp"));
+    struct log_store_stats logs;
+    struct timespec cpu;
+
+    log_store_stats(s->logs, &logs);
+    clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &cpu);
+    set_number(row, "uptime_ms", (clock_mono_us() - s->started_us) / 1000);
+    set_number(row, "cpu_ms", (uint64_t)cpu.tv_sec * 1000 + (uint64_t)cpu.tv_nsec / 1000000);
+    set_number(row, "memory_bytes", budget_used());
+    set_number(row, "memory_limit_bytes", budget_limit());
+    set_number(row, "maxmemory_bytes", (uint64_t)CONFIG_GET(s->config, kv_maxmemory));
+    set_number(row, "disk_free_bytes", logs.disk_free);
+    set_number(row, "disk_reserve_bytes", (uint64_t)s->config->log_disk_reserve);
+    set_number(row, "node", topology_node_id(s->topology));
+    json_object_set_new(row, "cut_off", json_boolean(!server_has_majority(s)));
+    json_object_set_new(row, "unreached", server_unreached(s));
+    json_object_set_new(row, "no_inodes", json_boolean(limits_lack_inodes(s->config)));
+    add_listeners(s, row);
+    add_partitions(s, row);
+    json_object_set_new(row, "outbox", server_outbox_summary(s));
+    json_object_set_new(row, "engines", budgets_json(s));
+    return row;
+}
+
+void server_vitals_report(struct server *s, struct buf *out)
+{
+    json_t *row = server_own_vitals(s);
+    size_t len = json_dumpb(row, NULL, 0, JSON_COMPACT);
+
+    buf_advance(out, json_dumpb(row, (char *)buf_reserve(out, len), len, JSON_COMPACT));
+    json_decref(row);
+}
+
+/* ---- all nodes ---- */
+
+struct roll {
+    const struct topology *view;
+    struct api_reports reports;
+    json_t *rows;
+};
+
+static bool add_node(const struct topo_node *n, void *arg)
+{
+    struct roll *roll = arg;
+    const char *state = n->state == TOPO_NODE_FENCED ? "away" : "silent";
+    json_t *row = NULL;
+    uint32_t successor;
+
+    for (const struct api_report *r = roll->reports.of; r < roll->reports.of + roll->reports.count; r++)
+        if (r->node == n->id && r->answered)
+            row = json_loadb((const char *)r->bytes.data, r->bytes.len, 0, NULL);
+    if (row == NULL)
+        row = json_object();
+    else if (n->state != TOPO_NODE_FENCED)
+        state = topo_retires(roll->view, n->id, &successor) ? "leaving"
+                : n->drain != TOPO_DRAIN_NONE               ? "drained"
+                                                            : "active";
+    set_number(row, "node", n->id);
+    json_object_set_new(row, "name", admin_json_slice(n->name));
+    json_object_set_new(row, "state", json_string(state));
+    json_array_append_new(roll->rows, row);
+    return true;
+}
+
+json_t *server_vitals(struct server *s)
+{
+    struct roll roll = {.rows = json_array()};
+    struct buf question = {0};
+
+    buf_put_u8(&question, API_ASK_VITALS);
+    api_ask_nodes(s, &question, &roll.reports);
+    roll.view = topology_pin(s->topology);
+    topo_each_node(roll.view, add_node, &roll);
+    topology_unpin(s->topology);
+    api_reports_fini(&roll.reports);
+    return roll.rows;
+}
+
+long long vitals_cut_from(const json_t *nodes, const json_t *row)
+{
+    json_t *id, *other;
+    size_t i, k;
+
+    json_array_foreach (json_object_get(row, "unreached"), i, id)
+        json_array_foreach (nodes, k, other)
+            if (json_equal(json_object_get(other, "node"), id) && vitals_number(other, "uptime_ms") != 0)
+                return json_integer_value(id);
+    return 0;
+}
+
+/* ---- the few that matter of many ---- */
+
+struct ranked {
+    double weight;
+    size_t place; /* among those of equal weight */
+    const void *item;
+};
+
+static void rank(struct buf *ranking, double weight, const void *item)
+{
+    struct ranked r = {weight, ranking->len, item};
+
+    buf_put(ranking, &r, sizeof(r));
+}
+
+static int heavier_first(const void *a, const void *b)
+{
+    const struct ranked *x = a, *y = b;
+
+    if (x->weight != y->weight)
+        return x->weight < y->weight ? 1 : -1;
+    return (x->place > y->place) - (x->place < y->place);
+}
+
+/* Sorts it; how many of the first count. */
+static size_t settle(struct buf *ranking, unsigned most)
+{
+    size_t count = ranking->len / sizeof(struct ranked);
+
+    if (count != 0)
+        qsort(ranking->data, count, sizeof(struct ranked), heavier_first);
+    return MIN_OF(count, (size_t)most);
+}
+
+static const void *ranked_at(const struct buf *ranking, size_t i)
+{
+    return ((const struct ranked *)(const void *)ranking->data)[i].item;
+}
+
+json_t *server_laggards(const json_t *survey, unsigned most)
+{
+    json_t *rows = json_array(), *group;
+    struct buf ranking = {0};
+    size_t i, count;
+
+    json_array_foreach (json_object_get(survey, "groups"), i, group)
+        rank(&ranking, (double)vitals_number(group, "lag"), group);
+    count = settle(&ranking, most);
+    for (i = 0; i < count; i++)
+        json_array_append(rows, (json_t *)ranked_at(&ranking, i));
+    buf_fini(&ranking);
+    return rows;
+}
+
+static double event_rate(const struct api_count *c, enum amqp_event event)
+{
+    return c->span_ms == 0 ? 0 : api_rate(c->now.events[event], c->before.events[event], c->span_ms);
+}
+
+static double rate_out(const struct api_count *c)
+{
+    return event_rate(c, AMQP_EVENT_ACK) + event_rate(c, AMQP_EVENT_DELIVER_NO_ACK) +
+           event_rate(c, AMQP_EVENT_GET_NO_ACK);
+}
+
+static json_t *rate_json(const struct api_count *c, double rate)
+{
+    return c->span_ms == 0 ? json_null() : json_integer((json_int_t)(rate + 0.5));
+}
+
+struct weighing {
+    const struct api_counts *counts;
+    vitals_weigh_fn *weigh;
+    struct buf ranking;
+};
+
+static bool weigh_queue(const struct topo_queue *q, void *arg)
+{
+    struct weighing *w = arg;
+    struct api_count c;
+
+    if (api_counts_find(w->counts, q->id, &c) && !c.failed && w->weigh(&c) > 0)
+        rank(&w->ranking, w->weigh(&c), q);
+    return true;
+}
+
+json_t *server_heaviest_queues(struct server *s, const struct api_counts *counts, vitals_weigh_fn *weigh,
+                               unsigned most)
+{
+    struct weighing w = {.counts = counts, .weigh = weigh};
+    json_t *rows = json_array();
+    size_t count;
+
+    topo_each_queue(topology_pin(s->topology), SLICE_NONE, weigh_queue, &w);
+    count = settle(&w.ranking, most);
+    for (size_t i = 0; i < count; i++) {
+        const struct topo_queue *q = ranked_at(&w.ranking, i);
+        struct api_count c;
+
+        (void)api_counts_find(counts, q->id, &c);
+        json_array_append_new(rows, json_pack("{s:o, s:o, s:I, s:I, s:I, s:o, s:o}", "vhost",
+                                              admin_json_slice(q->vhost), "name", admin_json_slice(q->name),
+                                              "ready", (json_int_t)c.now.ready, "unacked",
+                                              (json_int_t)c.now.unacked, "consumers", (json_int_t)c.consumers,
+                                              "in", rate_json(&c, event_rate(&c, AMQP_EVENT_PUBLISH)), "out",
+                                              rate_json(&c, rate_out(&c))));
+    }
+    topology_unpin(s->topology);
+    buf_fini(&w.ranking);
+    return rows;
+}
+
+/* ---- GOMSG top ---- */
+
+static double how_busy(const struct api_count *c)
+{
+    return 1 + (double)(c->now.ready + c->now.unacked) +
+           60 * (event_rate(c, AMQP_EVENT_PUBLISH) + rate_out(c));
+}
+
+static void add_queues(struct server *s, json_t *answer, unsigned rows)
+{
+    struct api_totals sum = {0};
+    struct api_counts counts;
+
+    api_counts_ask(s, NULL, 0, &counts);
+    api_counts_add(&counts, topology_pin(s->topology), SLICE_NONE, &sum);
+    topology_unpin(s->topology);
+    set_number(answer, "queue_count", sum.queues);
+    if (sum.unknown == 0)
+        set_number(answer, "queued", sum.ready + sum.unacked);
+    if (rows != 0)
+        json_object_set_new(answer, "queues", server_heaviest_queues(s, &counts, how_busy, rows));
+    api_counts_fini(&counts);
+}
+
+static void add_groups(struct server *s, json_t *answer, unsigned rows)
+{
+    json_t *survey = server_groups(s, SLICE_NONE), *shown = server_laggards(survey, rows), *group;
+    uint64_t lag = 0;
+    size_t i;
+
+    json_array_foreach (json_object_get(survey, "groups"), i, group)
+        lag += (uint64_t)vitals_number(group, "lag");
+    set_number(answer, "group_count", i);
+    if (vitals_flag(survey, "whole"))
+        set_number(answer, "lag", lag);
+    json_array_foreach (shown, i, group) {
+        set_number(group, "members", json_array_size(json_object_get(group, "members")));
+        set_number(group, "partitions", json_array_size(json_object_get(group, "partitions")));
+    }
+    json_object_set_new(answer, "groups", shown);
+    json_decref(survey);
+}
+
+struct topics {
+    json_t *rows;
+    struct buf places; /* struct groups_place; the names are those of the rows */
+};
+
+static bool add_topic(const struct topo_topic *t, void *arg)
+{
+    struct topics *x = arg;
+    json_t *name = admin_json_slice(t->name);
+    struct groups_place p = {.topic_id = t->id, .topic = api_slice(name), .committed = -1};
+
+    json_array_append_new(x->rows,
+                          json_pack("{s:o, s:I}", "name", name, "partitions", (json_int_t)t->partitions));
+    for (; p.index < t->partitions; p.index++)
+        buf_put(&x->places, &p, sizeof(p));
+    return true;
+}
+
+/* All of them, for only two answers tell which are busy. "written" sums the ends of a topic. */
+static json_t *topics_json(struct server *s)
+{
+    struct topics x = {.rows = json_array()};
+    struct groups_place *p;
+    json_t *row;
+    size_t i;
+
+    topo_each_topic(topology_pin(s->topology), add_topic, &x);
+    topology_unpin(s->topology);
+    p = (void *)x.places.data;
+    (void)server_groups_measure(s, p, x.places.len / sizeof(*p), -1);
+    json_array_foreach (x.rows, i, row) {
+        uint64_t written = 0, records = 0;
+        bool known = true;
+
+        for (long long n = vitals_number(row, "partitions"); n > 0; n--, p++) {
+            known = known && p->end >= 0;
+            written += (uint64_t)p->end;
+            records += (uint64_t)(p->end - p->start);
+        }
+        if (known) {
+            set_number(row, "written", written);
+            set_number(row, "records", records);
+        }
+    }
+    buf_fini(&x.places);
+    return x.rows;
+}
+
+/* top ROWS: with so many queues and groups; with 0 without topics, too. Sums that lack a part are
+ * left out. */
+json_t *admin_top(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    json_t *answer;
+    int64_t rows;
+
+    (void)argc;
+    if (!slice_to_i64(argv[0], &rows) || rows < 0 || rows > ROWS_MAX) {
+        buf_printf(why, "the number of rows must be from 0 to %d", ROWS_MAX);
+        return NULL;
+    }
+    answer = json_pack("{s:o}", "nodes", server_vitals(s));
+    if (rows != 0)
+        json_object_set_new(answer, "topics", topics_json(s));
+    set_number(answer, "time_ms", (uint64_t)clock_wall_ms());
+    set_number(answer, "partitions", partitions_count(s->partitions));
+    set_number(answer, "topic_count", topology_pin(s->topology)->topics.count);
+    topology_unpin(s->topology);
+    add_queues(s, answer, (unsigned)rows);
+    add_groups(s, answer, (unsigned)rows);
+    return answer;
+}

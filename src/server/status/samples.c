@@ -1,0 +1,189 @@
+/* The past of this node's counters and of the queues that it leads (protocols/amqp/stats/rates.h). The
+ * reports thread makes the notes; any thread reads them. A note has only queues that are open. */
+#include "base/clock.h"
+#include "protocols/amqp/stats/rates.h"
+#include "server/status/node_query.h"
+
+/* Very many queues are noted less often, so that it takes a 500th of the time. */
+enum { REST_FACTOR = 500, REST_MAX_US = 60000000 };
+
+/* It does not change once it is made. */
+struct api_note {
+    unsigned refs; /* atomic */
+    uint64_t at_us;
+    uint64_t next_id;  /* queues from this one on were declared later */
+    struct buf queues; /* struct api_noted */
+    struct api_by_id by_id;
+    struct buf flows; /* of amqp_front_flows */
+};
+
+struct api_notes {
+    struct mutex lock;                       /* taken under a partition's */
+    struct api_note *of[2] GUARDED_BY(lock); /* counted; the latest first */
+    struct amqp_past *node GUARDED_BY(lock); /* owned */
+    struct api_matches *matches;             /* owned, atomic; NULL while a request has them */
+};
+
+static struct api_note *note_new(uint64_t at_us)
+{
+    struct api_note *note = mem_alloc(sizeof(*note));
+
+    *note = (struct api_note){.refs = 1, .at_us = at_us};
+    return note;
+}
+
+static void note_unref(struct api_note *note)
+{
+    if (__atomic_sub_fetch(&note->refs, 1, __ATOMIC_ACQ_REL) != 0)
+        return;
+    buf_fini(&note->queues);
+    api_by_id_fini(&note->by_id);
+    buf_fini(&note->flows);
+    mem_free(note);
+}
+
+struct api_notes *api_notes_new(void)
+{
+    struct api_notes *n = mem_alloc(sizeof(*n));
+
+    *n = (struct api_notes){.of = {note_new(0), note_new(0)}};
+    mutex_init(&n->lock);
+    return n;
+}
+
+void api_notes_free(struct api_notes *n)
+{
+    mutex_lock(&n->lock);
+    note_unref(n->of[0]);
+    note_unref(n->of[1]);
+    mem_free(n->node);
+    mutex_unlock(&n->lock);
+    mutex_fini(&n->lock);
+    api_matches_free(n->matches);
+    mem_free(n);
+}
+
+static void place_queues(struct api_note *note)
+{
+    const struct api_noted *queues = (const struct api_noted *)(void *)note->queues.data;
+    size_t count = note->queues.len / sizeof(*queues);
+
+    api_by_id_init(&note->by_id, count);
+    for (size_t i = 0; i < count; i++)
+        api_by_id_put(&note->by_id, queues[i].id, slice_of(&queues[i], sizeof(*queues)));
+}
+
+uint64_t api_notes_take(struct api_notes *n, struct server *s)
+{
+    struct api_note *note = note_new(clock_mono_us()), *oldest;
+    uint64_t events[AMQP_EVENTS], rest_us;
+
+    amqp_front_events(s->amqp, events);
+    amqp_front_flows(s->amqp, &note->flows);
+    note->next_id = api_counts_note(s, &note->queues);
+    place_queues(note);
+    mutex_lock(&n->lock);
+    amqp_past_note(&n->node, note->at_us, events, AMQP_EVENTS);
+    oldest = n->of[1];
+    n->of[1] = n->of[0];
+    n->of[0] = note;
+    mutex_unlock(&n->lock);
+    note_unref(oldest);
+    rest_us = MIN_OF((clock_mono_us() - note->at_us) * REST_FACTOR, (uint64_t)REST_MAX_US);
+    return MAX_OF(rest_us, (uint64_t)AMQP_NOTE_EVERY_US);
+}
+
+void api_past_init(struct api_past *past, struct api_notes *n)
+{
+    uint64_t now_us = clock_mono_us();
+
+    mutex_lock(&n->lock);
+    for (size_t i = 0; i < ARRAY_LEN(past->of); i++) {
+        struct api_note *note = n->of[i];
+
+        __atomic_add_fetch(&note->refs, 1, __ATOMIC_RELAXED);
+        past->of[i] = (struct api_bookmark){.note = note};
+        if (amqp_note_is_older(note->at_us, now_us, AMQP_SPAN_MIN_US))
+            past->of[i].age_ms = (now_us - note->at_us) / 1000;
+    }
+    mutex_unlock(&n->lock);
+}
+
+void api_past_fini(struct api_past *past)
+{
+    for (size_t i = 0; i < ARRAY_LEN(past->of); i++)
+        note_unref(past->of[i].note);
+}
+
+static const struct api_noted *look_up(struct api_bookmark *b, uint64_t id)
+{
+    const struct api_noted *queues = (const void *)b->note->queues.data, *found;
+
+    if (id >= b->note->next_id)
+        return NULL;
+    if (b->next < b->note->queues.len / sizeof(*queues) && queues[b->next].id == id)
+        return &queues[b->next++];
+    found = (const void *)api_by_id_find(&b->note->by_id, id).data;
+    if (found != NULL)
+        b->next = (size_t)(found - queues) + 1;
+    return found;
+}
+
+static bool is_unchanged(const struct api_noted *then, const struct api_noted *now)
+{
+    return then != NULL && then->opened == now->opened &&
+           memcmp(&then->levels, &now->levels, sizeof(now->levels)) == 0;
+}
+
+/* A queue that was opened again has begun to count again. One that is new began at nothing. */
+uint64_t api_past_recall(struct api_past *past, struct api_noted *now, struct api_levels *ret)
+{
+    for (size_t i = 0; i < ARRAY_LEN(past->of); i++) {
+        struct api_bookmark *b = &past->of[i];
+        const struct api_noted *then = look_up(b, now->id);
+
+        if (i == 0)
+            now->since_ms = is_unchanged(then, now) ? then->since_ms : 0;
+        if (b->age_ms != 0 && (then != NULL ? then->opened == now->opened : now->id >= b->note->next_id)) {
+            *ret = then != NULL ? then->levels : (struct api_levels){0};
+            return b->age_ms;
+        }
+    }
+    return 0;
+}
+
+struct api_matches *api_notes_swap_matches(struct api_notes *n, struct api_matches *matches)
+{
+    return __atomic_exchange_n(&n->matches, matches, __ATOMIC_ACQ_REL);
+}
+
+json_t *api_notes_of_node(struct api_notes *n, struct server *s)
+{
+    uint64_t now[AMQP_EVENTS], before[AMQP_EVENTS] = {0}, span_ms;
+    struct api_events events = {0};
+
+    mutex_lock(&n->lock);
+    span_ms = amqp_past_recall(n->node, clock_mono_us(), before, AMQP_EVENTS);
+    mutex_unlock(&n->lock);
+    amqp_front_events(s->amqp, now);
+    api_events_add(&events, now, before, span_ms);
+    return api_events_json(&events, API_EVENTS_OF_CHANNELS);
+}
+
+void api_notes_of_flows(struct api_notes *n, struct server *s, struct buf *out)
+{
+    uint64_t now_us = clock_mono_us();
+    const struct api_note *then = NULL;
+    struct buf now = {0};
+
+    mutex_lock(&n->lock);
+    for (size_t i = 0; i < 2 && then == NULL; i++)
+        if (amqp_note_is_older(n->of[i]->at_us, now_us, AMQP_SPAN_MIN_US))
+            then = n->of[i];
+    buf_put_uvarint(out, then == NULL ? 0 : (now_us - then->at_us) / 1000);
+    buf_put_lslice(out, then == NULL ? SLICE_NONE : buf_slice(&then->flows));
+    mutex_unlock(&n->lock);
+    amqp_front_flows(s->amqp, &now);
+    buf_put_lslice(out, buf_slice(&now));
+    buf_fini(&now);
+}
