@@ -176,7 +176,7 @@ static int write_log(struct restoring *r, const struct backup_log *l, const char
     r->purged = false;
     err = log_open(r->store, &o, &r->log);
     if (err == 0) {
-        /* A node alone goes on in the epoch that the ledger has, which must not lie before the batches'. */
+        /* A standalone node goes on in the epoch that the ledger has, which must not lie before the batches'. */
         log_set_epoch(r->log, topo_partition_at(&r->state.v, l->partition)->epoch);
         err = write_segments(r, l, l->first + has_state);
     }
@@ -271,7 +271,7 @@ static int read_topology(struct restoring *r, struct backup_contents *ret)
         buf_printf(r->why, "the backup's topology: %s", err_text(err));
         return err;
     }
-    topo_refound(&r->state, &r->identity);
+    topo_from_backup(&r->state, &r->identity);
     *ret = (struct backup_contents){.topics = r->state.v.topics.count, .users = r->state.v.users.count};
     topo_each_queue(&r->state.v, SLICE_NONE, count_queue, &ret->queues);
     return 0;
@@ -334,7 +334,7 @@ static int fill(struct restoring *r, int fd)
     if (err == 0)
         err = write_logs(r);
     if (err == 0)
-        err = topo_refound_write(&r->state.v, &r->identity, raft);
+        err = topo_from_backup_write(&r->state.v, &r->identity, raft);
     if (err == 0)
         err = give_to_owner(r->data_dir, fd);
     if (err == 0 && (syncfs(fd) != 0 || renameat(fd, RAFT_UNFINISHED, fd, "raft") != 0 || fsync(fd) != 0))

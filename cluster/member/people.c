@@ -296,8 +296,8 @@ static int amend_wish(struct member *m, uint32_t partition, uint32_t to)
     const struct topology *v = topology_pin(m->o.topology);
     unsigned factor = topo_effective_factor(v, v->replication_factor != 0 ? v->replication_factor : m->plan.replication_factor);
     struct topology_proposal p = {0};
-    struct topo_wish was, wish = {0};
-    bool wished = topo_wish_get(v, partition, factor, &was);
+    struct topo_reassignment was, wish = {0};
+    bool wished = topo_reassignment_get(v, partition, factor, &was);
     int err;
 
     topology_unpin(m->o.topology);
@@ -309,7 +309,7 @@ static int amend_wish(struct member *m, uint32_t partition, uint32_t to)
     topo_set_add(&wish.replicas, to);
     for (unsigned i = 0; i < was.replicas.count; i++)
         topo_set_add(&wish.replicas, was.replicas.nodes[i]);
-    topo_cmd_wish(&p.command, partition, &wish);
+    topo_cmd_reassignment(&p.command, partition, &wish);
     err = topology_propose_wait(m->o.topology, &p);
     buf_fini(&p.command);
     return err;

@@ -286,7 +286,7 @@ static unsigned staying(const struct work *w, const struct topo_replica_set *set
 }
 
 /* With one copy a partition, the copy that balance moves is the leader's. Returns the node that it hands over to before it goes; NULL: it stays. */
-static struct seat *heir(const struct work *w, const struct topo_partition_change *c)
+static struct seat *next_owner(const struct work *w, const struct topo_partition_change *c)
 {
     const struct seat *now = seat_of(w, c->leader);
     struct seat *other;
@@ -305,7 +305,7 @@ static struct seat *victim(const struct work *w, const struct topo_partition_cha
     unsigned best_rank = 0;
 
     *ret_id = 0;
-    if (heir(w, c) != NULL) {
+    if (next_owner(w, c) != NULL) {
         *ret_id = c->leader;
         return seat_of(w, c->leader);
     }
@@ -555,7 +555,7 @@ static void trim(struct work *w, uint32_t index)
 
         if (c.replicas.count <= w->desired || c.leader == 0)
             return;
-        s = heir(w, &c);
+        s = next_owner(w, &c);
         if (s != NULL) {
             put_first(&touch(w, index)->replicas, s->n->id); /* place_leader does the rest */
             return;
@@ -623,9 +623,9 @@ static void follow_wish(struct work *w, uint32_t index)
 {
     struct topo_partition_change *c;
     struct topo_replica_set order = {0};
-    struct topo_wish wish;
+    struct topo_reassignment wish;
 
-    if (!topo_wish_get(w->v, index, w->desired, &wish) || current(w, index).leader == 0)
+    if (!topo_reassignment_get(w->v, index, w->desired, &wish) || current(w, index).leader == 0)
         return;
     for (unsigned i = 0; i < wish.replicas.count; i++)
         if (is_leaving(w, seat_of(w, wish.replicas.nodes[i])))

@@ -547,10 +547,10 @@ void pulls_free(struct replication *r);
 void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
 
 /* tail_recovery.c */
-bool glean_is_due(const struct rpart *part);      /* should it be elected */
-uint32_t glean_sources(const struct rpart *part); /* the members to ask, as bits */
-size_t glean_keep_latest(const struct rpart *part, struct pull_item *items, size_t n); /* they stand node by node; returns how many stay */
-bool glean_takes(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a);
+bool tail_recovery_is_due(const struct rpart *part);      /* should it be elected */
+uint32_t tail_recovery_sources(const struct rpart *part); /* the members to ask, as bits */
+size_t tail_recovery_keep_latest(const struct rpart *part, struct pull_item *items, size_t n); /* they stand node by node; returns how many stay */
+bool tail_recovery_takes(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a);
 
 /* repair.c */
 bool repair_is_due(const struct rpart *part, const struct part_record *rec); /* something here is damaged, and there are others to fetch from; any thread that has the partition's work */

@@ -22,7 +22,7 @@
 #define PATIENCE_US 10000000
 #define ABSENT_US 2000000 /* gleaning: from its beginning, for nodes that are not there */
 #define AGAIN_US 200000
-#define GLEAN_AGAIN_US 20000
+#define TAIL_RECOVERY_AGAIN_US 20000
 #define READ_BYTES (1u << 20)
 #define LONG_TRIES 40 /* one a tick */
 
@@ -34,7 +34,7 @@ struct pull {
     unsigned count, asked;
     struct pull_item *items; /* owned */
     size_t n, cap, at;
-    bool gleans, took, trims;
+    bool recovers_tail, took, trims;
     uint32_t refuses;   /* a node of an older build, which gives checkpoints only as a leader; 0 */
     uint32_t silent;    /* the node that was last left out, until it answers; 0 */
     uint64_t begun_us;
@@ -69,7 +69,7 @@ bool pull_is_due(const struct rpart *part)
 {
     const struct part_record *rec = &part->rec;
 
-    return rec->leader == part->r->node_id && part->pulled_epoch != rec->epoch && (glean_is_due(part) || is_last_known(part));
+    return rec->leader == part->r->node_id && part->pulled_epoch != rec->epoch && (tail_recovery_is_due(part) || is_last_known(part));
 }
 
 void pull_begin(struct rpart *part)
@@ -82,14 +82,14 @@ void pull_begin(struct rpart *part)
     p = mem_zalloc(sizeof(*p));
     p->part = part;
     p->r = r;
-    p->gleans = !is_last_known(part);
+    p->recovers_tail = !is_last_known(part);
     for (unsigned i = 0; i < part->rec.count; i++)
-        if (((p->gleans ? glean_sources(part) : part->rec.last_known) >> i & 1) && part->rec.nodes[i] != r->node_id)
+        if (((p->recovers_tail ? tail_recovery_sources(part) : part->rec.last_known) >> i & 1) && part->rec.nodes[i] != r->node_id)
             p->nodes[p->count++] = part->rec.nodes[i];
     p->begun_us = p->since_us = replication_now_us();
     part->pull = p;
     list_push_back(&r->pulls, &p->node);
-    if (!p->gleans)
+    if (!p->recovers_tail)
         diag_info("fetching missing records from the other replicas", "partition=%u epoch=%d replicas=%u", part->index, part->rec.epoch, p->count);
     go_on(p);
 }
@@ -140,8 +140,8 @@ static bool try_later(struct pull *p, uint32_t node, int err)
         p->since_us = now;
         return true;
     }
-    p->not_before_us = now + (p->gleans ? GLEAN_AGAIN_US : AGAIN_US);
-    if (p->gleans && err != ERR_AGAIN && err != ERR_TIMEOUT && now - p->begun_us >= ABSENT_US) {
+    p->not_before_us = now + (p->recovers_tail ? TAIL_RECOVERY_AGAIN_US : AGAIN_US);
+    if (p->recovers_tail && err != ERR_AGAIN && err != ERR_TIMEOUT && now - p->begun_us >= ABSENT_US) {
         DIAG_EVERY(DIAG_INFO, "opening a partition without a response from a replica", "partition=%u node=%u error=%s", p->part->index, node, err_name(err));
         p->not_before_us = 0;
         return true;
@@ -172,15 +172,15 @@ static void got_ends(struct bus_call *c, int err, struct slice payload)
         struct log_end_entry e;
 
         err = log_end_get(&rd, p->part->index, &e);
-        if (err == 0 && (e.key.kind != LOG_MAIN || p->gleans) && e.end > 0)
+        if (err == 0 && (e.key.kind != LOG_MAIN || p->recovers_tail) && e.end > 0)
             add_item(p, p->nodes[p->asked], &e);
     }
     if (err == 0 || try_later(p, p->nodes[p->asked], err)) {
         p->asked++;
         p->since_us = replication_now_us();
     }
-    if (p->gleans && p->asked == p->count)
-        p->n = glean_keep_latest(p->part, p->items, p->n);
+    if (p->recovers_tail && p->asked == p->count)
+        p->n = tail_recovery_keep_latest(p->part, p->items, p->n);
     go_on(p);
 }
 
@@ -240,7 +240,7 @@ bool pull_waits_for_room(struct rlog *l)
 {
     struct pull *p = l->part->pull;
 
-    if (p == NULL || p->gleans || !synced_is_promised(l))
+    if (p == NULL || p->recovers_tail || !synced_is_promised(l))
         return false;
     DIAG_EVERY(DIAG_WARN, "no space for another replica's records; the partition waits", "log=\"%s\"", log_dir(l->log));
     p->long_told = 0;
@@ -260,12 +260,12 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
     struct batch_header h;
     int err;
 
-    if (p->gleans && !glean_takes(it, l, a)) {
+    if (p->recovers_tail && !tail_recovery_takes(it, l, a)) {
         p->at++;
         return;
     }
     p->took = true;
-    if (l->key.kind == LOG_QUEUE && !p->gleans)
+    if (l->key.kind == LOG_QUEUE && !p->recovers_tail)
         it->wanted = checkpoint_for(l, a);
     if (awaits_checkpoint(p, it))
         return;
@@ -310,7 +310,7 @@ static void take(struct pull *p, struct pull_item *it, struct rlog *l, const str
         pieces_take(l, it->node, a);
         return;
     case FETCH_DIVERGED:
-        if (l->key.kind == LOG_QUEUE && !p->gleans && a->end < log_start(l->log)) {
+        if (l->key.kind == LOG_QUEUE && !p->recovers_tail && a->end < log_start(l->log)) {
             work_cut(l, 0); /* R13: no cut reaches the place where they part */
             return;
         }
@@ -447,7 +447,7 @@ static void go_on(struct pull *p)
         buf_put_varint(&b, part->rec.epoch);
         p->busy = true;
         p->call = (struct bus_call){.worker = p->r->w, .done = got_ends};
-        bus_call(p->r->o.bus, p->nodes[p->asked], BUS_LOG_ENDS, buf_slice(&b), p->gleans ? ABSENT_US / 1000 : CALL_TIMEOUT_MS, &p->call);
+        bus_call(p->r->o.bus, p->nodes[p->asked], BUS_LOG_ENDS, buf_slice(&b), p->recovers_tail ? ABSENT_US / 1000 : CALL_TIMEOUT_MS, &p->call);
         buf_fini(&b);
         return;
     }
@@ -469,9 +469,9 @@ static void go_on(struct pull *p)
     }
     if (must_go_round_again(p))
         return;
-    if (!p->gleans && ask_start(p))
+    if (!p->recovers_tail && ask_start(p))
         return;
-    if (!p->gleans || p->took)
+    if (!p->recovers_tail || p->took)
         diag_info("finished fetching missing records from the other replicas", "partition=%u epoch=%d logs=%zu", part->index, part->rec.epoch, p->n);
     part->pulled_epoch = part->rec.epoch;
     part->pull = NULL;

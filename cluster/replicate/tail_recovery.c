@@ -1,4 +1,4 @@
-/* Gleaning: which replicas a new leader asks, and what it takes of them. pull.c does the asking.
+/* Tail recovery: which replicas a new leader asks, and what it takes of them. pull.c does the asking.
  *
  * After all nodes were stopped or killed, the sets elect the replica that they name first. It has all
  * that was committed, but what the last leader answered at level leader may be with that one alone.
@@ -12,14 +12,14 @@
 #include "cluster/topology/partition.h"
 #include "log/clean.h"
 
-bool glean_is_due(const struct rpart *part)
+bool tail_recovery_is_due(const struct rpart *part)
 {
     return !part->took_part && part->rec.count > 1 && part->rec.epoch > 1;
 }
 
 /* A member that leaves the in-sync set stays in one of the others until a leader has opened and gone on
  * without it. What a replica in none of them has more, clients may have seen to be lost. */
-uint32_t glean_sources(const struct rpart *part)
+uint32_t tail_recovery_sources(const struct rpart *part)
 {
     const struct part_record *rec = &part->rec;
 
@@ -29,7 +29,7 @@ uint32_t glean_sources(const struct rpart *part)
 }
 
 /* A replica that missed a leadership in which something was written has nothing that this history could go on with. */
-size_t glean_keep_latest(const struct rpart *part, struct pull_item *items, size_t n)
+size_t tail_recovery_keep_latest(const struct rpart *part, struct pull_item *items, size_t n)
 {
     int32_t latest = -1;
     size_t kept = 0;
@@ -86,7 +86,7 @@ static bool has_same_past(const struct pull_item *it, const struct rlog *l, cons
            has_all_committed(&l->part->rec, it->node);
 }
 
-bool glean_takes(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a)
+bool tail_recovery_takes(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a)
 {
     if (a->epoch > l->part->rec.epoch) /* deposed: its own batches would follow those of a later epoch */
         return false;

@@ -54,7 +54,7 @@ static bool is_transient(const struct topo_queue *q, const void *arg)
     return q->exclusive || !q->durable;
 }
 
-void topo_refound(struct topo_state *s, struct identity *ret)
+void topo_from_backup(struct topo_state *s, struct identity *ret)
 {
     /* No id of the old cluster is used again: queues know their gateways' batches by node and epoch (rule 16,
      * forwarded publishes), and would take those of a new node 1 for repeats. */
@@ -79,7 +79,7 @@ void topo_refound(struct topo_state *s, struct identity *ret)
     topo_state_clear_changes(s);
 }
 
-int topo_refound_write(const struct topology *v, const struct identity *id, const char *dir)
+int topo_from_backup_write(const struct topology *v, const struct identity *id, const char *dir)
 {
     struct raft_member self = {.node = {.id = id->node_id}, .voter = true, .address = SLICE_LIT("")};
     struct buf config = {0}, payload = {0};

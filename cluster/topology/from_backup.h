@@ -6,10 +6,10 @@
 #include "cluster/topology/identity.h"
 #include "cluster/topology/state.h"
 
-/* Every partition is on the new node, at a later epoch. What is not durable goes, as when a node alone starts
+/* Every partition is on the new node, at a later epoch. What is not durable goes, as when a standalone node starts
  * again. *ret: the new node's identity. */
-void topo_refound(struct topo_state *s, struct identity *ret);
+void topo_from_backup(struct topo_state *s, struct identity *ret);
 /* Writes the state as the only contents of a new Raft log in `dir`. */
-int topo_refound_write(const struct topology *v, const struct identity *id, const char *dir);
+int topo_from_backup_write(const struct topology *v, const struct identity *id, const char *dir);
 
 #endif

@@ -51,7 +51,7 @@ void outcomes_note(struct topology_store *t, uint64_t process, uint64_t seq, con
     uint64_t now = clock_mono_us();
 
     if (process == 0 || t->o.bus == NULL)
-        return; /* nobody is sent a snapshot by a node alone */
+        return; /* nobody is sent a snapshot by a standalone node */
     drop_old(t, now);
     if (t->outcome_count == OUTCOMES_MAX) {
         t->outcome_lost_us = t->outcomes[t->outcome_first].at_us;

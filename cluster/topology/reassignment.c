@@ -42,7 +42,8 @@ static void put_nodes(struct buf *out, const struct topo_replica_set *set)
         buf_put_be32(out, set->nodes[i]);
 }
 
-bool topo_wish_get(const struct topology *v, uint32_t partition, unsigned factor, struct topo_wish *ret)
+bool topo_reassignment_get(const struct topology *v, uint32_t partition, unsigned factor,
+                           struct topo_reassignment *ret)
 {
     char name[NAME_SIZE];
     struct slice value = v->configs.count == 0 ? SLICE_NONE : topo_config(v, setting_of(partition, name));
@@ -67,14 +68,14 @@ bool topo_set_same_order(const struct topo_replica_set *a, const struct topo_rep
     return a->count == b->count && memcmp(a->nodes, b->nodes, a->count * sizeof(a->nodes[0])) == 0;
 }
 
-bool topo_wish_is_met(const struct topo_wish *w, const struct topo_partition *p)
+bool topo_reassignment_is_met(const struct topo_reassignment *w, const struct topo_partition *p)
 {
     struct topo_replica_set replicas = topo_replicas(p);
 
     return p->adding_count == 0 && topo_set_same_order(&replicas, &w->replicas);
 }
 
-void topo_cmd_wish(struct buf *out, uint32_t partition, const struct topo_wish *w)
+void topo_cmd_reassignment(struct buf *out, uint32_t partition, const struct topo_reassignment *w)
 {
     char name[NAME_SIZE];
     struct buf value = {0};

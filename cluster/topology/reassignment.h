@@ -7,9 +7,9 @@
 
 #include "cluster/topology/topology.h"
 
-#define TOPO_WISH_LEVEL 3
+#define TOPO_REASSIGNMENT_LEVEL 3
 
-struct topo_wish {
+struct topo_reassignment {
     struct topo_replica_set replicas;
     struct topo_replica_set origin; /* where a move that is cancelled goes back to */
 };
@@ -17,9 +17,10 @@ struct topo_wish {
 /* How many replicas each partition has: as `asked` (0: 3), or as there are nodes that may have one. */
 unsigned topo_effective_factor(const struct topology *v, unsigned asked);
 /* False: there is none, or the topology shows that it is passed over. */
-bool topo_wish_get(const struct topology *v, uint32_t partition, unsigned factor, struct topo_wish *ret);
-bool topo_wish_is_met(const struct topo_wish *w, const struct topo_partition *p);
-void topo_cmd_wish(struct buf *out, uint32_t partition, const struct topo_wish *w);
+bool topo_reassignment_get(const struct topology *v, uint32_t partition, unsigned factor,
+                           struct topo_reassignment *ret);
+bool topo_reassignment_is_met(const struct topo_reassignment *w, const struct topo_partition *p);
+void topo_cmd_reassignment(struct buf *out, uint32_t partition, const struct topo_reassignment *w);
 bool topo_set_same_order(const struct topo_replica_set *a, const struct topo_replica_set *b);
 
 #endif

@@ -10,10 +10,10 @@
 
 #include "protocols/amqp/session.h"
 
-struct amqp_bequests;
+struct amqp_handoffs;
 
-struct amqp_bequests *amqp_bequests_new(struct amqp_front *f); /* before bus_start */
-void amqp_bequests_stop(struct amqp_bequests *all);            /* on the data worker, before bus_close */
-void amqp_bequests_free(struct amqp_bequests *all);            /* the workers have stopped */
+struct amqp_handoffs *amqp_handoffs_new(struct amqp_front *f); /* before bus_start */
+void amqp_handoffs_stop(struct amqp_handoffs *all);            /* on the data worker, before bus_close */
+void amqp_handoffs_free(struct amqp_handoffs *all);            /* the workers have stopped */
 
 #endif

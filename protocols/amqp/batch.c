@@ -713,7 +713,7 @@ int amqp_batch_flush(struct amqp_session *s)
     b->view = NULL;
     if (GM_UNLIKELY(b->was_deferred) && io_timer_active(&s->block.retry))
         return ERR_PARKED;
-    if (GM_UNLIKELY(b->aside != NULL) && !amqp_aside_end(b))
+    if (GM_UNLIKELY(b->aside != NULL) && !amqp_offload_end(b))
         return ERR_PARKED;
     while (b->done_parts < b->part_count) {
         struct amqp_batch_part *part = &b->parts[b->done_parts];
@@ -758,7 +758,7 @@ int amqp_batch_flush(struct amqp_session *s)
             log_commit_begin(&b->round->hold.commit);
         if (GM_UNLIKELY(b->ops[part->first].is_long) && b->whole == 0 && b->shortage == 0 && led) {
             batch_own(b);
-            if (amqp_aside_start(s, part, &g) == ERR_PARKED)
+            if (amqp_offload_start(s, part, &g) == ERR_PARKED)
                 return ERR_PARKED;
             goto next;
         }

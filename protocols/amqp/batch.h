@@ -89,7 +89,7 @@ struct amqp_batch {
     bool was_deferred;
     int shortage; /* why publishes are deferred; all later ones are, too. 0: none is */
     bool has_long; /* publishes of AMQP_LONG_BODY */
-    struct amqp_aside *aside; /* owned: what a background thread writes of it; NULL: nothing */
+    struct amqp_offload *aside; /* owned: what a background thread writes of it; NULL: nothing */
     bool forwards; /* has AMQP_OP_FORWARD: whatever comes for other nodes goes behind those */
     const struct topology *view; /* says who leads while it is gathered; borrowed until it runs; NULL: not needed yet */
     struct amqp_channel *transaction; /* publishes of its tx.commit, which waits for what is persistent; else NULL */
@@ -167,9 +167,9 @@ static inline bool amqp_batch_cannot_wait(const struct amqp_session *s)
 
 /* Long messages (offload.c). Under the partition's lock, which is left: has a background thread write the stretch of `part` in
  * hand. ERR_PARKED: the session waits for it; 0: there was nothing to write. */
-int amqp_aside_start(struct amqp_session *s, const struct amqp_batch_part *part, struct partition_guard *g);
+int amqp_offload_start(struct amqp_session *s, const struct amqp_batch_part *part, struct partition_guard *g);
 /* False: it is under way. Else its publishes are marked as done, or, when it could do nothing, left as they were. */
-bool amqp_aside_end(struct amqp_batch *b);
+bool amqp_offload_end(struct amqp_batch *b);
 
 struct amqp_round *amqp_round_new(struct amqp_session *s);
 /* The commit is armed, or was not needed (`waits` false): appended to the session's rounds, and those that

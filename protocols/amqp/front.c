@@ -98,7 +98,7 @@ int amqp_front_new(const struct amqp_front_options *options, struct amqp_front *
         f->claims = amqp_claims_new(f);
         f->alarms = amqp_alarms_new(f);
     }
-    f->couriers = amqp_couriers_new(f);
+    f->relays = amqp_relays_new(f);
     amqp_streams_init(f);
     *ret = f;
     return 0;
@@ -130,7 +130,7 @@ void amqp_front_free(struct amqp_front *f)
         return;
     amqp_serve_free(f->serve);
     amqp_claims_free(f->claims);
-    amqp_couriers_free(f->couriers);
+    amqp_relays_free(f->relays);
     for (unsigned i = 0; i < workers_count(f->o.workers); i++) {
         amqp_trace_fini(&f->workers[i]);
         amqp_streams_fini(&f->workers[i]);

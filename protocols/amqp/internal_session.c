@@ -15,13 +15,13 @@ enum { PATIENCE_MS = 30000, READ_SIZE = 16 << 10, FRAME_ANY = 1 << 30 };
     {                                                                                                        \
         .protocol = CONN_AMQP, .name = (audit_name), .open = amqp_session_open, .input = amqp_session_input, \
         .writable = amqp_session_writable, .closed = amqp_session_closed,                                    \
-        .input_max = (size_t)AMQP_VISIT_FRAME_MAX * 2, .output_hard_max = (size_t)1 << 31                    \
+        .input_max = (size_t)AMQP_INTERNAL_SESSION_FRAME_MAX * 2, .output_hard_max = (size_t)1 << 31         \
     }
 static const struct conn_ops http_ops = VISIT_OPS("http"), ctl_ops = VISIT_OPS("ctl");
 
 struct arrival {
     struct amqp_front *front;
-    const struct amqp_visitor *who;
+    const struct amqp_internal_client *who;
     int fd;
 };
 
@@ -29,7 +29,7 @@ static void arrive(struct worker *w, void *arg)
 {
     static const struct sockaddr_storage here = {.ss_family = AF_UNIX};
     const struct arrival *a = arg;
-    const struct amqp_visitor *who = a->who;
+    const struct amqp_internal_client *who = a->who;
     struct amqp_session *s;
     struct conn *c;
 
@@ -41,16 +41,16 @@ static void arrive(struct worker *w, void *arg)
     s->vhost = slice_of(mem_strdup_slice(who->vhost), who->vhost.len);
     s->visit = true;
     s->all_rights = who->all_rights;
-    s->frame_max = AMQP_VISIT_FRAME_MAX;
+    s->frame_max = AMQP_INTERNAL_SESSION_FRAME_MAX;
     s->state = AMQP_RUNNING;
     if (amqp_may_enter(s, s->vhost))
-        (void)amqp_channel_new(s, AMQP_VISIT_CHANNEL);
+        (void)amqp_channel_new(s, AMQP_INTERNAL_SESSION_CHANNEL);
     else
         amqp_connection_fail(s, AMQP_ACCESS_REFUSED, "access to vhost '%.*s' refused for user '%.*s'",
                              SLICE_FMT(s->vhost), SLICE_FMT(s->user));
 }
 
-static bool fail(struct amqp_visit *v, unsigned code, struct slice text)
+static bool fail(struct amqp_internal_session *v, unsigned code, struct slice text)
 {
     if (v->code == 0) {
         v->code = (uint16_t)code;
@@ -59,13 +59,14 @@ static bool fail(struct amqp_visit *v, unsigned code, struct slice text)
     return false;
 }
 
-void amqp_visit_begin(struct amqp_visit *v, struct amqp_front *f, const struct amqp_visitor *who)
+void amqp_internal_session_begin(struct amqp_internal_session *v, struct amqp_front *f,
+                                 const struct amqp_internal_client *who)
 {
     static unsigned turn;
     unsigned index = __atomic_fetch_add(&turn, 1, __ATOMIC_RELAXED) % workers_client_count(f->o.workers);
     int pair[2];
 
-    *v = (struct amqp_visit){.fd = -1};
+    *v = (struct amqp_internal_session){.fd = -1};
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair) < 0) {
         fail(v, AMQP_RESOURCE_ERROR, SLICE_LIT("the node is out of file descriptors"));
         return;
@@ -75,7 +76,7 @@ void amqp_visit_begin(struct amqp_visit *v, struct amqp_front *f, const struct a
 }
 
 /* Behind a read or write that did nothing. False: it is of no use to try again. */
-static bool await(struct amqp_visit *v, ssize_t result, short events)
+static bool await(struct amqp_internal_session *v, ssize_t result, short events)
 {
     if (result == 0 || (errno != EAGAIN && errno != EINTR))
         return false;
@@ -83,7 +84,7 @@ static bool await(struct amqp_visit *v, ssize_t result, short events)
 }
 
 /* When the session has stopped reading, what it said last tells why. */
-void amqp_visit_send(struct amqp_visit *v)
+void amqp_internal_session_send(struct amqp_internal_session *v)
 {
     for (size_t at = 0; at < v->out.len && v->code == 0;) {
         ssize_t n = send(v->fd, v->out.data + at, v->out.len - at, MSG_NOSIGNAL);
@@ -96,7 +97,7 @@ void amqp_visit_send(struct amqp_visit *v)
     buf_clear(&v->out);
 }
 
-static bool read_frame(struct amqp_visit *v, struct amqp_frame *f)
+static bool read_frame(struct amqp_internal_session *v, struct amqp_frame *f)
 {
     while (v->code == 0) {
         uint8_t *room = buf_reserve(&v->in, READ_SIZE);
@@ -121,7 +122,7 @@ static bool read_frame(struct amqp_visit *v, struct amqp_frame *f)
     return false;
 }
 
-static bool read_content(struct amqp_visit *v)
+static bool read_content(struct amqp_internal_session *v)
 {
     struct slice properties;
     struct amqp_frame f;
@@ -143,7 +144,7 @@ static bool read_content(struct amqp_visit *v)
 }
 
 /* channel.close and connection.close begin alike. */
-static bool closed(struct amqp_visit *v)
+static bool closed(struct amqp_internal_session *v)
 {
     struct reader r = reader_of(v->fields);
     unsigned code = reader_be16(&r);
@@ -153,11 +154,11 @@ static bool closed(struct amqp_visit *v)
     return fail(v, code, dash == NULL ? text : slice_of(dash + 3, text.len - (size_t)(dash + 3 - text.data)));
 }
 
-bool amqp_visit_hear(struct amqp_visit *v)
+bool amqp_internal_session_hear(struct amqp_internal_session *v)
 {
     struct amqp_frame f;
 
-    amqp_visit_send(v);
+    amqp_internal_session_send(v);
     if (!read_frame(v, &f))
         return false;
     CHECK(f.type == AMQP_FRAME_METHOD && f.payload.len >= 4);
@@ -168,13 +169,14 @@ bool amqp_visit_hear(struct amqp_visit *v)
     return (v->method != AMQP_ID_basic_get_ok && v->method != AMQP_ID_basic_return) || read_content(v);
 }
 
-bool amqp_visit_settle(struct amqp_visit *v)
+bool amqp_internal_session_settle(struct amqp_internal_session *v)
 {
-    amqp_put_channel_close(&v->out, AMQP_VISIT_CHANNEL, &(struct amqp_channel_close){.reply_code = 200});
-    return amqp_visit_hear(v);
+    amqp_put_channel_close(&v->out, AMQP_INTERNAL_SESSION_CHANNEL,
+                           &(struct amqp_channel_close){.reply_code = 200});
+    return amqp_internal_session_hear(v);
 }
 
-void amqp_visit_end(struct amqp_visit *v)
+void amqp_internal_session_end(struct amqp_internal_session *v)
 {
     if (v->fd >= 0)
         close(v->fd);

@@ -20,7 +20,7 @@ struct writing {
     int err;
 };
 
-struct amqp_aside {
+struct amqp_offload {
     struct bg_job job;
     struct amqp_session *session;
     struct partition *partition;
@@ -33,7 +33,7 @@ struct amqp_aside {
     struct writing all[];
 };
 
-static bool has_queues(const struct amqp_aside *a, const struct queue_table *t)
+static bool has_queues(const struct amqp_offload *a, const struct queue_table *t)
 {
     for (uint32_t i = 0; i < a->count; i++) {
         if (queue_find(t, a->all[i].queue_id) == NULL)
@@ -42,7 +42,7 @@ static bool has_queues(const struct amqp_aside *a, const struct queue_table *t)
     return true;
 }
 
-static void publish_all(struct amqp_aside *a, const struct partition_guard *g)
+static void publish_all(struct amqp_offload *a, const struct partition_guard *g)
 {
     struct queue_table *t = partition_queues(g->p);
     bool enough = partition_quorum_ok(g->p);
@@ -70,7 +70,7 @@ static void publish_all(struct amqp_aside *a, const struct partition_guard *g)
 
 static void run(struct bg_job *job)
 {
-    struct amqp_aside *a = CONTAINER_OF(job, struct amqp_aside, job);
+    struct amqp_offload *a = CONTAINER_OF(job, struct amqp_offload, job);
     struct partition_guard g;
     int err;
 
@@ -92,7 +92,7 @@ static void run(struct bg_job *job)
 
 static void done(struct bg_job *job)
 {
-    struct amqp_aside *a = CONTAINER_OF(job, struct amqp_aside, job);
+    struct amqp_offload *a = CONTAINER_OF(job, struct amqp_offload, job);
 
     a->ended = true;
     amqp_session_continue(a->session);
@@ -113,7 +113,7 @@ static bool takes(struct amqp_session *s, struct queue_table *t, struct amqp_op 
     return false;
 }
 
-static void add(struct amqp_aside *a, const struct amqp_batch *b, uint32_t op)
+static void add(struct amqp_offload *a, const struct amqp_batch *b, uint32_t op)
 {
     const struct amqp_publish *p = &b->publishes[b->ops[op].item];
     struct writing *w = &a->all[a->count++];
@@ -138,10 +138,10 @@ static void add(struct amqp_aside *a, const struct amqp_batch *b, uint32_t op)
                                            p->properties, &w->filter);
 }
 
-int amqp_aside_start(struct amqp_session *s, const struct amqp_batch_part *part, struct partition_guard *g)
+int amqp_offload_start(struct amqp_session *s, const struct amqp_batch_part *part, struct partition_guard *g)
 {
     struct amqp_batch *b = s->batch;
-    struct amqp_aside *a;
+    struct amqp_offload *a;
     uint32_t n = 0;
 
     for (uint32_t i = part->first; i != 0; i = b->ops[i].next)
@@ -171,9 +171,9 @@ int amqp_aside_start(struct amqp_session *s, const struct amqp_batch_part *part,
     return ERR_PARKED;
 }
 
-bool amqp_aside_end(struct amqp_batch *b)
+bool amqp_offload_end(struct amqp_batch *b)
 {
-    struct amqp_aside *a = b->aside;
+    struct amqp_offload *a = b->aside;
 
     if (!a->ended)
         return false;

@@ -1,8 +1,8 @@
-/* The host of the partitions' outboxes (partition/outbox.h). It lives here because routing and the couriers
+/* The host of the partitions' outboxes (partition/outbox.h). It lives here because routing and the relays
  * of dead letters do; it serves whether or not AMQP has a listener.
  *
  *   outbox_draft   from a message or a record to the lanes and payloads of its targets
- *   courier        carries the lanes, as it does those of queues
+ *   relay        carries the lanes, as it does those of queues
  *
  * A payload for a queue is a message (queue/message.h) whose expiration is relative. One for a topic is
  *

@@ -218,7 +218,7 @@ static size_t protocol_header(struct amqp_session *s, const uint8_t *data, size_
     static const uint8_t ours[8] = {'A', 'M', 'Q', 'P', 0, 0, 9, 1},
                          v09[8] = {'A', 'M', 'Q', 'P', 1, 1, 0, 9};
 
-    if (conn_refuse_stranger(s->conn, data, len)) {
+    if (conn_refuse_wrong_protocol(s->conn, data, len)) {
         s->state = AMQP_CLOSED;
         return len;
     }
@@ -366,12 +366,12 @@ static void note_counters(struct amqp_session *s, uint64_t now_us)
 {
     static const uint64_t none[AMQP_EVENTS];
 
-    amqp_past_note(&s->past, now_us, (uint64_t[]){s->conn->bytes_in, s->conn->bytes_out}, 2);
+    amqp_samples_note(&s->past, now_us, (uint64_t[]){s->conn->bytes_in, s->conn->bytes_out}, 2);
     for (uint32_t i = 0; i < s->channel_count; i++) {
         struct amqp_channel *ch = s->channels[i];
 
         if (ch->past != NULL || memcmp(ch->events, none, sizeof(none)) != 0)
-            amqp_past_note(&ch->past, now_us, ch->events, AMQP_EVENTS);
+            amqp_samples_note(&ch->past, now_us, ch->events, AMQP_EVENTS);
     }
 }
 

@@ -151,7 +151,7 @@ struct amqp_front {
     struct amqp_serve *serve;     /* for the gateways of other nodes; NULL: a node alone */
     struct amqp_claims *claims;   /* the same */
     struct amqp_alarms *alarms;   /* the same */
-    struct amqp_couriers *couriers; /* of dead letters */
+    struct amqp_relays *relays; /* of dead letters */
     uint64_t blocked_bytes;         /* atomic: of unfinished messages that wait for memory */
     uint64_t reserved_bytes;        /* atomic: reserved for large messages */
     uint64_t record_max;            /* atomic: the longest record batch of a topic that sets none */
@@ -294,7 +294,7 @@ struct amqp_session {
     uint64_t last_sent_bytes; /* at its last turn */
     uint64_t taken_bytes, taken_us; /* what the client had taken at the last tick, and since when */
     uint64_t closing_since_us;
-    struct amqp_past *past;       /* owned: of its bytes in and out */
+    struct amqp_samples *past;       /* owned: of its bytes in and out */
     struct list failing;          /* of the worker, while a failure of it or of a channel is to be carried out */
     struct amqp_failure *failure; /* owned; of the connection */
     struct list remote_full; /* among those of the worker that wait because much waits for other nodes */
@@ -383,7 +383,7 @@ struct amqp_channel {
     struct amqp_route *routes[AMQP_ROUTE_CACHE]; /* owned */
     struct slice last_queue;                     /* owned: most recently declared */
     uint64_t events[AMQP_EVENTS];
-    struct amqp_past *past; /* owned: of `events` */
+    struct amqp_samples *past; /* owned: of `events` */
 };
 
 static inline void amqp_count_event(struct amqp_channel *ch, enum amqp_event event, uint64_t n)

@@ -175,7 +175,7 @@ int amqp_session_enter(struct amqp_session *s, uint32_t partition, struct partit
     return enter(s, partition, false, g);
 }
 
-/* On a node alone this is how everybody enters: effects of a failed partition's neighbour need no other rule.
+/* On a standalone node this is how everybody enters: effects of a failed partition's neighbour need no other rule.
  */
 int amqp_session_enter_upkeep(struct amqp_session *s, uint32_t partition, struct partition_guard *g)
 {

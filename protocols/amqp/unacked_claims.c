@@ -66,7 +66,7 @@ struct census {
 
 struct amqp_claims {
     struct amqp_front *front;
-    struct amqp_bequests *bequests; /* owned */
+    struct amqp_handoffs *handoffs; /* owned */
     struct list censuses;
     struct worker_hook hook;
     struct io_timer timer;
@@ -477,7 +477,7 @@ struct amqp_claims *amqp_claims_new(struct amqp_front *f)
     struct amqp_claims *claims = mem_zalloc(sizeof(*claims));
 
     claims->front = f;
-    claims->bequests = amqp_bequests_new(f);
+    claims->handoffs = amqp_handoffs_new(f);
     list_init(&claims->censuses);
     claims->hook.run = turn_end;
     io_timer_init(&claims->timer, look);
@@ -488,7 +488,7 @@ struct amqp_claims *amqp_claims_new(struct amqp_front *f)
 void amqp_claims_stop(struct amqp_claims *claims)
 {
     claims->stopped = true;
-    amqp_bequests_stop(claims->bequests);
+    amqp_handoffs_stop(claims->handoffs);
     io_timer_stop(claims->front->o.data, &claims->timer);
     LIST_FOREACH_SAFE (at, &claims->censuses) {
         struct census *c = LIST_ENTRY(at, struct census, node);
@@ -506,6 +506,6 @@ void amqp_claims_free(struct amqp_claims *claims)
         return;
     while (!list_empty(&claims->censuses))
         census_free(LIST_ENTRY(claims->censuses.next, struct census, node));
-    amqp_bequests_free(claims->bequests);
+    amqp_handoffs_free(claims->handoffs);
     mem_free(claims);
 }

@@ -419,7 +419,7 @@ static void hear(struct http *h, struct guest *g)
     int fd = forget(h, g);
 
     peer_text(&was.peer, peer, sizeof(peer));
-    if (socket_refuse_stranger(fd, SPEECH_HTTP, peer))
+    if (socket_refuse_wrong_protocol(fd, SPEECH_HTTP, peer))
         close(fd);
     else /* closes fd when it fails */
         MHD_add_connection(h->daemon, fd, (const struct sockaddr *)&was.peer, was.peer_len);

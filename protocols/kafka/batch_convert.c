@@ -32,7 +32,7 @@ struct remade {
     int err;
 };
 
-struct kafka_remake {
+struct kafka_convert {
     struct kafka_async async;
     struct bg_job job;
     size_t max_bytes;   /* that may come out of a compressed batch */
@@ -142,8 +142,8 @@ static void choose(const struct kafka_session *s, const struct topo_topic *t, in
 }
 
 /* What is neither a message set nor one whole batch is refused where all batches are checked. */
-bool kafka_needs_remake(const struct kafka_session *s, const struct topo_topic *t, int version,
-                        uint8_t *records, size_t len, size_t *room)
+bool kafka_needs_conversion(const struct kafka_session *s, const struct topo_topic *t, int version,
+                            uint8_t *records, size_t len, size_t *room)
 {
     struct remade r = {0};
     struct batch_header h;
@@ -159,9 +159,9 @@ bool kafka_needs_remake(const struct kafka_session *s, const struct topo_topic *
     return !r.keep || !passes_at_once(records, &h, r.keyed, room);
 }
 
-struct kafka_remake *kafka_remake_add(struct kafka_remake *m, const struct kafka_session *s,
-                                      const struct topo_topic *t, int version, unsigned part,
-                                      struct slice records)
+struct kafka_convert *kafka_convert_add(struct kafka_convert *m, const struct kafka_session *s,
+                                        const struct topo_topic *t, int version, unsigned part,
+                                        struct slice records)
 {
     struct remade r = {.part = part};
 
@@ -247,7 +247,7 @@ static int pack_again(struct remade *r, size_t max_bytes)
 
 static void remake_run(struct bg_job *job)
 {
-    struct kafka_remake *m = CONTAINER_OF(job, struct kafka_remake, job);
+    struct kafka_convert *m = CONTAINER_OF(job, struct kafka_convert, job);
 
     for (unsigned i = 0; i < m->count; i++) {
         struct remade *r = &m->all[i];
@@ -268,17 +268,17 @@ static void remake_run(struct bg_job *job)
 
 static void remake_done(struct bg_job *job)
 {
-    struct kafka_remake *m = CONTAINER_OF(job, struct kafka_remake, job);
+    struct kafka_convert *m = CONTAINER_OF(job, struct kafka_convert, job);
 
     if (m->async.session == NULL) {
-        kafka_remake_free(m);
+        kafka_convert_free(m);
         return;
     }
     m->async.session->remade = m;
     kafka_retry(&m->async, 0);
 }
 
-int kafka_remake_start(struct kafka_session *s, struct kafka_remake *m)
+int kafka_convert_start(struct kafka_session *s, struct kafka_convert *m)
 {
     kafka_retry_later(s, &m->async);
     m->max_bytes = (size_t)KAFKA_CONFIG(s, kafka_max_request_bytes);
@@ -289,8 +289,8 @@ int kafka_remake_start(struct kafka_session *s, struct kafka_remake *m)
     return KAFKA_RETRY;
 }
 
-bool kafka_remade(const struct kafka_remake *m, unsigned part, struct buf **ret_batch,
-                  struct slice *ret_keyless, int *ret_err)
+bool kafka_converted(const struct kafka_convert *m, unsigned part, struct buf **ret_batch,
+                     struct slice *ret_keyless, int *ret_err)
 {
     unsigned low = 0, high = m->count; /* they were added in order */
 
@@ -310,7 +310,7 @@ bool kafka_remade(const struct kafka_remake *m, unsigned part, struct buf **ret_
     return true;
 }
 
-void kafka_remake_free(struct kafka_remake *m)
+void kafka_convert_free(struct kafka_convert *m)
 {
     if (m == NULL)
         return;

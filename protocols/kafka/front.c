@@ -53,9 +53,9 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options)
     f->scratch = mem_calloc(workers_count(options->workers), sizeof(*f->scratch));
     for (unsigned i = 0; i < workers_count(options->workers); i++) {
         list_init(&f->scratch[i].sessions);
-        list_init(&f->scratch[i].errands);
+        list_init(&f->scratch[i].rpcs);
     }
-    kafka_errands_serve(f);
+    kafka_rpcs_serve(f);
     rand_secure(&first_session, sizeof(first_session));
     f->next_fetch_session = first_session;
     rand_secure(&f->share_reign, sizeof(f->share_reign));

@@ -50,7 +50,7 @@ void kafka_front_peer(struct kafka_front *f, uint32_t node, bool reachable);
 /* This node's lease has ended: who waits for a commit is sent away. */
 void kafka_front_lease_ended(struct kafka_front *f);
 /* Transactions are taken no further here. Not on a worker, while they run, before bus_close. NULL is fine. */
-void kafka_front_end_errands(struct kafka_front *f);
+void kafka_front_end_rpcs(struct kafka_front *f);
 /* No worker runs any more. */
 void kafka_front_free(struct kafka_front *f);
 

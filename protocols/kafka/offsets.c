@@ -21,7 +21,7 @@ enum {
 };
 
 #define HERE_MAX 1000 /* partitions that are answered on the worker */
-#define ERRANDS_MAX 20000 /* of a DeleteRecords; its client asks again for the rest */
+#define RPCS_MAX 20000 /* of a DeleteRecords; its client asks again for the rest */
 #define START_SEEN_LEVEL 4
 
 struct offsets_job {
@@ -35,7 +35,7 @@ struct offsets_job {
     void (*write)(struct offsets_job *j, struct kout *o);
     /* DeleteRecords */
     int64_t *starts; /* owned, beside `codes`; NULL: nothing is deleted yet */
-    struct kafka_errands errands;
+    struct kafka_rpcs rpcs;
 };
 
 static void add_stream(struct offsets_job *j, struct stream *st, int16_t code)
@@ -94,17 +94,17 @@ static void send_answer(struct offsets_job *j)
         job_free(j);
 }
 
-static void followers_answered(struct kafka_errands *all)
+static void followers_answered(struct kafka_rpcs *all)
 {
-    struct offsets_job *j = CONTAINER_OF(all, struct offsets_job, errands);
-    bool changed = all->count >= ERRANDS_MAX;
+    struct offsets_job *j = CONTAINER_OF(all, struct offsets_job, rpcs);
+    bool changed = all->count >= RPCS_MAX;
 
     for (unsigned i = 0; i < all->count; i++)
-        if (all->results[i]->code != 0 && errand_follower_is_in_sync(j->front, &all->results[i]->order)) {
+        if (all->results[i]->code != 0 && rpc_follower_is_in_sync(j->front, &all->results[i]->order)) {
             j->codes[all->results[i]->order.nth] = KAFKA_ERR_REQUEST_TIMED_OUT;
             changed = true;
         }
-    kafka_errands_fini(all);
+    kafka_rpcs_fini(all);
     if (changed) {
         buf_clear(&j->reply);
         job_run(&j->job);
@@ -118,28 +118,28 @@ static void ask_followers(struct offsets_job *j, struct kafka_session *s)
     const struct topology *v = kafka_view(s);
     struct kafka_walk w;
 
-    kafka_errands_init(&j->errands, j->front, s->conn->worker, followers_answered);
+    kafka_rpcs_init(&j->rpcs, j->front, s->conn->worker, followers_answered);
     kafka_walk_request(&w, &j->async.rq, v, NULL);
     while (kafka_walk_next(&w)) {
-        struct errand_order order = {.kind = ERRAND_START_SEEN, .offset = j->starts[w.nth], .nth = w.nth};
+        struct rpc_order order = {.kind = RPC_START_SEEN, .offset = j->starts[w.nth], .nth = w.nth};
         const struct topo_partition *p;
 
         if (j->codes[w.nth] != 0 || order.offset == 0 || w.topic == NULL)
             continue;
-        if (j->errands.count >= ERRANDS_MAX) {
+        if (j->rpcs.count >= RPCS_MAX) {
             j->codes[w.nth] = KAFKA_ERR_REQUEST_TIMED_OUT;
             continue;
         }
         order.target = (struct txn_target){.name = w.topic->name, .topic_id = w.topic->id, .index = (uint32_t)w.index};
-        p = topo_partition_at(v, errand_partition(j->front, &order));
+        p = topo_partition_at(v, rpc_partition(j->front, &order));
         for (unsigned i = 0; p != NULL && i < TOPO_REPLICAS_MAX; i++) {
             order.follower = p->members[i];
             if ((p->insync >> i & 1) != 0 && order.follower != (uint32_t)kafka_node_id(s))
-                kafka_errands_add(&j->errands, &order);
+                kafka_rpcs_add(&j->rpcs, &order);
         }
     }
-    if (kafka_errands_start(&j->errands))
-        followers_answered(&j->errands);
+    if (kafka_rpcs_start(&j->rpcs))
+        followers_answered(&j->rpcs);
 }
 
 static void job_done(struct bg_job *job)

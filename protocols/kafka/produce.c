@@ -25,7 +25,7 @@ struct produce_part {
     uint8_t *records; /* NULL: null */
     size_t len;
     bool remade;           /* they were made anew: batch_convert.c */
-    struct slice keyless;  /* of those: kafka_remade */
+    struct slice keyless;  /* of those: kafka_converted */
     bool empty;            /* no part: stands for a topic without any, which is echoed */
     struct stream *stream; /* counted */
     const struct topo_topic *t; /* of the view that the worker looked at last */
@@ -191,7 +191,7 @@ static void refuse(struct produce_part *part, int16_t code, const char *why)
 /* NOT_ENOUGH_REPLICAS is what Kafka says to make a producer of any age send a batch again. */
 static void refuse_unvouched(struct produce_part *part, int16_t code, int version)
 {
-    if (errand_may_pass(code))
+    if (rpc_may_pass(code))
         refuse(part, KAFKA_ERR_NOT_ENOUGH_REPLICAS, "the transaction's coordinator has not verified the batch");
     else if (code == KAFKA_ERR_INVALID_TXN_STATE)
         refuse(part, version >= 11 ? KAFKA_ERR_TRANSACTION_ABORTABLE : code, "the partition is not part of an open transaction");
@@ -212,8 +212,8 @@ static void ask_coordinator(struct kafka_session *s, int version, const struct p
     if (code != 0)
         refuse(part, code, kafka_error_text(code));
     else if (stream_needs_voucher(part->stream, &h, worker_wall_ms(s->conn->worker)))
-        kafka_ask_add(s, &(struct errand_order){
-                             .kind = version >= 12 ? ERRAND_ADD : ERRAND_VERIFY,
+        kafka_ask_add(s, &(struct rpc_order){
+                             .kind = version >= 12 ? RPC_ADD : RPC_VERIFY,
                              .id = p->transactional_id,
                              .target = {part->t->name, part->t->id, (uint32_t)part->index},
                              .marker = {.producer_id = h.producer_id, .producer_epoch = h.producer_epoch},
@@ -230,8 +230,8 @@ static int vouch(struct kafka_session *s, int version, struct produce *p)
         if (kafka_ask_start(s) != 0)
             return KAFKA_RETRY;
     }
-    for (unsigned i = 0; s->asked != NULL && i < s->asked->errands.count; i++) {
-        const struct errand_result *r = s->asked->errands.results[i];
+    for (unsigned i = 0; s->asked != NULL && i < s->asked->rpcs.count; i++) {
+        const struct rpc_result *r = s->asked->rpcs.results[i];
         struct produce_part *part = &p->parts[r->order.nth];
 
         if (part->code != 0 || part->t->id != r->order.target.topic_id)
@@ -501,7 +501,7 @@ static void answer_held(struct kafka_session *s, const struct kafka_request *rq,
 /* Records that have to be made anew first, or were a moment ago. KAFKA_RETRY: they are being made. */
 static int remake(struct kafka_session *s, const struct kafka_request *rq, struct produce *p)
 {
-    struct kafka_remake *m = NULL;
+    struct kafka_convert *m = NULL;
     size_t room = KAFKA_UNPACKED_AT_ONCE;
 
     for (unsigned i = 0; i < p->count; i++) {
@@ -511,7 +511,7 @@ static int remake(struct kafka_session *s, const struct kafka_request *rq, struc
 
         if (part->empty || part->code != 0 || part->records == NULL)
             continue;
-        if (s->remade != NULL && kafka_remade(s->remade, i, &batch, &part->keyless, &err)) {
+        if (s->remade != NULL && kafka_converted(s->remade, i, &batch, &part->keyless, &err)) {
             part->remade = true;
             part->records = batch->data;
             part->len = batch->len;
@@ -519,14 +519,14 @@ static int remake(struct kafka_session *s, const struct kafka_request *rq, struc
                 refuse(part, err == ERR_CORRUPT ? KAFKA_ERR_CORRUPT_MESSAGE : kafka_error_of(err), err_text(err));
             else if (part->keyless.len != 0)
                 refuse(part, KAFKA_ERR_INVALID_RECORD, "One or more records have been rejected");
-        } else if (kafka_needs_remake(s, part->t, rq->version, part->records, part->len, &room)) {
+        } else if (kafka_needs_conversion(s, part->t, rq->version, part->records, part->len, &room)) {
             if (s->remade == NULL)
-                m = kafka_remake_add(m, s, part->t, rq->version, i, slice_of(part->records, part->len));
+                m = kafka_convert_add(m, s, part->t, rq->version, i, slice_of(part->records, part->len));
             else /* Its partition came to this node while the others were made: the client asks again. */
                 refuse(part, KAFKA_ERR_NOT_LEADER_OR_FOLLOWER, NULL);
         }
     }
-    return m == NULL ? 0 : kafka_remake_start(s, m);
+    return m == NULL ? 0 : kafka_convert_start(s, m);
 }
 
 /* All is appended or refused: the answer, and whether the connection stays. */
@@ -560,12 +560,12 @@ static int finish(struct kafka_session *s, const struct kafka_request *rq, struc
  * background thread does it, with the input buffer that the request lies in, while the connection's input
  * waits. */
 
-struct produce_aside {
+struct produce_offload {
     struct kafka_async async;
     struct bg_job job;
     struct kafka_front *front;
     struct buf input, parts; /* owned: what the request and `p` point into */
-    struct kafka_remake *remade; /* owned */
+    struct kafka_convert *remade; /* owned */
     struct kafka_request rq;
     struct produce p;
     struct produce_wait *wait; /* owned; NULL: the answer waits for nothing */
@@ -573,14 +573,14 @@ struct produce_aside {
     struct io_timer later; /* runs while parts of it wait for the end of a handover */
 };
 
-static void aside_run(struct bg_job *job)
+static void offload_run(struct bg_job *job)
 {
-    struct produce_aside *a = CONTAINER_OF(job, struct produce_aside, job);
+    struct produce_offload *a = CONTAINER_OF(job, struct produce_offload, job);
 
     append_all(a->front, a->rq.version, &a->p, a->now_ms, a->wait == NULL ? NULL : &a->wait->hold.commit);
 }
 
-static void aside_end(struct produce_aside *a)
+static void offload_end(struct produce_offload *a)
 {
     struct kafka_session *s = a->async.session;
 
@@ -604,7 +604,7 @@ static void aside_end(struct produce_aside *a)
         }
     }
     kafka_async_end(&a->async);
-    kafka_remake_free(a->remade);
+    kafka_convert_free(a->remade);
     buf_fini(&a->input);
     buf_fini(&a->parts);
     mem_free(a);
@@ -623,9 +623,9 @@ static enum partition_role handing_over(const struct kafka_front *f, const struc
 }
 
 /* What a handover refused is written when that is given up, as with short requests (resolve). Background threads don't wait for it: the work that ends it needs them. */
-static void aside_later(struct worker *w, struct io_timer *t)
+static void offload_later(struct worker *w, struct io_timer *t)
 {
-    struct produce_aside *a = CONTAINER_OF(t, struct produce_aside, later);
+    struct produce_offload *a = CONTAINER_OF(t, struct produce_offload, later);
     bool again = false;
 
     for (unsigned i = 0; i < a->p.count; i++) {
@@ -641,7 +641,7 @@ static void aside_later(struct worker *w, struct io_timer *t)
         }
     }
     if (!again) {
-        aside_end(a);
+        offload_end(a);
         return;
     }
     for (unsigned i = 0; i < a->p.count; i++) {
@@ -651,9 +651,9 @@ static void aside_later(struct worker *w, struct io_timer *t)
     bg_submit(a->front->options.workers, BG_FREE, &a->job);
 }
 
-static void aside_done(struct bg_job *job)
+static void offload_done(struct bg_job *job)
 {
-    struct produce_aside *a = CONTAINER_OF(job, struct produce_aside, job);
+    struct produce_offload *a = CONTAINER_OF(job, struct produce_offload, job);
     bool waits = false;
 
     for (unsigned i = 0; i < a->p.count; i++)
@@ -661,23 +661,23 @@ static void aside_done(struct bg_job *job)
     if (waits && a->async.session != NULL)
         io_timer_start(a->async.worker, &a->later, HANDOVER_LOOK_MS, 0);
     else
-        aside_end(a);
+        offload_end(a);
 }
 
 /* The connection was cut. What is being written goes on; what waits for a handover is dropped. */
-static void aside_gone(struct kafka_async *async)
+static void offload_gone(struct kafka_async *async)
 {
-    struct produce_aside *a = CONTAINER_OF(async, struct produce_aside, async);
+    struct produce_offload *a = CONTAINER_OF(async, struct produce_offload, async);
 
     if (io_timer_active(&a->later)) {
         io_timer_stop(async->worker, &a->later);
-        aside_end(a);
+        offload_end(a);
     }
 }
 
-static int aside_start(struct kafka_session *s, const struct kafka_request *rq, struct produce *p, struct produce_wait *wait, int64_t now_ms)
+static int offload_start(struct kafka_session *s, const struct kafka_request *rq, struct produce *p, struct produce_wait *wait, int64_t now_ms)
 {
-    struct produce_aside *a = mem_zalloc(sizeof(*a));
+    struct produce_offload *a = mem_zalloc(sizeof(*a));
 
     a->front = s->front;
     a->input = conn_take_input(s->conn);
@@ -691,11 +691,11 @@ static int aside_start(struct kafka_session *s, const struct kafka_request *rq, 
     a->wait = wait;
     a->now_ms = now_ms;
     kafka_retry_later(s, &a->async); /* written whatever becomes of the client, and so is what it sent behind it */
-    a->async.gone = aside_gone;
-    io_timer_init(&a->later, aside_later);
+    a->async.gone = offload_gone;
+    io_timer_init(&a->later, offload_later);
     a->job.reply_to = s->conn->worker;
-    a->job.run = aside_run;
-    a->job.done = aside_done;
+    a->job.run = offload_run;
+    a->job.done = offload_done;
     bg_submit(s->front->options.workers, BG_FREE, &a->job);
     return KAFKA_DONE;
 }
@@ -740,10 +740,10 @@ int kafka_handle_produce(struct kafka_session *s, struct kafka_request *rq)
     if (p.acks == -1 || (p.acks == 1 && syncs))
         wait = wait_new(s, &p);
     if (GM_UNLIKELY(rq->body.len >= LONG_REQUEST))
-        return aside_start(s, rq, &p, wait, now_ms);
+        return offload_start(s, rq, &p, wait, now_ms);
     append_all(s->front, rq->version, &p, now_ms, wait == NULL ? NULL : &wait->hold.commit);
     outcome = finish(s, rq, &p, wait);
-    kafka_remake_free(s->remade);
+    kafka_convert_free(s->remade);
     s->remade = NULL;
     return outcome;
 }

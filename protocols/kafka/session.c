@@ -445,7 +445,7 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
     MAGIC_CHECK(s, KAFKA_SESSION_MAGIC);
     s->behind = false;
     worker_note_reply(c->worker);
-    if (GM_UNLIKELY(c->bytes_in == len) && conn_refuse_stranger(c, data, len))
+    if (GM_UNLIKELY(c->bytes_in == len) && conn_refuse_wrong_protocol(c, data, len))
         return (ssize_t)len;
     while (!conn_input_paused(c)) {
         uint32_t size;
@@ -568,7 +568,7 @@ static void session_closed(struct conn *c, int reason)
     }
     kafka_fetch_session_free(s->fetch_session);
     kafka_share_session_free(s->share);
-    kafka_remake_free(s->remade);
+    kafka_convert_free(s->remade);
     kafka_ask_drop(s);
     kafka_access_free(s->access);
     kafka_quota_free(s->quota);

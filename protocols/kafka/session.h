@@ -38,7 +38,7 @@ struct fetch;
 struct fetch_session;
 struct kafka_listener;
 struct kafka_quota;
-struct kafka_remake;
+struct kafka_convert;
 struct kafka_turns;
 struct share_session;
 
@@ -71,7 +71,7 @@ struct kafka_session {
     struct share_session *share;         /* KIP-932, owned; NULL: none */
     struct kafka_access *access;         /* owned: decisions that are remembered (access.c); NULL: none */
     struct kafka_quota *quota;           /* owned (quotas.h); NULL: there were none at its last request */
-    struct kafka_remake *remade;         /* owned: what the produce request that runs again appends instead (batch_convert.h); NULL: nothing */
+    struct kafka_convert *remade;         /* owned: what the produce request that runs again appends instead (batch_convert.h); NULL: nothing */
     struct kafka_asked *asked;           /* owned: what leaders told the request that runs again (rpc.h); NULL: nothing */
     struct list node;                    /* of its worker's sessions */
     struct list holds;                   /* log_hold.node: answers that wait for the log */
@@ -116,8 +116,8 @@ struct kafka_scratch {
     struct buf text, pieces, chosen, parts;
     struct access_cache rights;
     struct list sessions; /* struct kafka_session */
-    struct list errands;  /* struct kafka_errands that are under way */
-    bool errands_ended;   /* kafka_front_end_errands */
+    struct list rpcs;  /* struct kafka_rpcs that are under way */
+    bool rpcs_ended;   /* kafka_front_end_rpcs */
 };
 
 struct kafka_away { /* another node: away.c */

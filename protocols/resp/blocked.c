@@ -399,13 +399,13 @@ static enum kv_serve serve(struct kv_ctx *c, struct kv_blocked *kb, struct slice
         b->served = k->index;
         b->cuts = partition_cuts(partitions_get(b->w->front->o.partitions, k->index));
         b->mark = log_commit_mark();
-        if (retell_wanted(c))
-            retell_end(c);
+        if (propagate_wanted(c))
+            propagate_end(c);
         tracking_for_another(true);
         CHECK(b->pop.take(&b->pop, c, key, c, &r)); /* a key that is there has an element */
         tracking_for_another(false);
-        if (retell_wanted(c))
-            retell_end(c);
+        if (propagate_wanted(c))
+            propagate_end(c);
         b->popped_at = log_end(partition_main_log(partitions_get(b->w->front->o.partitions, k->index)));
         worker_post(b->w->worker, &b->mail);
     }

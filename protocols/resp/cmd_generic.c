@@ -304,7 +304,7 @@ static void flush(struct exec *x, bool (*fn)(struct exec *x, struct kv_ctx *kv, 
     if (exec_each_partition(x, 0, fn, NULL))
         reply_ok(&x->r);
     if (x->guards_count != 0 && x->guards[0].followed)
-        retell_flushed(x);
+        propagate_flushed(x);
     tracking_flushed(x->w->front); /* of a part, too, when it has to wait for the rest */
 }
 

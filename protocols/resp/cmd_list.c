@@ -168,8 +168,8 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
     if (p->count != 0)
         reply_array(r, MIN_OF(p->count, len));
     CHECK(kv_list_pop_many(kv, key, p->end, MAX_OF(p->count, 1ull), reply_element, r) == 0);
-    if (retell_wanted(kv))
-        retell_popped(kv, p->end == KV_HEAD ? "LPOP" : "RPOP", key, MIN_OF(p->count, len));
+    if (propagate_wanted(kv))
+        propagate_popped(kv, p->end == KV_HEAD ? "LPOP" : "RPOP", key, MIN_OF(p->count, len));
     notify_taken(p->front, kv, NOTIFY_LIST, pop_event(p->end), key);
     return true;
 }
@@ -236,8 +236,8 @@ static bool take_over(const struct blocked_pop *p, struct kv_ctx *kv, struct sli
     if (err == 0) {
         struct slice argv[] = {SLICE_LIT("LMOVE"), key, p->to, end_word(p->end), end_word(p->to_end)};
 
-        if (retell_wanted(kv))
-            retell_as(kv, to_kv, argv, ARRAY_LEN(argv));
+        if (propagate_wanted(kv))
+            propagate_as(kv, to_kv, argv, ARRAY_LEN(argv));
         reply_bulk(r, buf_slice(&element));
         notify(p->front, to_kv, NOTIFY_LIST, push_event(p->to_end), p->to);
         notify_taken(p->front, kv, NOTIFY_LIST, pop_event(p->end), key);

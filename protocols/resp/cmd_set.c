@@ -139,15 +139,15 @@ static uint64_t pop_members(struct exec *x, uint64_t count, struct buf *members)
 }
 
 /* As Redis tells its replicas of the last members. */
-static void retell_emptied(struct exec *x, const struct buf *members)
+static void propagate_emptied(struct exec *x, const struct buf *members)
 {
     struct reader rd = reader_of(buf_slice(members));
     struct slice argv[] = {SLICE_LIT("SREM"), x->argv[1], reader_lslice(&rd)};
 
     if (x->argc == 3)
-        retell_deleted(x->w->front, exec_kv(x, x->argv[1]), x->argv[1]);
+        propagate_deleted(x->w->front, exec_kv(x, x->argv[1]), x->argv[1]);
     else
-        retell_as(exec_kv(x, x->argv[1]), NULL, argv, ARRAY_LEN(argv));
+        propagate_as(exec_kv(x, x->argv[1]), NULL, argv, ARRAY_LEN(argv));
 }
 
 void cmd_spop(struct exec *x)
@@ -173,8 +173,8 @@ void cmd_spop(struct exec *x)
     if (!exec_may_take(&x->r, exec_kv(x, x->argv[1]), x->argv[1], MIN_OF((uint64_t)count, len), len, 3))
         return;
     n = pop_members(x, (uint64_t)count, &members);
-    if (n != 0 && n == len && retell_wanted(exec_kv(x, x->argv[1])))
-        retell_emptied(x, &members);
+    if (n != 0 && n == len && propagate_wanted(exec_kv(x, x->argv[1])))
+        propagate_emptied(x, &members);
     if (x->argc == 3)
         reply_set(&x->r, n);
     else if (n == 0)

@@ -1,4 +1,4 @@
-/* SORT: https://redis.io/commands/sort. BY and GET look at keys that no argument names: on a node alone the
+/* SORT: https://redis.io/commands/sort. BY and GET look at keys that no argument names: on a standalone node the
  * row of the command has every partition entered, in a cluster they are refused, as in Redis. */
 #include <stdlib.h>
 

@@ -20,8 +20,8 @@ static bool reply_string(struct exec *x, struct kv_ctx *kv, struct slice key)
     int err = kv_string_get(kv, key, &value);
 
     if (GM_LIKELY(err == 0)) {
-        if (GM_UNLIKELY(value.len >= ASIDE_BYTES) && x->cmd->id == COMMAND_GET && aside_takes(x)) {
-            aside_start(x);
+        if (GM_UNLIKELY(value.len >= OFFLOAD_BYTES) && x->cmd->id == COMMAND_GET && offload_takes(x)) {
+            offload_start(x);
             return true;
         }
         notify_read(x->w->front, kv, key, true);

@@ -286,8 +286,8 @@ static bool take(const struct blocked_pop *b, struct kv_ctx *kv, struct slice ke
     if (b->count != 0)
         reply_array(r, MIN_OF(b->count, len));
     pop(b->front, kv, key, b->end, len, MAX_OF(b->count, 1ull), &p);
-    if (retell_wanted(kv))
-        retell_popped(kv, b->end == KV_HEAD ? "ZPOPMIN" : "ZPOPMAX", key, MIN_OF(b->count, len));
+    if (propagate_wanted(kv))
+        propagate_popped(kv, b->end == KV_HEAD ? "ZPOPMIN" : "ZPOPMAX", key, MIN_OF(b->count, len));
     return true;
 }
 

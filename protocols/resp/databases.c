@@ -87,8 +87,8 @@ struct swap {
     unsigned home, at;
     uint64_t conn_id; /* who asked; 0: nobody */
     enum step step;
-    uint8_t to[KV_DATABASES];    /* the new order */
-    uint8_t heirs[KV_DATABASES]; /* of each database: the one that gets its index */
+    uint8_t to[KV_DATABASES];          /* the new order */
+    uint8_t next_owners[KV_DATABASES]; /* of each database: the one that gets its index */
 };
 
 static void post_next(struct swap *s)
@@ -110,10 +110,10 @@ static void exchange(struct conn *c, void *arg)
 
     if (one == NULL)
         return;
-    transaction_swapped(one, s->heirs);
-    if (s->heirs[one->db] == one->db)
+    transaction_swapped(one, s->next_owners);
+    if (s->next_owners[one->db] == one->db)
         return;
-    one->db = s->heirs[one->db];
+    one->db = s->next_owners[one->db];
     blocked_change_database(one);
 }
 
@@ -147,7 +147,7 @@ static void adopt(struct swap *s)
         return;
     }
     for (uint32_t i = 0; i < KV_DATABASES; i++)
-        s->heirs[database_of(s->f, i)] = s->to[i];
+        s->next_owners[database_of(s->f, i)] = s->to[i];
     feed_swapped(s->f,
                  s->to); /* first: a file that is written by the new order must not become a follower's */
     set_order(s->f, s->to);
@@ -163,7 +163,7 @@ static void deliver(struct worker *worker, struct mail *m)
 {
     struct swap *s = CONTAINER_OF(m, struct swap, mail);
 
-    if (away_defers(&s->f->workers[worker_index(worker)], m))
+    if (nested_loop_defers(&s->f->workers[worker_index(worker)], m))
         return;
     if (s->at < s->f->workers_count) {
         if (s->step == EXCHANGE) {

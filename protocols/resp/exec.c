@@ -414,7 +414,7 @@ static __attribute__((noinline, cold)) void look_at(struct exec *x, uint64_t us)
         monitor_show(x);
     tracking_note(x);
     if (feed_wanted(f))
-        retell_command(x);
+        propagate_command(x);
 }
 
 static __attribute__((noinline, cold)) void count_failed(struct exec *x, size_t mark)
@@ -612,11 +612,11 @@ enum exec_outcome run_one(struct session *s, const struct request *q, const stru
             prefetch_keys(&x, &keys);
     }
     if (GM_LIKELY(q->size < LARGE_COMMAND) || !exec_refuse_bytes(&x, &keys, q->size)) {
-        if (GM_UNLIKELY(q->size >= ASIDE_BYTES) && aside_takes(&x)) {
+        if (GM_UNLIKELY(q->size >= OFFLOAD_BYTES) && offload_takes(&x)) {
             err = exec_leave(&x);
             if (err == 0) {
                 note_command(&x);
-                aside_start(&x);
+                offload_start(&x);
                 return x.outcome;
             }
             take_back(&x, mark, err);

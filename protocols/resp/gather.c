@@ -24,7 +24,7 @@ static void arrive(struct worker *worker, struct mail *mail)
     struct resp_worker *w = &g->front->workers[worker_index(worker)];
     struct session *s;
 
-    if (away_defers(w, mail))
+    if (nested_loop_defers(w, mail))
         return;
     if (g->at != g->home) {
         g->visit(g, w);

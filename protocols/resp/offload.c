@@ -40,14 +40,14 @@ struct aside {
     struct slice argv[];
 };
 
-bool aside_may(const struct exec *x)
+bool offload_may(const struct exec *x)
 {
     /* Who tracks must not hear of a change before the reply. */
     return x->s->c != NULL && !x->s->readonly && x->s->track == NULL && !x->in_exec && !x->s->reply_off &&
            !x->s->reply_skip && !topic_key_is_exec(x->s);
 }
 
-bool aside_takes_queued(const struct command *c)
+bool offload_takes_queued(const struct command *c)
 {
     switch (c->id) {
     case COMMAND_GET:
@@ -62,11 +62,11 @@ bool aside_takes_queued(const struct command *c)
     }
 }
 
-bool aside_takes(const struct exec *x)
+bool offload_takes(const struct exec *x)
 {
     const uint32_t adds = CMD_WRITE | CMD_DENYOOM;
 
-    if (!aside_may(x))
+    if (!offload_may(x))
         return false;
     if (topic_key_is_named(x))
         return false;
@@ -148,7 +148,7 @@ static void run(struct bg_job *job)
     else
         exec_run_handler(&a->x);
     if (a->tx == NULL && a->guards[0].followed)
-        retell_command(&a->x);
+        propagate_command(&a->x);
     if (a->x.r.starved) {
         buf_clear(&a->out);
         reply_err(&a->x.r, ERR_NOMEM);
@@ -252,7 +252,7 @@ static void wait_on_worker(struct aside *a)
         again(a->w->worker, &a->park);
 }
 
-static void aside_free(struct aside *a)
+static void offload_free(struct aside *a)
 {
     buf_fini(&a->input);
     buf_fini(&a->out);
@@ -287,7 +287,7 @@ static void done(struct bg_job *job)
             answer(a);
         session_unblock(s);
     }
-    aside_free(a);
+    offload_free(a);
 }
 
 static void start(struct exec *x, struct aside *a, uint32_t argc, uint32_t slot)
@@ -315,7 +315,7 @@ static void start(struct exec *x, struct aside *a, uint32_t argc, uint32_t slot)
     bg_submit(x->w->front->o.workers, BG_FREE, &a->job);
 }
 
-void aside_start(struct exec *x)
+void offload_start(struct exec *x)
 {
     struct aside *a = mem_zalloc(sizeof(*a) + sizeof(a->argv[0]) * x->argc);
     struct command_keys keys;
@@ -332,7 +332,7 @@ void aside_start(struct exec *x)
     a->counted = x->guards != NULL;
     /* When the input is taken, what follows the command in it is copied: behind a wait that may be far more.
      * A word takes up to 16 bytes more on the wire. */
-    if (bytes >= ASIDE_BYTES && bytes + 16ull * x->argc >= x->w->current_len / 2)
+    if (bytes >= OFFLOAD_BYTES && bytes + 16ull * x->argc >= x->w->current_len / 2)
         a->input = conn_take_input(x->s->c);
     taken = a->input.data != NULL;
     if (!taken)
@@ -348,7 +348,7 @@ void aside_start(struct exec *x)
           placement_slot(x->argv[keys.first])); /* a command that joined others has not looked at it */
 }
 
-void aside_start_transaction(struct exec *x, struct transaction *tx, uint32_t n)
+void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t n)
 {
     struct aside *a = mem_zalloc(sizeof(*a));
 
@@ -358,7 +358,7 @@ void aside_start_transaction(struct exec *x, struct transaction *tx, uint32_t n)
     start(x, a, 0, x->slot);
 }
 
-void aside_abandon(struct session *s)
+void offload_abandon(struct session *s)
 {
     struct aside *a = s->aside;
 
@@ -368,6 +368,6 @@ void aside_abandon(struct session *s)
     if (partition_is_parked(&a->park) || io_timer_active(&a->later)) {
         partition_park_cancel(&a->park);
         io_timer_stop(a->w->worker, &a->later);
-        aside_free(a);
+        offload_free(a);
     }
 }

@@ -7,20 +7,20 @@
 
 #include "protocols/resp/exec.h"
 
-#define ASIDE_BYTES (2u << 20) /* from here on */
+#define OFFLOAD_BYTES (2u << 20) /* from here on */
 
 /* True for a command whose handler needs the keyspace alone, no session; false when it runs aside already. */
-bool aside_takes(const struct exec *x);
+bool offload_takes(const struct exec *x);
 /* The session may wait for a command that runs aside. */
-bool aside_may(const struct exec *x);
+bool offload_may(const struct exec *x);
 /* As one of a transaction: the keyspace is all that its handler needs. */
-bool aside_takes_queued(const struct command *c);
+bool offload_takes_queued(const struct command *c);
 /* Behind all checks, and before anything is done or answered: the reply comes later (EXEC_BLOCKED). A long
  * command's input is taken with it. */
-void aside_start(struct exec *x);
+void offload_start(struct exec *x);
 /* The same for an EXEC, of whose partitions w->indexes has n. Takes tx. */
-void aside_start_transaction(struct exec *x, struct transaction *tx, uint32_t n);
+void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t n);
 /* The session goes away; a write that is under way goes on. */
-void aside_abandon(struct session *s);
+void offload_abandon(struct session *s);
 
 #endif

@@ -126,7 +126,7 @@ static void session_closed(struct conn *c, int reason)
     if (s->topic_keys != NULL)
         topic_key_close(s);
     keys_abandon(s);
-    aside_abandon(s);
+    offload_abandon(s);
     sync_abandon(s);
     feed_detach(s);
     migrate_abandon(s);
@@ -274,7 +274,7 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
             continue;
         }
         limits.unauthenticated = !s->authenticated;
-        if (at == 0 && c->bytes_in == len && conn_refuse_stranger(c, data, len))
+        if (at == 0 && c->bytes_in == len && conn_refuse_wrong_protocol(c, data, len))
             return (ssize_t)len;
         err = request_parse_slow(w->parser, &s->scan, &limits, data + at, len - at, &q);
         if (err == ERR_MORE) {

@@ -287,15 +287,15 @@ static bool move_watch(struct partitions *ps, struct watched *wd, uint32_t to)
     return same;
 }
 
-void transaction_swapped(struct session *s, const uint8_t heirs[KV_DATABASES])
+void transaction_swapped(struct session *s, const uint8_t next_owners[KV_DATABASES])
 {
     if (s->tx == NULL)
         return;
     LIST_FOREACH (n, &s->tx->watched) {
         struct watched *wd = LIST_ENTRY(n, struct watched, node);
 
-        if (!s->tx->tainted && heirs[wd->watch.db] != wd->watch.db)
-            s->tx->tainted = !move_watch(s->w->front->o.partitions, wd, heirs[wd->watch.db]);
+        if (!s->tx->tainted && next_owners[wd->watch.db] != wd->watch.db)
+            s->tx->tainted = !move_watch(s->w->front->o.partitions, wd, next_owners[wd->watch.db]);
     }
 }
 
@@ -378,7 +378,7 @@ void transaction_queue(struct exec *x)
     tx->bytes += bytes;
     tx->flags |= script_command_flags(x->w, x->cmd, x->argv);
     *q = (struct queued){.cmd = x->cmd, .argc = x->argc};
-    if (bytes >= ASIDE_BYTES)
+    if (bytes >= OFFLOAD_BYTES)
         q->input = conn_take_input(x->s->c);
     if (q->input.data != NULL) {
         q->argv = mem_alloc(sizeof(struct slice) * x->argc);
@@ -799,10 +799,10 @@ static void run_pieces(struct exec *x, struct transaction *tx)
 
 static bool runs_beside(const struct exec *x, const struct transaction *tx)
 {
-    if (tx->bytes < ASIDE_BYTES || x->s->restricted || !aside_may(x))
+    if (tx->bytes < OFFLOAD_BYTES || x->s->restricted || !offload_may(x))
         return false;
     for (uint32_t i = 0; i < tx->count; i++) {
-        if (!aside_takes_queued(tx->queue[i].cmd))
+        if (!offload_takes_queued(tx->queue[i].cmd))
             return false;
     }
     return true;
@@ -839,7 +839,7 @@ void transaction_run_beside(struct exec *x, struct transaction *tx)
             exec_run_handler(&inner);
         }
         if (x->guards_count != 0 && x->guards[0].followed)
-            retell_command(&inner);
+            propagate_command(&inner);
         if (inner.r.starved) {
             inner.r.starved = false;
             x->r.out->len = q->reply_at;
@@ -976,7 +976,7 @@ void cmd_exec(struct exec *x)
         if (err == 0) {
             s->tx = NULL;
             s->in_multi = false;
-            aside_start_transaction(x, tx, n);
+            offload_start_transaction(x, tx, n);
             return;
         }
         transaction_drop(s);

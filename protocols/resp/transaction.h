@@ -17,7 +17,7 @@ void transaction_drop(struct session *s);
 /* Of all commands that are queued, CMD_…. */
 uint32_t transaction_flags(const struct session *s);
 /* SWAPDB has given the index of each database to its heir: watches go along, or count as changed. */
-void transaction_swapped(struct session *s, const uint8_t heirs[KV_DATABASES]);
+void transaction_swapped(struct session *s, const uint8_t next_owners[KV_DATABASES]);
 /* EXEC runs in pieces: some command of it waits for others than partitions, and it comes again. */
 static inline bool transaction_in_pieces(const struct session *s)
 {

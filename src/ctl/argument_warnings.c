@@ -56,7 +56,7 @@ static void warn(const char *name, const struct buf *note)
     fprintf(stderr, "gomsgctl: warning: %s %.*s\n", name, (int)note->len, (const char *)note->data);
 }
 
-void slips_tell_size(const char *option, const char *text)
+void argument_warnings_tell_size(const char *option, const char *text)
 {
     struct buf note = {0};
     int64_t size;
@@ -75,7 +75,7 @@ static void look_at_setting(const char *name, const char *value)
     buf_fini(&note);
 }
 
-void slips_tell(const struct verb *v, int count, char *const *arguments)
+void argument_warnings_tell(const struct verb *v, int count, char *const *arguments)
 {
     bool adds = strcmp(v->words, "user add") == 0;
 

@@ -6,8 +6,8 @@
 #include "ctl/verbs.h"
 
 /* For a verb that was done with these arguments. */
-void slips_tell(const struct verb *v, int count, char *const *arguments);
+void argument_warnings_tell(const struct verb *v, int count, char *const *arguments);
 /* For the value of an option that is a size or a rate. */
-void slips_tell_size(const char *option, const char *text);
+void argument_warnings_tell_size(const char *option, const char *text);
 
 #endif

@@ -14,7 +14,7 @@ static bool take_size(const struct flag *f, const char *text)
     if (!ok)
         fprintf(stderr, "gomsgctl: %s %.*s\n", f->name, (int)why.len, (const char *)why.data);
     else
-        slips_tell_size(f->name, text);
+        argument_warnings_tell_size(f->name, text);
     buf_fini(&why);
     return ok;
 }

@@ -284,7 +284,7 @@ static int run_verb(struct call *c)
         return run_with_password(c);
     code = run_plainly(c);
     if (code == EXIT_DONE)
-        slips_tell(v, count, arguments);
+        argument_warnings_tell(v, count, arguments);
     return code;
 }
 

@@ -319,7 +319,7 @@ static int run_moves(const struct ctl_options *o, int argc, char **argv)
     if (strcmp(option, "--cancel") == 0)
         return run_listing(o, "cancel-moves", argument);
     if (strcmp(option, "--throttle") == 0 && argument != NULL) {
-        slips_tell_size(option, argument);
+        argument_warnings_tell_size(option, argument);
         return run_listing(o, "throttle-moves", argument);
     }
     return wrong_usage("cluster moves takes --cancel [PARTITION] or --throttle RATE");

@@ -120,7 +120,7 @@ static void explain(enum speech ours, enum speech theirs, const char *peer, char
                  speeches[theirs].name, speeches[theirs].option);
 }
 
-bool conn_refuse_stranger(struct conn *c, const uint8_t *data, size_t len)
+bool conn_refuse_wrong_protocol(struct conn *c, const uint8_t *data, size_t len)
 {
     enum speech ours = served_by(c), theirs = speech_of(data, len);
     char text[TEXT_MAX], peer[128];
@@ -133,7 +133,7 @@ bool conn_refuse_stranger(struct conn *c, const uint8_t *data, size_t len)
     return true;
 }
 
-bool socket_refuse_stranger(int fd, enum speech ours, const char *peer)
+bool socket_refuse_wrong_protocol(int fd, enum speech ours, const char *peer)
 {
     uint8_t data[FIRST_BYTES_MAX];
     ssize_t len = recv(fd, data, sizeof(data), MSG_PEEK | MSG_DONTWAIT);

@@ -13,10 +13,10 @@ enum speech speech_of(const uint8_t *data, size_t len);
 
 /* From `input`, with the first bytes of a connection. True: they are of another protocol than the
  * connection's, it was answered, and the connection ends. */
-bool conn_refuse_stranger(struct conn *c, const uint8_t *data, size_t len);
+bool conn_refuse_wrong_protocol(struct conn *c, const uint8_t *data, size_t len);
 /* The same for a socket that is no connection of a worker. Its bytes stay unread unless it is refused; the
  * caller closes it then. */
-bool socket_refuse_stranger(int fd, enum speech ours, const char *peer);
+bool socket_refuse_wrong_protocol(int fd, enum speech ours, const char *peer);
 /* The same for a client that begins without TLS on a port with it. The connection ends whatever it speaks. */
 void conn_refuse_plain(struct conn *c, const uint8_t *data, size_t len);
 

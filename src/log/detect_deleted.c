@@ -52,7 +52,7 @@ static bool is_missing(const struct log *l, int64_t base)
     return faccessat(l->store->dirfd, path, F_OK, 0) != 0 && errno == ENOENT;
 }
 
-static void look_at_open_file(struct lookout *o, struct log *l)
+static void look_at_open_file(struct deleted_files *o, struct log *l)
 {
     struct segfile *f;
 
@@ -90,7 +90,7 @@ static bool next_segment(struct log *l, int64_t *base)
     return found;
 }
 
-static void look_at_names(struct lookout *o, struct log *l)
+static void look_at_names(struct deleted_files *o, struct log *l)
 {
     bool missing = false;
 
@@ -104,8 +104,8 @@ static void look_at_names(struct lookout *o, struct log *l)
 }
 
 /* Hands `look` the logs of `count` buckets from *at on. False: that was the table's end. */
-static bool visit(struct lookout *o, struct log_store *s, uint32_t *at, uint32_t count,
-                  void (*look)(struct lookout *o, struct log *l))
+static bool visit(struct deleted_files *o, struct log_store *s, uint32_t *at, uint32_t count,
+                  void (*look)(struct deleted_files *o, struct log *l))
 {
     struct buf taken = {0}; /* of counted logs */
     struct log *l;
@@ -132,7 +132,7 @@ static bool visit(struct lookout *o, struct log_store *s, uint32_t *at, uint32_t
     return more;
 }
 
-void lookout_turn(struct lookout *o, struct log_store *s)
+void deleted_files_turn(struct deleted_files *o, struct log_store *s)
 {
     bool first = o->due_us == 0, more = true;
 

@@ -14,13 +14,13 @@
 struct log_store;
 
 /* Zeros at first. */
-struct lookout {
+struct deleted_files {
     uint64_t due_us;
     uint32_t open_at, names_at; /* the next buckets of the store's table */
     int64_t names_left;         /* below 0: a log of many segments has used up turns to come */
 };
 
 /* Without any lock of the store; sets due_us. */
-void lookout_turn(struct lookout *o, struct log_store *s);
+void deleted_files_turn(struct deleted_files *o, struct log_store *s);
 
 #endif

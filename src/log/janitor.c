@@ -332,15 +332,15 @@ static struct job *next_due(struct log_store *s)
 void *store_janitor_main(void *arg)
 {
     struct log_store *s = arg;
-    struct lookout lookout = {0};
+    struct deleted_files deleted_files = {0};
     struct job *job;
 
     setpriority(PRIO_PROCESS, (id_t)gettid(), 10);
     mutex_lock(&s->mutex);
     for (;;) {
-        if (!s->stopping && clock_mono_us() >= lookout.due_us) {
+        if (!s->stopping && clock_mono_us() >= deleted_files.due_us) {
             mutex_unlock(&s->mutex);
-            lookout_turn(&lookout, s);
+            deleted_files_turn(&deleted_files, s);
             mutex_lock(&s->mutex);
         }
         job = next_due(s);
@@ -348,7 +348,7 @@ void *store_janitor_main(void *arg)
             pthread_cond_broadcast(&s->done_cond);
             if (s->stopping)
                 break;
-            cond_wait_until(&s->janitor_cond, &s->mutex, lookout.due_us);
+            cond_wait_until(&s->janitor_cond, &s->mutex, deleted_files.due_us);
             continue;
         }
         s->jobs_running++;

@@ -76,7 +76,7 @@ void outbox_set_bound(struct partitions *ps, uint64_t bytes)
 {
     if (__atomic_exchange_n(&ps->outbox_bound, bytes, __ATOMIC_RELAXED) == bytes)
         return;
-    /* New errands read every lane, also one whose target never answers. */
+    /* New RPCs read every lane, also one whose target never answers. */
     for (uint32_t i = 0; ALOAD(&ps->outbox_host) != NULL && i < partitions_count(ps); i++)
         partition_wake_outbox(partitions_get(ps, i), NULL);
 }
@@ -210,15 +210,15 @@ bool outbox_is_full(const struct partition_guard *g, uint64_t topic_id)
 
 /* ---- intents ---- */
 
-bool outbox_intent_next(struct reader *parcel, struct outbox_intent *ret)
+bool outbox_intent_next(struct reader *message_batch, struct outbox_intent *ret)
 {
-    if (reader_left(parcel) == 0)
+    if (reader_left(message_batch) == 0)
         return false;
-    ret->offset = (int64_t)(reader_uvarint(parcel) & INT64_MAX / 2);
-    ret->time_ms = (int64_t)(reader_uvarint(parcel) & INT64_MAX);
-    ret->filter = reader_uvarint(parcel);
-    ret->payload = reader_lslice(parcel);
-    return !parcel->bad;
+    ret->offset = (int64_t)(reader_uvarint(message_batch) & INT64_MAX / 2);
+    ret->time_ms = (int64_t)(reader_uvarint(message_batch) & INT64_MAX);
+    ret->filter = reader_uvarint(message_batch);
+    ret->payload = reader_lslice(message_batch);
+    return !message_batch->bad;
 }
 
 static bool intent_at(struct kv_ctx *c, struct slice key, int64_t place, struct outbox_intent *ret)
@@ -275,7 +275,7 @@ void outbox_add(struct partition_guard *g, const struct outbox_draft *d)
     buf_fini(&scratch);
 }
 
-/* ---- parcels ---- */
+/* ---- message batches ---- */
 
 struct packing {
     struct buf *out;
@@ -292,8 +292,8 @@ static bool pack(uint64_t place, struct slice intent, void *arg)
     return true;
 }
 
-bool outbox_parcel_read(const struct partition_guard *g, struct outbox_lane lane, size_t max_bytes,
-                        struct buf *out)
+bool outbox_message_batch_read(const struct partition_guard *g, struct outbox_lane lane, size_t max_bytes,
+                               struct buf *out)
 {
     struct kv_ctx c = internal(g);
     struct lane_name name;
@@ -305,7 +305,7 @@ bool outbox_parcel_read(const struct partition_guard *g, struct outbox_lane lane
     return out->len != before;
 }
 
-uint64_t outbox_parcel_done(struct partition_guard *g, struct outbox_lane lane, int64_t end)
+uint64_t outbox_message_batch_done(struct partition_guard *g, struct outbox_lane lane, int64_t end)
 {
     struct kv_ctx c = internal(g);
     struct lane_name name;

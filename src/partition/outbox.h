@@ -3,7 +3,7 @@
  *
  *   1  A *draft* is made: routed, checked and encoded. Nothing has changed, and all refusals are here.
  *   2  It is added under the partition's lock: an *intent* in the *lane* of each target.
- *   3  A courier reads the first intents of a lane as a parcel, and carries it once they are committed.
+ *   3  A relay reads the first intents of a lane as a message batch, and carries it once they are committed.
  *   4  When the target has committed them, the lane lets go.
  *
  * Lanes are keys of KV_DB_INTERNAL, so snapshots, replicas and backups have them, and no client reaches them:
@@ -86,7 +86,7 @@ bool outbox_has_room(const struct partition_guard *g, const struct outbox_draft 
 /* Some lane to this topic has reached the bound. One look-up, as a rule. */
 bool outbox_is_full(const struct partition_guard *g, uint64_t topic_id);
 bool outbox_has_full_lane(const struct partition_guard *g);
-/* Adds the intents to the guard's batch and wakes the courier. It does not look at the bound. Not from within
+/* Adds the intents to the guard's batch and wakes the relay. It does not look at the bound. Not from within
  * a call of the keyspace, such as kv_options.lapsed. */
 void outbox_add(struct partition_guard *g, const struct outbox_draft *d);
 
@@ -97,7 +97,7 @@ struct outbox_host {
                         struct outbox_draft *d);
     int (*draft_message)(void *arg, const struct topology *v, const struct outbox_message *m,
                          struct outbox_draft *d);
-    /* A lane has its first intent; NULL: any may need a new errand, as when this node has begun to lead.
+    /* A lane has its first intent; NULL: any may need a new RPC, as when this node has begun to lead.
      * May only post. */
     void (*wake)(void *arg, uint32_t partition, const struct outbox_lane *lane);
     void *arg;
@@ -115,13 +115,14 @@ struct outbox_intent {
     uint64_t filter;
     struct slice payload;
 };
-bool outbox_intent_next(struct reader *parcel, struct outbox_intent *ret); /* false: the end, or `bad` */
+bool outbox_intent_next(struct reader *message_batch,
+                        struct outbox_intent *ret); /* false: the end, or `bad` */
 
 /* Appends the first intents, one at least, and holds the lane against the bound. False: it is empty. */
-bool outbox_parcel_read(const struct partition_guard *g, struct outbox_lane lane, size_t max_bytes,
-                        struct buf *out);
+bool outbox_message_batch_read(const struct partition_guard *g, struct outbox_lane lane, size_t max_bytes,
+                               struct buf *out);
 /* The target has committed the intents below `end`. INT64_MAX: it was deleted. Returns how many went. */
-uint64_t outbox_parcel_done(struct partition_guard *g, struct outbox_lane lane, int64_t end);
+uint64_t outbox_message_batch_done(struct partition_guard *g, struct outbox_lane lane, int64_t end);
 
 struct outbox_backlog {
     struct outbox_lane lane;

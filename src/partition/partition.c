@@ -380,8 +380,8 @@ void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, str
     g->wrote = g->background = g->in_set = g->stale = g->unknown = false;
     g->keys_reserved = p->reserved;
     g->followed = ALOAD(&p->ps->followers) != 0 && !g->keys_reserved;
-    g->retold = 0;
-    g->retelling = NULL;
+    g->propagated = 0;
+    g->propagation = NULL;
     g->set_at = 0;
     batch_begin(builder, now);
     g->fx = (struct effects){builder, now, false};

@@ -16,7 +16,7 @@
 struct partition;
 struct partition_guard;
 struct partitions;
-struct retelling;
+struct propagation;
 
 enum partition_state { PARTITION_CLOSED, PARTITION_RECOVERING, PARTITION_OPEN, PARTITION_FAILED };
 
@@ -105,8 +105,8 @@ struct partition_guard {
     bool in_set;
     bool keys_reserved; /* by a suspended command (key_reservation.h): leaving does not touch Redis keys */
     bool followed; /* partitions_options.left will be told */
-    size_t retold; /* for who follows: how much of the batch it has dealt with ... */
-    struct retelling *retelling; /* ... and what it has made of the visit; its own, NULL at first */
+    size_t propagated; /* for who follows: how much of the batch it has dealt with ... */
+    struct propagation *propagation; /* ... and what it has made of the visit; its own, NULL at first */
     uint32_t set_at; /* its place among the guards of partition_enter_set */
 };
 

@@ -6,8 +6,8 @@
 #include "partition/private.h"
 
 /* The analysis cannot follow a set of locks. */
-bool partitions_hold_still(struct partitions *ps, const uint32_t *indexes, uint32_t n,
-                           uint32_t timeout_ms) NO_THREAD_SAFETY_ANALYSIS
+bool partitions_quiesce(struct partitions *ps, const uint32_t *indexes, uint32_t n,
+                        uint32_t timeout_ms) NO_THREAD_SAFETY_ANALYSIS
 {
     uint64_t until_ns = clock_mono_ns() + (uint64_t)timeout_ms * 1000000;
 

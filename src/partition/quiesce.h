@@ -7,7 +7,7 @@
 #include "partition/partition.h"
 
 /* `indexes` ascend. False, and none is held: one was not free within that time. */
-bool partitions_hold_still(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t timeout_ms);
+bool partitions_quiesce(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t timeout_ms);
 void partitions_let_go(struct partitions *ps, const uint32_t *indexes, uint32_t n);
 /* The S of its newest snapshot of keys; ERR_NOT_FOUND. */
 int partition_snapshot_start(const struct partition *p, int64_t *ret);

@@ -49,13 +49,13 @@ void queue_inherit(struct queue *q)
         q->unclaimed = o->ask_claims(o->arg, q->spec.id, q->opened);
 }
 
-void queue_table_on_bequest(struct queue_table *t, queue_bequest_fn *fn, void *arg)
+void queue_table_on_handoff(struct queue_table *t, queue_handoff_fn *fn, void *arg)
 {
-    t->bequest = fn;
-    t->bequest_arg = arg;
+    t->handoff = fn;
+    t->handoff_arg = arg;
 }
 
-void queue_table_bequeath(struct queue_table *t)
+void queue_table_hand_off(struct queue_table *t)
 {
     struct buf ids = {0};
 
@@ -63,19 +63,19 @@ void queue_table_bequeath(struct queue_table *t)
         for (const struct queue *q = t->buckets[i]; q != NULL; q = q->hash_next)
             if (q->spec.auto_delete && !q->spec.exclusive && q->had_consumer)
                 buf_put_be64(&ids, q->spec.id);
-    if (ids.len != 0 && t->bequest != NULL)
-        t->bequest(t->bequest_arg, t->options.partition, t->led_epoch, buf_slice(&ids));
+    if (ids.len != 0 && t->handoff != NULL)
+        t->handoff(t->handoff_arg, t->options.partition, t->led_epoch, buf_slice(&ids));
     buf_fini(&ids);
 }
 
-void queue_take_bequest(struct queue *q, int64_t steady_ms)
+void queue_take_handoff(struct queue *q, int64_t steady_ms)
 {
     const struct queue_table_options *o = &q->table->options;
 
     if (!q->spec.auto_delete || q->spec.exclusive || q->use != QUEUE_UNTOUCHED)
         return;
     q->had_consumer = true;
-    q->use = QUEUE_BEQUEATHED;
+    q->use = QUEUE_HANDED_OFF;
     queue_spare(q, steady_ms);
     if (!q->unclaimed && o->ask_claims != NULL)
         q->unclaimed = o->ask_claims(o->arg, q->spec.id, q->opened);

@@ -19,11 +19,11 @@ void queue_inherit(struct queue *q);
 
 /* Only a leader's memory knows that an auto-delete queue has had a consumer. queue_table_close names those
  * queues, with the epoch in which they were led. Under the lock; may only post. */
-typedef void queue_bequest_fn(void *arg, uint32_t partition, int32_t epoch, struct slice be64_ids);
-void queue_table_on_bequest(struct queue_table *t, queue_bequest_fn *fn, void *arg);
+typedef void queue_handoff_fn(void *arg, uint32_t partition, int32_t epoch, struct slice be64_ids);
+void queue_table_on_handoff(struct queue_table *t, queue_handoff_fn *fn, void *arg);
 /* The leader before this one has named it so. It is spared, and ends then if no node has a consumer. A client
  * that declares it or gets from it, before or meanwhile, may take it for a new one: then it waits for a
  * consumer as a new one does. */
-void queue_take_bequest(struct queue *q, int64_t steady_ms);
+void queue_take_handoff(struct queue *q, int64_t steady_ms);
 
 #endif

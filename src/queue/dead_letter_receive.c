@@ -145,7 +145,7 @@ static int end_batch(struct queue *q, const struct queue_source *last)
     return err;
 }
 
-int queue_parcel_take(struct queue *q, struct queue_receipt *r, int64_t now_ms)
+int queue_message_batch_take(struct queue *q, struct queue_receipt *r, int64_t now_ms)
 {
     struct queue_source last = {.id = r->source, .offset = -1};
     struct reader in = reader_of(r->letters);

@@ -5,9 +5,9 @@
  *   2  The host routes it (queue_route_dead). One batch takes it from the dead and adds an *intent*: the
  *      message as it is to arrive, and the ids of its targets. Each target has a *lane*, a bit for each
  *      intent that it lacks (target_backlog.c).
- *   3  The first intents of a lane are read as a *parcel*. When they are committed, the host carries it to
+ *   3  The first intents of a lane are read as a *message batch*. When they are committed, the host carries it to
  *      the target, which logs in one batch the messages and how far it has this source (dead_letter_receive.c).
- *   4  When that is committed, the lane lets go of them (queue_parcel_done).
+ *   4  When that is committed, the lane lets go of them (queue_message_batch_done).
  *
  * A new leader goes on from whatever step its log shows, and the target drops repeats. Lanes do not wait for
  * each other, and consumers wait for none. All under the partition's lock. */
@@ -42,7 +42,7 @@ void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t 
  * why the log takes nothing. */
 int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms);
 uint64_t queue_dead_count(const struct queue *q);
-/* The target of a lane that nobody serves; the caller does from now on, until queue_parcel_read finds it
+/* The target of a lane that nobody serves; the caller does from now on, until queue_message_batch_read finds it
  * empty. 0: there is none. */
 uint64_t queue_lane_adopt(struct queue *q);
 /* Whoever was called by queue_table_options.letters asks this last. True: nothing is left for it to do,
@@ -51,7 +51,7 @@ bool queue_letters_rest(struct queue *q);
 
 /* ---- carrying ---- */
 
-struct queue_parcel {
+struct queue_message_batch {
     size_t max_bytes; /* one letter is read whatever its size */
     bool read_cold;
     struct log_span cold;
@@ -59,11 +59,11 @@ struct queue_parcel {
     int64_t end;     /* result: they may be sent when the log is committed up to here */
 };
 /* 0; ERR_NOT_FOUND: the lane is empty, and is no more; ERR_AGAIN; or why the log cannot be read. */
-int queue_parcel_read(struct queue *q, uint64_t target, struct queue_parcel *p);
+int queue_message_batch_read(struct queue *q, uint64_t target, struct queue_message_batch *p);
 /* The target has committed the letters below `end`. INT64_MAX: it was deleted. */
-void queue_parcel_done(struct queue *q, uint64_t target, int64_t end);
-/* The target did not take them: it is down or full. Holds until the next queue_parcel_done. */
-void queue_parcel_failed(struct queue *q, uint64_t target);
+void queue_message_batch_done(struct queue *q, uint64_t target, int64_t end);
+/* The target did not take them: it is down or full. Holds until the next queue_message_batch_done. */
+void queue_message_batch_failed(struct queue *q, uint64_t target);
 
 bool queue_has_letters(const struct queue *q);  /* dead, or in a lane */
 bool queue_letters_move(const struct queue *q); /* some wait for no route, target or space */
@@ -79,7 +79,7 @@ struct queue_letter {
     uint64_t filter;
     struct queue_message_view m;
 };
-bool queue_letter_next(struct reader *parcel, struct queue_letter *ret); /* false: the end, or `bad` */
+bool queue_letter_next(struct reader *message_batch, struct queue_letter *ret); /* false: the end, or `bad` */
 
 struct queue_receipt {
     uint64_t source;
@@ -89,11 +89,11 @@ struct queue_receipt {
     const struct queue_filter *(*filter_of)(const void *arg, uint64_t id, struct slice properties,
                                             struct queue_filter *space);
     const void *arg;
-    int64_t end;      /* result: for queue_parcel_done, once the log's end is committed */
+    int64_t end;      /* result: for queue_message_batch_done, once the log's end is committed */
     uint32_t dropped; /* result: by may_drop */
 };
 /* Takes the letters that it has not yet, as far as there is room. 0: it has one at least; ERR_MALFORMED;
  * ERR_AGAIN: not before its claims are in; or what queue_publish says. */
-int queue_parcel_take(struct queue *q, struct queue_receipt *r, int64_t now_ms);
+int queue_message_batch_take(struct queue *q, struct queue_receipt *r, int64_t now_ms);
 
 #endif

@@ -74,7 +74,7 @@ struct queue_frozen;
 /* Since it was opened. */
 enum queue_use {
     QUEUE_UNTOUCHED,
-    QUEUE_BEQUEATHED, /* the same, and had_consumer is the word of the leader before (consumer_grace.h) */
+    QUEUE_HANDED_OFF, /* the same, and had_consumer is the word of the leader before (consumer_grace.h) */
     QUEUE_TOUCHED,    /* declared, consumed from or asked for a message */
 };
 
@@ -218,8 +218,8 @@ struct queue_table {
     struct buf losses;  /* which ones (pending.c) */
     bool losses_told;   /* ... by a flush that has ended: the next loss begins a new list */
     _Atomic int64_t next_tick;
-    queue_bequest_fn *bequest;       /* NULL: there is no other leader */
-    void *bequest_arg;               /* borrowed */
+    queue_handoff_fn *handoff;       /* NULL: there is no other leader */
+    void *handoff_arg;               /* borrowed */
     int32_t led_epoch;               /* in which its queues were opened */
     _Atomic uint32_t spared_until_s; /* no later than that of any queue; 0: none is spared */
     struct mutex hw_mutex; /* behind a log's own locks; a leaf */
@@ -245,7 +245,7 @@ struct queue_table {
 void queue_mark_dirty(struct queue *q);
 void queue_tick_by(struct queue_table *t, int64_t at_ms); /* the next tick comes no later */
 void queue_mark_timed(struct queue *q, int64_t at_ms);
-void queue_table_bequeath(struct queue_table *t); /* before its queues are closed */
+void queue_table_hand_off(struct queue_table *t); /* before its queues are closed */
 void queue_see_time(struct queue_table *t, int64_t now_ms);
 void queue_free(struct queue *q); /* its log is closed */
 struct queue *queue_new(struct queue_table *t, const struct queue_spec *spec);

@@ -69,7 +69,7 @@ static inline bool queue_may_extend(const struct queue *q)
 }
 
 /* Intents and letters are messages, and a disk that is short takes none. But letters that fill it must reach
- * consumers, or no room is ever made: so they trickle through the first half of its reserve, a parcel at a
+ * consumers, or no room is ever made: so they trickle through the first half of its reserve, a message batch at a
  * time, from a source whose lanes are empty to a target that is empty. */
 static inline bool queue_letters_may_trickle(const struct queue *q)
 {

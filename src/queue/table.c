@@ -293,7 +293,7 @@ void queue_table_close(struct queue_table *t)
 {
     bool awaited = false;
 
-    queue_table_bequeath(t);
+    queue_table_hand_off(t);
     queue_openings_cancel(t);
     for (uint32_t i = 0; i < t->bucket_count; i++)
         for (struct queue *q = t->buckets[i], *next; q != NULL; q = next) {
@@ -562,7 +562,7 @@ bool queue_delete(struct queue_table *t, uint64_t id)
 void queue_touch(struct queue *q, int64_t now_ms)
 {
     queue_see_time(q->table, now_ms);
-    if (q->use == QUEUE_BEQUEATHED)
+    if (q->use == QUEUE_HANDED_OFF)
         q->had_consumer = false;
     q->use = QUEUE_TOUCHED;
     if (q->consumer_count == 0)

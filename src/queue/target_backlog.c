@@ -3,7 +3,7 @@
 #include "log/pager.h"
 #include "queue/optional_state.h"
 
-#define PARCEL_COUNT 1024
+#define MESSAGE_BATCH_COUNT 1024
 #define READ_MAX (128u << 10)
 
 /* Where it is, or would be. */
@@ -142,7 +142,7 @@ static int put_letter(const struct record *record, struct buf *out)
     return 0;
 }
 
-int queue_parcel_read(struct queue *q, uint64_t target, struct queue_parcel *p)
+int queue_message_batch_read(struct queue *q, uint64_t target, struct queue_message_batch *p)
 {
     struct queue_lane *lane = find(q->extra, target);
     size_t start = p->out->len;
@@ -157,8 +157,8 @@ int queue_parcel_read(struct queue *q, uint64_t target, struct queue_parcel *p)
     }
     p->end = lane->intents.origin;
     queue_reader_init(&reader);
-    for (unsigned n = 0; err == 0 && n < PARCEL_COUNT && (n == 0 || p->out->len - start < p->max_bytes);
-         n++) {
+    for (unsigned n = 0;
+         err == 0 && n < MESSAGE_BATCH_COUNT && (n == 0 || p->out->len - start < p->max_bytes); n++) {
         int64_t offset = ackmap_next_live(&lane->intents, p->end);
         struct record record;
 
@@ -178,7 +178,7 @@ int queue_parcel_read(struct queue *q, uint64_t target, struct queue_parcel *p)
 }
 
 /* A full disk may lose the record. Then the next leader sends them again, and the target knows them. */
-void queue_parcel_done(struct queue *q, uint64_t target, int64_t end)
+void queue_message_batch_done(struct queue *q, uint64_t target, int64_t end)
 {
     uint8_t value[2 * VARINT_MAX];
     size_t n = uvarint_put(value, target);
@@ -191,7 +191,7 @@ void queue_parcel_done(struct queue *q, uint64_t target, int64_t end)
     queue_letters_left(q);
 }
 
-void queue_parcel_failed(struct queue *q, uint64_t target)
+void queue_message_batch_failed(struct queue *q, uint64_t target)
 {
     find(q->extra, target)->stuck = true;
 }
@@ -230,7 +230,7 @@ void queue_letters_purge(struct queue *q)
     queue_dead_purge(q);
     for (uint32_t i = x->lane_count; i-- > 0;) {
         if (x->lanes[i].stuck)
-            queue_parcel_done(q, x->lanes[i].target, INT64_MAX);
+            queue_message_batch_done(q, x->lanes[i].target, INT64_MAX);
     }
 }
 

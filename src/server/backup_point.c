@@ -314,7 +314,7 @@ void backup_cut_free(struct backup_cut *c)
 
 bool backup_cut_hold(struct backup_cut *c, uint32_t timeout_ms)
 {
-    return partitions_hold_still(c->server->partitions, c->led, c->led_count, timeout_ms);
+    return partitions_quiesce(c->server->partitions, c->led, c->led_count, timeout_ms);
 }
 
 void backup_cut_let_go(struct backup_cut *c)

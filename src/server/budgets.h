@@ -23,7 +23,7 @@ void budgets_update(struct server *s);
 const char *budgets_option(enum engine e, enum engine_resource r);
 /* {"keys": {"memory": {"used_bytes", "budget_bytes", "exhausted"}, "disk": ...}, "queues": ...}. Owned. */
 json_t *budgets_json(struct server *s);
-/* One of its innermost objects in a row of server_vitals; NULL for a node that reports none. Borrowed. */
+/* One of its innermost objects in a row of server_node_stats; NULL for a node that reports none. Borrowed. */
 const json_t *budgets_of_node(const json_t *node, enum engine e, enum engine_resource r);
 void budgets_register_metrics(struct server *s);
 

@@ -601,7 +601,7 @@ void server_leave_cluster(struct server *s)
     if (s->replicating)
         replication_stop(s->replication);
     amqp_front_leave_cluster(s->amqp);
-    kafka_front_end_errands(s->kafka);
+    kafka_front_end_rpcs(s->kafka);
     topology_leave(s->topology);
     if (s->bus == NULL)
         return;

@@ -981,7 +981,7 @@ static void stop(struct server *s)
     server_leave_cluster(s);
     partitions_stop(s->partitions);
     if (s->amqp != NULL) /* AMQP has no redirect: these words of RabbitMQ's send clients to another node */
-        amqp_census_close(s->amqp, &(struct amqp_choice){0}, SLICE_LIT("broker forced connection closure with reason 'shutdown'"));
+        amqp_client_list_close(s->amqp, &(struct amqp_choice){0}, SLICE_LIT("broker forced connection closure with reason 'shutdown'"));
     if (s->workers != NULL)
         workers_stop(s->workers);
     partitions_join(s->partitions);

@@ -1,12 +1,12 @@
-/* A parcel of letters reaches its target. Nothing waits here but for the commit: whatever stands in the way
- * is an error, and the courier comes again. */
+/* A message batch of letters reaches its target. Nothing waits here but for the commit: whatever stands in the way
+ * is an error, and the relay comes again. */
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/deadletter/letters.h"
 #include "protocols/amqp/exchanges/plugins.h"
 
-void amqp_parcel_begin(struct buf *out, uint64_t target, uint64_t source, bool may_drop)
+void amqp_message_batch_begin(struct buf *out, uint64_t target, uint64_t source, bool may_drop)
 {
     buf_put_be64(out, target);
     buf_put_be64(out, source);
@@ -36,8 +36,8 @@ static const struct queue_filter *filter_of(const void *view, uint64_t id, struc
     return amqp_filter_of(view, id, properties, space);
 }
 
-int amqp_parcel_take(const struct amqp_front *f, struct worker *w, struct slice request,
-                     struct log_commit *commit, int64_t *ret_end)
+int amqp_message_batch_take(const struct amqp_front *f, struct worker *w, struct slice request,
+                            struct log_commit *commit, int64_t *ret_end)
 {
     const struct topology *v = topology_view(f->o.topology);
     struct reader r = reader_of(request);
@@ -63,7 +63,7 @@ int amqp_parcel_take(const struct amqp_front *f, struct worker *w, struct slice 
     if (q != NULL && target->durable && !partition_quorum_ok(g.p))
         err = ERR_NO_REPLICAS;
     if (err == 0)
-        err = queue_parcel_take(q, &receipt, worker_wall_ms(w));
+        err = queue_message_batch_take(q, &receipt, worker_wall_ms(w));
     if (err == 0)
         metrics_add(METRIC_LETTERS_DROPPED, receipt.dropped);
     if (err == 0 && target->durable) /* a repeat, too: the first may not be committed yet */
@@ -96,7 +96,8 @@ static void answer(struct log_commit *commit, int err)
     mem_free(a);
 }
 
-static void on_parcel(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
+static void on_message_batch(void *arg, const struct bus_peer *from, struct bus_request *r,
+                             struct slice payload)
 {
     struct amqp_arrivals *all = arg;
     const struct amqp_front *f = all->front;
@@ -111,7 +112,7 @@ static void on_parcel(void *arg, const struct bus_peer *from, struct bus_request
     a->request = r;
     list_push_back(&all->waiting, &a->node);
     log_commit_init(&a->commit, f->o.data, answer);
-    err = amqp_parcel_take(f, f->o.data, payload, &a->commit, &a->end);
+    err = amqp_message_batch_take(f, f->o.data, payload, &a->commit, &a->end);
     if (err != 0 || log_commit_arm(&a->commit))
         answer(&a->commit, err);
 }
@@ -121,7 +122,7 @@ void amqp_arrivals_init(struct amqp_arrivals *a, struct amqp_front *f)
     a->front = f;
     list_init(&a->waiting);
     if (f->o.bus != NULL)
-        bus_handle(f->o.bus, BUS_QUEUE_LETTERS, on_parcel, a);
+        bus_handle(f->o.bus, BUS_QUEUE_LETTERS, on_message_batch, a);
 }
 
 void amqp_arrivals_stop(struct amqp_arrivals *all)

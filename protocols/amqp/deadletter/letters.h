@@ -1,8 +1,8 @@
 /* Dead letters and delayed messages on their way from queue to queue (queue/dead_letters.h has the steps).
  *
  *   letter_route   where a queue's dead go, and as what
- *   letter_take    the target's side of a parcel, from this node or another
- *   courier        does both for every queue that has letters, each target by itself
+ *   letter_take    the target's side of a message batch, from this node or another
+ *   relay        does both for every queue that has letters, each target by itself
  *
  * An x-delayed-message exchange keeps what is to wait in a hidden queue. There it expires, and goes on as a
  * letter without a death. */
@@ -23,14 +23,14 @@ bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source);
 /* ---- letter_receive.c ---- */
 
 /* A request is u64 target | u64 source | u8 may drop | letters; its answer, u64 queue_receipt.end. */
-#define AMQP_PARCEL_HEAD 17
-void amqp_parcel_begin(struct buf *out, uint64_t target, uint64_t source, bool may_drop);
+#define AMQP_MESSAGE_BATCH_HEAD 17
+void amqp_message_batch_begin(struct buf *out, uint64_t target, uint64_t source, bool may_drop);
 /* Enters without waiting: ERR_BUSY and ERR_AGAIN soon pass. */
 int amqp_letters_enter(const struct amqp_front *f, uint32_t partition, bool exclusive,
                        struct partition_guard *g);
 /* On any worker of the target's node. 0: *ret_end holds once `commit` is done, which is to be armed. */
-int amqp_parcel_take(const struct amqp_front *f, struct worker *w, struct slice request,
-                     struct log_commit *commit, int64_t *ret_end);
+int amqp_message_batch_take(const struct amqp_front *f, struct worker *w, struct slice request,
+                            struct log_commit *commit, int64_t *ret_end);
 
 /* Requests of other nodes; the data worker's. */
 struct amqp_arrivals {
@@ -43,7 +43,7 @@ void amqp_arrivals_stop(struct amqp_arrivals *a);
 
 /* ---- relay.c ---- */
 
-struct amqp_couriers *amqp_couriers_new(struct amqp_front *f);
-void amqp_couriers_free(struct amqp_couriers *all); /* the workers have stopped */
+struct amqp_relays *amqp_relays_new(struct amqp_front *f);
+void amqp_relays_free(struct amqp_relays *all); /* the workers have stopped */
 
 #endif

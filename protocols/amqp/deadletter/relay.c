@@ -1,13 +1,13 @@
-/* Couriers, one a worker, move the letters of queues that this node leads. Their work is *errands*, which
+/* Relays, one a worker, move the letters of queues that this node leads. Their work is *RPCs*, which
  * remember nothing that the logs do not: one may be dropped at any point.
  *
- *   a queue's   routes its dead, starts an errand for each new lane, and ends when there are no dead
- *   a lane's    reads a parcel -> waits until its intents are committed -> takes it to the target, or
+ *   a queue's   routes its dead, starts an RPC for each new lane, and ends when there are no dead
+ *   a lane's    reads a message batch -> waits until its intents are committed -> takes it to the target, or
  *               sends it to that one's leader -> waits for the commit there -> tells the lane, and again
- *   an outbox's starts an errand for each lane of a partition that this node has begun to lead; the lanes
+ *   an outbox's starts an RPC for each lane of a partition that this node has begun to lead; the lanes
  *               of an outbox (partition/outbox.h) go the way of a queue's
  *
- * After any failure an errand pauses, longer each time, and begins again with reading. */
+ * After any failure an RPC pauses, longer each time, and begins again with reading. */
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
@@ -25,34 +25,34 @@ enum {
     DORMANT_MS_MAX = 4000,
     WATCH_MS = 50, /* for another leader of the target */
     CALL_MS = 30000,
-    PARCEL_BYTES = 256 << 10,
-    CARRIED_MAX = 16 << 20, /* beyond it a parcel is one letter */
+    MESSAGE_BATCH_BYTES = 256 << 10,
+    CARRIED_MAX = 16 << 20, /* beyond it a message batch is one letter */
 };
 
-struct courier {
+struct relay {
     struct amqp_front *front;
     struct worker *worker;
     struct mail mail;
-    size_t carried;    /* bytes of its errands' requests */
-    unsigned dormant;  /* its errands that pause after more than DORMANT_FAILURES */
+    size_t carried;    /* bytes of its RPCs' requests */
+    unsigned dormant;  /* its RPCs that pause after more than DORMANT_FAILURES */
     struct mutex lock; /* a leaf, for the rest */
     struct list all, ready;
     bool posted, stopped;
 };
 
-struct amqp_couriers {
+struct amqp_relays {
     struct amqp_arrivals arrivals;
     struct outbox_host outbox;
     uint64_t *terms; /* owned, atomic: how often this node has begun to lead each partition */
     unsigned count;
-    struct courier each[];
+    struct relay each[];
 };
 
 struct errand {
     struct list node, ready;
-    struct courier *courier;
+    struct relay *relay;
     uint64_t source, opened;
-    uint64_t target; /* 0: the queue's errand */
+    uint64_t target; /* 0: the queue's RPC */
     uint32_t partition;
     bool exclusive;
     bool read_cold;
@@ -71,7 +71,7 @@ struct errand {
     /* Of an outbox, whose `opened` is one of `terms`. */
     bool of_outbox;
     struct outbox_lane lane;
-    size_t parcel_max;
+    size_t message_batch_max;
     uint64_t cursor; /* of the search for lanes */
     struct partition_park park;
 };
@@ -81,7 +81,7 @@ struct errand {
 /* Any thread. */
 static void make_ready(struct errand *e)
 {
-    struct courier *c = e->courier;
+    struct relay *c = e->relay;
 
     mutex_lock(&c->lock);
     if (!list_linked(&e->node))
@@ -96,17 +96,17 @@ static void make_ready(struct errand *e)
 
 static void drop_request(struct errand *e)
 {
-    e->courier->carried -= e->carried;
+    e->relay->carried -= e->carried;
     e->carried = 0;
     buf_fini(&e->request);
     stream_call_fini(&e->stream);
 }
 
-static void errand_free(struct errand *e)
+static void rpc_free(struct errand *e)
 {
-    mutex_lock(&e->courier->lock);
+    mutex_lock(&e->relay->lock);
     list_remove(&e->node);
-    mutex_unlock(&e->courier->lock);
+    mutex_unlock(&e->relay->lock);
     drop_request(e);
     mem_free(e);
 }
@@ -119,14 +119,14 @@ static void pause_over(struct worker *w, struct io_timer *t)
 
 static void dormancy_over(struct worker *w, struct io_timer *t)
 {
-    CONTAINER_OF(t, struct errand, timer)->courier->dormant--;
+    CONTAINER_OF(t, struct errand, timer)->relay->dormant--;
     pause_over(w, t);
 }
 
-/* Errands that have failed for seconds take turns, about one a millisecond: thousands of them cost little. */
+/* RPCs that have failed for seconds take turns, about one a millisecond: thousands of them cost little. */
 static void try_later(struct errand *e)
 {
-    struct courier *c = e->courier;
+    struct relay *c = e->relay;
     unsigned ms = 1u << MIN_OF(e->failures, (unsigned)PAUSE_SHIFT_MAX);
     bool dormant = e->failures > DORMANT_FAILURES;
 
@@ -149,21 +149,21 @@ static void warmed(void *arg, struct queue_copy *copy)
     make_ready(e);
 }
 
-static struct errand *errand_new(struct courier *c, uint32_t partition, uint64_t source, uint64_t opened,
-                                 bool exclusive)
+static struct errand *rpc_new(struct relay *c, uint32_t partition, uint64_t source, uint64_t opened,
+                              bool exclusive)
 {
     struct errand *e = mem_alloc(sizeof(*e));
 
     *e = (struct errand){
-        .courier = c, .partition = partition, .source = source, .opened = opened, .exclusive = exclusive};
+        .relay = c, .partition = partition, .source = source, .opened = opened, .exclusive = exclusive};
     io_timer_init(&e->timer, pause_over);
     log_commit_init(&e->commit, c->worker, NULL);
     return e;
 }
 
-/* ---- a parcel's way ---- */
+/* ---- a message batch's way ---- */
 
-static void parcel_ended(struct errand *e, int err, int64_t end)
+static void message_batch_ended(struct errand *e, int err, int64_t end)
 {
     if (err != 0) {
         e->stuck |= err != ERR_BUSY && err != ERR_AGAIN;
@@ -188,7 +188,7 @@ static void taken_here(struct log_commit *commit, int err)
 {
     struct errand *e = CONTAINER_OF(commit, struct errand, commit);
 
-    parcel_ended(e, err, e->commit_end);
+    message_batch_ended(e, err, e->commit_end);
 }
 
 static void taken_there(struct bus_call *call, int err, struct slice payload)
@@ -196,8 +196,8 @@ static void taken_there(struct bus_call *call, int err, struct slice payload)
     struct errand *e = CONTAINER_OF(call, struct errand, call);
     int64_t end = payload.len == 8 ? (int64_t)be64_get(payload.data) : 0;
 
-    io_timer_stop(e->courier->worker, &e->timer);
-    parcel_ended(e, err == 0 && end <= 0 ? ERR_MALFORMED : err, end);
+    io_timer_stop(e->relay->worker, &e->timer);
+    message_batch_ended(e, err == 0 && end <= 0 ? ERR_MALFORMED : err, end);
 }
 
 static void taken_by_stream(struct stream_call *call, int err, struct reader *answer)
@@ -205,23 +205,24 @@ static void taken_by_stream(struct stream_call *call, int err, struct reader *an
     struct errand *e = CONTAINER_OF(call, struct errand, stream);
 
     (void)answer;
-    parcel_ended(e, err, e->commit_end);
+    message_batch_ended(e, err, e->commit_end);
 }
 
 static void send_to_stream(struct errand *e, const struct topo_queue *q)
 {
-    struct courier *c = e->courier;
-    struct slice letters = slice_of(e->request.data + AMQP_PARCEL_HEAD, e->request.len - AMQP_PARCEL_HEAD);
+    struct relay *c = e->relay;
+    struct slice letters =
+        slice_of(e->request.data + AMQP_MESSAGE_BATCH_HEAD, e->request.len - AMQP_MESSAGE_BATCH_HEAD);
 
     if (!amqp_letters_permitted(&c->front->workers[worker_index(c->worker)], q)) {
-        parcel_ended(e, ERR_ACCESS, 0);
+        message_batch_ended(e, ERR_ACCESS, 0);
         return;
     }
     e->stream.done = taken_by_stream;
     e->commit_end = stream_letters_request(&e->stream, &c->front->workers[worker_index(c->worker)], q,
                                            e->source, letters);
     if (e->commit_end == 0)
-        parcel_ended(e, ERR_MALFORMED, 0);
+        message_batch_ended(e, ERR_MALFORMED, 0);
     else
         stream_call_send(&e->stream);
 }
@@ -229,11 +230,12 @@ static void send_to_stream(struct errand *e, const struct topo_queue *q)
 static void send_to_topic(struct errand *e, const struct topology *v)
 {
     const struct topo_topic *t = topo_topic_by_uuid(v, e->lane.uuid);
-    struct courier *c = e->courier;
-    struct slice intents = slice_of(e->request.data + AMQP_PARCEL_HEAD, e->request.len - AMQP_PARCEL_HEAD);
+    struct relay *c = e->relay;
+    struct slice intents =
+        slice_of(e->request.data + AMQP_MESSAGE_BATCH_HEAD, e->request.len - AMQP_MESSAGE_BATCH_HEAD);
 
     if (t == NULL || t->id != e->target) { /* as of a queue */
-        parcel_ended(e, e->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
+        message_batch_ended(e, e->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
         return;
     }
     e->stream.done = taken_by_stream;
@@ -241,7 +243,7 @@ static void send_to_topic(struct errand *e, const struct topology *v)
                                            e->lane.index, e->source, intents);
     buf_fini(&e->request);
     if (e->commit_end == 0)
-        parcel_ended(e, ERR_MALFORMED, 0);
+        message_batch_ended(e, ERR_MALFORMED, 0);
     else
         stream_call_send(&e->stream);
 }
@@ -265,7 +267,7 @@ static uint32_t leader_of(const struct amqp_front *f, const struct topology *v, 
 static void watch_leader(struct worker *w, struct io_timer *t)
 {
     struct errand *e = CONTAINER_OF(t, struct errand, timer);
-    const struct amqp_front *f = e->courier->front;
+    const struct amqp_front *f = e->relay->front;
     const struct topology *v = topology_view(f->o.topology);
     const struct topo_queue *q = topo_queue_by_id(v, e->target);
     int32_t epoch;
@@ -274,35 +276,35 @@ static void watch_leader(struct worker *w, struct io_timer *t)
         return;
     io_timer_stop(w, t);
     bus_call_cancel(&e->call);
-    parcel_ended(e, ERR_NOT_LEADER, 0);
+    message_batch_ended(e, ERR_NOT_LEADER, 0);
 }
 
 /* Not before the intents are committed: a next leader without them would dead-letter the messages again,
  * under other offsets. */
-static void send_parcel(struct log_commit *commit, int err)
+static void send_message_batch(struct log_commit *commit, int err)
 {
     struct errand *e = CONTAINER_OF(commit, struct errand, commit);
-    struct courier *c = e->courier;
+    struct relay *c = e->relay;
     const struct amqp_front *f = c->front;
     const struct topology *v = topology_view(f->o.topology);
     const struct topo_queue *q = topo_queue_by_id(v, e->target);
 
     io_timer_stop(c->worker, &e->timer);
     if (err != 0) {
-        parcel_ended(e, err, 0);
+        message_batch_ended(e, err, 0);
     } else if (e->of_outbox && e->lane.index != OUTBOX_QUEUE) {
         send_to_topic(e, v);
     } else if (q == NULL) { /* deleted; or the last leader's view was ahead of this one */
-        parcel_ended(e, e->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
+        message_batch_ended(e, e->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
     } else if (q->stream) {
         send_to_stream(e, q);
     } else if ((e->asked_node = leader_of(f, v, q, &e->asked_epoch)) == topology_node_id(f->o.topology)) {
         log_commit_init(&e->commit, c->worker, taken_here);
-        err = amqp_parcel_take(f, c->worker, buf_slice(&e->request), &e->commit, &e->commit_end);
+        err = amqp_message_batch_take(f, c->worker, buf_slice(&e->request), &e->commit, &e->commit_end);
         if (err != 0 || log_commit_arm(&e->commit))
             taken_here(&e->commit, err);
     } else if (e->asked_node == 0) {
-        parcel_ended(e, ERR_NO_LEADER, 0);
+        message_batch_ended(e, ERR_NO_LEADER, 0);
     } else {
         e->call.worker = c->worker;
         e->call.done = taken_there;
@@ -317,7 +319,7 @@ static void send_parcel(struct log_commit *commit, int err)
  * queue gets no next leader. */
 static bool source_is_deleted(const struct errand *e)
 {
-    return topo_queue_by_id(topology_view(e->courier->front->o.topology), e->source) == NULL;
+    return topo_queue_by_id(topology_view(e->relay->front->o.topology), e->source) == NULL;
 }
 
 static void watch_source(struct worker *w, struct io_timer *t)
@@ -328,35 +330,36 @@ static void watch_source(struct worker *w, struct io_timer *t)
     if (!source_is_deleted(e))
         return;
     log_commit_cancel(&e->commit);
-    send_parcel(&e->commit, 0);
+    send_message_batch(&e->commit, 0);
 }
 
 /* ---- steps; each leaves the partition ---- */
 
 static void step_lane(struct errand *e, struct queue *q, struct partition_guard *g)
 {
-    struct courier *c = e->courier;
-    struct queue_parcel p = {.max_bytes = e->stuck || c->carried > CARRIED_MAX ? 1 : PARCEL_BYTES,
-                             .read_cold = e->read_cold,
-                             .out = &e->request};
+    struct relay *c = e->relay;
+    struct queue_message_batch p = {.max_bytes =
+                                        e->stuck || c->carried > CARRIED_MAX ? 1 : MESSAGE_BATCH_BYTES,
+                                    .read_cold = e->read_cold,
+                                    .out = &e->request};
     struct queue_info info;
     int err, left;
 
     if (e->taken_end != 0)
-        queue_parcel_done(q, e->target, e->taken_end);
+        queue_message_batch_done(q, e->target, e->taken_end);
     if (e->stuck)
-        queue_parcel_failed(q, e->target);
+        queue_message_batch_failed(q, e->target);
     e->taken_end = 0;
     e->read_cold = false;
-    amqp_parcel_begin(&e->request, e->target, e->source, amqp_letters_may_drop(c->front, e->source));
-    err = queue_parcel_read(q, e->target, &p);
+    amqp_message_batch_begin(&e->request, e->target, e->source, amqp_letters_may_drop(c->front, e->source));
+    err = queue_message_batch_read(q, e->target, &p);
     queue_info(q, &info);
-    log_commit_init(&e->commit, c->worker, send_parcel);
+    log_commit_init(&e->commit, c->worker, send_message_batch);
     if (err == 0 && info.durable && !source_is_deleted(e))
         log_commit_add(&e->commit, queue_log(q), p.end);
     left = partition_leave(g);
     if (err == ERR_NOT_FOUND) {
-        errand_free(e);
+        rpc_free(e);
     } else if (err == ERR_AGAIN) {
         drop_request(e);
         amqp_warm(c->front, c->worker, &p.cold, warmed, e);
@@ -367,7 +370,7 @@ static void step_lane(struct errand *e, struct queue *q, struct partition_guard 
         e->carried = e->request.len;
         c->carried += e->carried;
         if (log_commit_arm(&e->commit)) {
-            send_parcel(&e->commit, 0);
+            send_message_batch(&e->commit, 0);
         } else if (c->front->o.bus != NULL) {
             io_timer_init(&e->timer, watch_source);
             io_timer_start(c->worker, &e->timer, WATCH_MS, WATCH_MS);
@@ -377,7 +380,7 @@ static void step_lane(struct errand *e, struct queue *q, struct partition_guard 
 
 static void step_queue(struct errand *e, struct queue *q, struct partition_guard *g)
 {
-    struct courier *c = e->courier;
+    struct relay *c = e->relay;
     struct queue_routing r = {.read_cold = e->read_cold};
     int err = amqp_letters_route(c->front, c->worker, q, &r);
     uint64_t target;
@@ -385,7 +388,7 @@ static void step_queue(struct errand *e, struct queue *q, struct partition_guard
 
     e->read_cold = false;
     while ((target = queue_lane_adopt(q)) != 0) {
-        struct errand *lane = errand_new(c, e->partition, e->source, e->opened, e->exclusive);
+        struct errand *lane = rpc_new(c, e->partition, e->source, e->opened, e->exclusive);
 
         lane->target = target;
         make_ready(lane);
@@ -394,7 +397,7 @@ static void step_queue(struct errand *e, struct queue *q, struct partition_guard
     rests = err == 0 && r.count == 0 && queue_letters_rest(q);
     (void)partition_leave(g); /* what it appended is sent only when it is committed */
     if (rests) {
-        errand_free(e);
+        rpc_free(e);
     } else if (err == ERR_AGAIN) {
         amqp_warm(c->front, c->worker, &r.cold, warmed, e);
     } else if (err != 0 || (r.put_off && r.count == 0)) {
@@ -407,14 +410,14 @@ static void step_queue(struct errand *e, struct queue *q, struct partition_guard
 
 /* ---- the same for outboxes ---- */
 
-static void start_outbox_errand(struct amqp_front *f, uint32_t partition, const struct outbox_lane *lane)
+static void start_outbox_rpc(struct amqp_front *f, uint32_t partition, const struct outbox_lane *lane)
 {
-    struct amqp_couriers *all = f->couriers;
-    struct errand *e = errand_new(&all->each[partition % all->count], partition, OUTBOX_SOURCE(partition),
-                                  __atomic_load_n(&all->terms[partition], __ATOMIC_ACQUIRE), false);
+    struct amqp_relays *all = f->relays;
+    struct errand *e = rpc_new(&all->each[partition % all->count], partition, OUTBOX_SOURCE(partition),
+                               __atomic_load_n(&all->terms[partition], __ATOMIC_ACQUIRE), false);
 
     e->of_outbox = true;
-    e->parcel_max = PARCEL_BYTES;
+    e->message_batch_max = MESSAGE_BATCH_BYTES;
     if (lane != NULL) {
         e->lane = *lane;
         e->target = lane->id;
@@ -427,15 +430,15 @@ static void wake_outbox(void *front, uint32_t partition, const struct outbox_lan
     struct amqp_front *f = front;
 
     if (lane == NULL)
-        __atomic_fetch_add(&f->couriers->terms[partition], 1, __ATOMIC_ACQ_REL);
-    start_outbox_errand(f, partition, lane);
+        __atomic_fetch_add(&f->relays->terms[partition], 1, __ATOMIC_ACQ_REL);
+    start_outbox_rpc(f, partition, lane);
 }
 
 static void adopt_outbox_lane(const struct outbox_backlog *b, void *arg)
 {
     const struct errand *e = arg;
 
-    start_outbox_errand(e->courier->front, e->partition, &b->lane);
+    start_outbox_rpc(e->relay->front, e->partition, &b->lane);
 }
 
 static void step_outbox(struct errand *e, struct partition_guard *g)
@@ -443,44 +446,45 @@ static void step_outbox(struct errand *e, struct partition_guard *g)
     e->cursor = outbox_scan(g, e->cursor, adopt_outbox_lane, e);
     (void)partition_leave(g);
     if (e->cursor == 0)
-        errand_free(e);
+        rpc_free(e);
     else
         make_ready(e);
 }
 
-/* False: another errand has done it. A search may start a second one for a lane, which ends here. */
+/* False: another RPC has done it. A search may start a second one for a lane, which ends here. */
 static bool tell_outbox_lane(struct errand *e, struct partition_guard *g)
 {
-    uint64_t count = outbox_parcel_done(g, e->lane, e->taken_end);
+    uint64_t count = outbox_message_batch_done(g, e->lane, e->taken_end);
 
     metrics_add(e->taken_end == INT64_MAX ? METRIC_OUTBOX_DROPPED : METRIC_OUTBOX_CARRIED, count);
-    e->parcel_max = MIN_OF(2 * e->parcel_max + 1, (size_t)PARCEL_BYTES);
+    e->message_batch_max = MIN_OF(2 * e->message_batch_max + 1, (size_t)MESSAGE_BATCH_BYTES);
     e->taken_end = 0;
     return count != 0;
 }
 
 static void step_outbox_lane(struct errand *e, struct partition_guard *g)
 {
-    struct courier *c = e->courier;
+    struct relay *c = e->relay;
     bool more = e->taken_end == 0 || tell_outbox_lane(e, g);
 
     if (e->stuck) /* a topic refuses a batch of which it has a part: halving finds where that ends */
-        e->parcel_max /= 2;
-    amqp_parcel_begin(&e->request, e->target, e->source, false);
-    more = more && outbox_parcel_read(g, e->lane, c->carried > CARRIED_MAX ? 1 : e->parcel_max, &e->request);
-    log_commit_init(&e->commit, c->worker, send_parcel);
+        e->message_batch_max /= 2;
+    amqp_message_batch_begin(&e->request, e->target, e->source, false);
+    more = more && outbox_message_batch_read(g, e->lane, c->carried > CARRIED_MAX ? 1 : e->message_batch_max,
+                                             &e->request);
+    log_commit_init(&e->commit, c->worker, send_message_batch);
     if (more)
         log_commit_add(&e->commit, g->main, log_end(g->main));
     if (partition_leave(g) < 0) {
         log_commit_cancel(&e->commit);
         try_later(e);
     } else if (!more) {
-        errand_free(e);
+        rpc_free(e);
     } else {
         e->carried = e->request.len;
         c->carried += e->carried;
         if (log_commit_arm(&e->commit))
-            send_parcel(&e->commit, 0);
+            send_message_batch(&e->commit, 0);
     }
 }
 
@@ -495,18 +499,18 @@ static void unparked(struct worker *w, struct partition_park *park)
 /* Retrying by a timer would rarely hit the gap between two long scripts. */
 static int enter_outbox(struct errand *e, struct partition_guard *g)
 {
-    struct partition *p = partitions_get(e->courier->front->o.partitions, e->partition);
+    struct partition *p = partitions_get(e->relay->front->o.partitions, e->partition);
 
-    e->park.worker = e->courier->worker;
+    e->park.worker = e->relay->worker;
     e->park.retry = unparked;
     return partition_enter(p, 0, partition_is_reserved(p) ? &e->park : NULL, g);
 }
 
 static void step_of_outbox(struct errand *e)
 {
-    const struct amqp_front *f = e->courier->front;
+    const struct amqp_front *f = e->relay->front;
     struct partition_guard g;
-    int err = e->opened != __atomic_load_n(&f->couriers->terms[e->partition], __ATOMIC_ACQUIRE)
+    int err = e->opened != __atomic_load_n(&f->relays->terms[e->partition], __ATOMIC_ACQUIRE)
                   ? ERR_NOT_LEADER
                   : enter_outbox(e, &g);
 
@@ -514,8 +518,8 @@ static void step_of_outbox(struct errand *e)
         return;
     if (err == 0)
         (e->target == 0 ? step_outbox : step_outbox_lane)(e, &g);
-    else if (err == ERR_NOT_LEADER) /* the next term has errands of its own */
-        errand_free(e);
+    else if (err == ERR_NOT_LEADER) /* the next term has RPCs of its own */
+        rpc_free(e);
     else
         try_later(e);
 }
@@ -523,7 +527,7 @@ static void step_of_outbox(struct errand *e)
 static void step_of_queue(struct errand *e)
 {
     struct partition_guard g;
-    int err = amqp_letters_enter(e->courier->front, e->partition, e->exclusive, &g);
+    int err = amqp_letters_enter(e->relay->front, e->partition, e->exclusive, &g);
     struct queue *q = err == 0 ? queue_find(partition_queues(g.p), e->source) : NULL;
 
     if (q != NULL && queue_opened(q) == e->opened) {
@@ -532,15 +536,15 @@ static void step_of_queue(struct errand *e)
     }
     if (err == 0)
         (void)partition_leave(&g);
-    if (err == 0 || err == ERR_NOT_LEADER) /* closed: its next opening has errands of its own */
-        errand_free(e);
+    if (err == 0 || err == ERR_NOT_LEADER) /* closed: its next opening has RPCs of its own */
+        rpc_free(e);
     else
         try_later(e);
 }
 
 static void turn(struct worker *w, struct mail *m)
 {
-    struct courier *c = CONTAINER_OF(m, struct courier, mail);
+    struct relay *c = CONTAINER_OF(m, struct relay, mail);
     uint64_t until_us = clock_mono_us() + TURN_US;
     struct list *n;
 
@@ -563,14 +567,14 @@ static void turn(struct worker *w, struct mail *m)
 void amqp_front_letters(struct amqp_front *f, uint32_t partition, uint64_t queue_id, uint64_t opened,
                         bool exclusive)
 {
-    struct courier *c = &f->couriers->each[partition % f->couriers->count];
+    struct relay *c = &f->relays->each[partition % f->relays->count];
 
-    make_ready(errand_new(c, partition, queue_id, opened, exclusive));
+    make_ready(rpc_new(c, partition, queue_id, opened, exclusive));
 }
 
 void amqp_outbox_open(struct amqp_front *f)
 {
-    outbox_set_host(f->o.partitions, &f->couriers->outbox);
+    outbox_set_host(f->o.partitions, &f->relays->outbox);
 }
 
 void amqp_outbox_start(struct amqp_front *f)
@@ -584,17 +588,17 @@ void amqp_outbox_set_record_max(struct amqp_front *f, uint64_t bytes)
     __atomic_store_n(&f->record_max, bytes, __ATOMIC_RELAXED);
 }
 
-struct amqp_couriers *amqp_couriers_new(struct amqp_front *f)
+struct amqp_relays *amqp_relays_new(struct amqp_front *f)
 {
     unsigned count = workers_client_count(f->o.workers);
-    struct amqp_couriers *all = mem_zalloc(sizeof(*all) + count * sizeof(all->each[0]));
+    struct amqp_relays *all = mem_zalloc(sizeof(*all) + count * sizeof(all->each[0]));
 
     all->count = count;
     all->outbox = (struct outbox_host){amqp_outbox_draft_record, amqp_outbox_draft_message, wake_outbox, f};
     all->terms = mem_calloc(partitions_count(f->o.partitions), sizeof(all->terms[0]));
     amqp_arrivals_init(&all->arrivals, f);
     for (unsigned i = 0; i < count; i++) {
-        struct courier *c = &all->each[i];
+        struct relay *c = &all->each[i];
 
         c->front = f;
         c->worker = workers_get(f->o.workers, i);
@@ -609,13 +613,13 @@ struct amqp_couriers *amqp_couriers_new(struct amqp_front *f)
 static void stop(struct worker *w, void *arg)
 {
     struct amqp_front *f = arg;
-    struct courier *c;
+    struct relay *c;
 
     if (w == f->o.data)
-        amqp_arrivals_stop(&f->couriers->arrivals);
-    if (worker_index(w) >= f->couriers->count)
+        amqp_arrivals_stop(&f->relays->arrivals);
+    if (worker_index(w) >= f->relays->count)
         return;
-    c = &f->couriers->each[worker_index(w)];
+    c = &f->relays->each[worker_index(w)];
     mutex_lock(&c->lock);
     c->stopped = true;
     LIST_FOREACH (n, &c->all) {
@@ -636,13 +640,13 @@ void amqp_front_stop_letters(struct amqp_front *f)
         workers_run_each(f->o.workers, stop, f);
 }
 
-void amqp_couriers_free(struct amqp_couriers *all)
+void amqp_relays_free(struct amqp_relays *all)
 {
     for (unsigned i = 0; i < all->count; i++) {
-        struct courier *c = &all->each[i];
+        struct relay *c = &all->each[i];
 
         while (!list_empty(&c->all))
-            errand_free(LIST_ENTRY(c->all.next, struct errand, node));
+            rpc_free(LIST_ENTRY(c->all.next, struct errand, node));
         mutex_fini(&c->lock);
     }
     mem_free(all->terms);

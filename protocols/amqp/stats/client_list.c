@@ -15,7 +15,7 @@ struct walk {
     struct reader left;
     char peer[ADDRESS_MAX], local[ADDRESS_MAX]; /* of the session that fn gets */
     /* taking */
-    enum amqp_census_depth depth;
+    enum amqp_client_list_depth depth;
     struct buf *out, record;
     /* closing */
     struct slice reason;
@@ -83,7 +83,7 @@ static void walk_all(struct walk *w)
 #define PUT_NUMBER(name) buf_put_varint(&w->record, seen.name);
 #define PUT_SLICE(name) buf_put_lslice(&w->record, seen.name);
 
-static void end_record(struct walk *w, enum amqp_census_depth kind)
+static void end_record(struct walk *w, enum amqp_client_list_depth kind)
 {
     buf_put_u8(w->out, (uint8_t)kind);
     buf_put_lslice(w->out, buf_slice(&w->record));
@@ -104,7 +104,7 @@ static void put_consumer(struct walk *w, const struct amqp_consumer *c)
                                           AMQP_LIMIT(c->channel->session, consumer_timeout_ms)};
 
     AMQP_SEEN_CONSUMER(PUT_NUMBER, PUT_SLICE)
-    end_record(w, AMQP_CENSUS_CONSUMERS);
+    end_record(w, AMQP_CLIENT_LIST_CONSUMERS);
 }
 
 /* Publishes are answered in order: those of the rounds, then those of a batch that waits. */
@@ -144,7 +144,7 @@ static void put_channel(struct walk *w, struct amqp_channel *ch)
     size_t len = 0;
 
     seen.span_ms =
-        (int64_t)amqp_past_recall(ch->past, worker_now_us(ch->session->aw->worker), before, AMQP_EVENTS);
+        (int64_t)amqp_samples_recall(ch->past, worker_now_us(ch->session->aw->worker), before, AMQP_EVENTS);
     for (size_t i = 0; i < AMQP_EVENTS; i++) {
         len += uvarint_put(events + len, ch->events[i]);
         len += uvarint_put(events + len, before[i]);
@@ -152,8 +152,8 @@ static void put_channel(struct walk *w, struct amqp_channel *ch)
     seen.events = slice_of(events, len);
     seen.unconfirmed_plus_one = (int64_t)unconfirmed(ch) + 1;
     AMQP_SEEN_CHANNEL(PUT_NUMBER, PUT_SLICE)
-    end_record(w, AMQP_CENSUS_CHANNELS);
-    if (w->depth < AMQP_CENSUS_CONSUMERS)
+    end_record(w, AMQP_CLIENT_LIST_CHANNELS);
+    if (w->depth < AMQP_CLIENT_LIST_CONSUMERS)
         return;
     LIST_FOREACH (n, &ch->consumers)
         put_consumer(w, LIST_ENTRY(n, struct amqp_consumer, node));
@@ -163,7 +163,7 @@ static void put_connection(struct walk *w, struct amqp_session *s)
 {
     const struct conn *c = s->conn;
     uint64_t now_us = worker_now_us(c->worker);
-    uint64_t before[2] = {0}, span_ms = amqp_past_recall(s->past, now_us, before, 2);
+    uint64_t before[2] = {0}, span_ms = amqp_samples_recall(s->past, now_us, before, 2);
     char certificate[256];
     struct amqp_seen_connection seen = {
         .peer = slice_str(w->peer),
@@ -189,7 +189,7 @@ static void put_connection(struct walk *w, struct amqp_session *s)
         .bytes_out_before = (int64_t)before[1],
     };
 
-    if (w->depth == AMQP_CENSUS_CONNECTIONS) {
+    if (w->depth == AMQP_CLIENT_LIST_CONNECTIONS) {
         seen.properties = buf_slice(&s->client_properties);
         if (conn_peer_certificate_name(c, certificate, sizeof(certificate)))
             seen.certificate = slice_str(certificate);
@@ -197,13 +197,13 @@ static void put_connection(struct walk *w, struct amqp_session *s)
     for (uint32_t i = 0; i < s->channel_count; i++)
         seen.consumers += s->channels[i]->consumer_count;
     AMQP_SEEN_CONNECTION(PUT_NUMBER, PUT_SLICE)
-    end_record(w, AMQP_CENSUS_CONNECTIONS);
-    for (uint32_t i = 0; w->depth >= AMQP_CENSUS_CHANNELS && i < s->channel_count; i++)
+    end_record(w, AMQP_CLIENT_LIST_CONNECTIONS);
+    for (uint32_t i = 0; w->depth >= AMQP_CLIENT_LIST_CHANNELS && i < s->channel_count; i++)
         put_channel(w, s->channels[i]);
 }
 
-void amqp_census_take(struct amqp_front *f, const struct amqp_choice *which, enum amqp_census_depth depth,
-                      struct buf *out)
+void amqp_client_list_take(struct amqp_front *f, const struct amqp_choice *which,
+                           enum amqp_client_list_depth depth, struct buf *out)
 {
     walk_all(&(struct walk){.front = f, .which = which, .fn = put_connection, .depth = depth, .out = out});
 }
@@ -217,7 +217,7 @@ static void force(struct walk *w, struct amqp_session *s)
     w->closed++;
 }
 
-uint64_t amqp_census_close(struct amqp_front *f, const struct amqp_choice *which, struct slice reason)
+uint64_t amqp_client_list_close(struct amqp_front *f, const struct amqp_choice *which, struct slice reason)
 {
     struct walk w = {.front = f, .which = which, .fn = force, .reason = reason};
 
@@ -227,7 +227,7 @@ uint64_t amqp_census_close(struct amqp_front *f, const struct amqp_choice *which
 
 /* ---- reading ---- */
 
-bool amqp_census_next(struct reader *r, struct amqp_census_record *ret)
+bool amqp_client_list_next(struct reader *r, struct amqp_client_list_record *ret)
 {
     ret->kind = reader_u8(r);
     ret->bytes = reader_lslice(r);
@@ -237,22 +237,22 @@ bool amqp_census_next(struct reader *r, struct amqp_census_record *ret)
 #define GET_NUMBER(name) ret->name = reader_varint(&r);
 #define GET_SLICE(name) ret->name = reader_lslice(&r);
 
-void amqp_census_connection(struct slice bytes, struct amqp_seen_connection *ret)
+void amqp_client_list_connection(struct slice bytes, struct amqp_seen_connection *ret)
 {
     struct reader r = reader_of(bytes);
 
     AMQP_SEEN_CONNECTION(GET_NUMBER, GET_SLICE)
 }
 
-void amqp_census_channel(struct slice bytes, struct amqp_seen_channel *ret)
+void amqp_client_list_channel(struct slice bytes, struct amqp_seen_channel *ret)
 {
     struct reader r = reader_of(bytes);
 
     AMQP_SEEN_CHANNEL(GET_NUMBER, GET_SLICE)
 }
 
-void amqp_census_events(const struct amqp_seen_channel *ch, uint64_t ret_now[AMQP_EVENTS],
-                        uint64_t ret_before[AMQP_EVENTS])
+void amqp_client_list_events(const struct amqp_seen_channel *ch, uint64_t ret_now[AMQP_EVENTS],
+                             uint64_t ret_before[AMQP_EVENTS])
 {
     struct reader r = reader_of(ch->events);
 
@@ -262,7 +262,7 @@ void amqp_census_events(const struct amqp_seen_channel *ch, uint64_t ret_now[AMQ
     }
 }
 
-void amqp_census_consumer(struct slice bytes, struct amqp_seen_consumer *ret)
+void amqp_client_list_consumer(struct slice bytes, struct amqp_seen_consumer *ret)
 {
     struct reader r = reader_of(bytes);
 

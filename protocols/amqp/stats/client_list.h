@@ -27,11 +27,11 @@ struct amqp_seen_consumer { AMQP_SEEN_CONSUMER(AMQP_SEEN_NUMBER, AMQP_SEEN_SLICE
 /* clang-format on */
 
 /* Each includes those before it; only the second has the clients' properties. */
-enum amqp_census_depth {
-    AMQP_CENSUS_COUNTS,
-    AMQP_CENSUS_CONNECTIONS,
-    AMQP_CENSUS_CHANNELS,
-    AMQP_CENSUS_CONSUMERS,
+enum amqp_client_list_depth {
+    AMQP_CLIENT_LIST_COUNTS,
+    AMQP_CLIENT_LIST_CONNECTIONS,
+    AMQP_CLIENT_LIST_CHANNELS,
+    AMQP_CLIENT_LIST_CONSUMERS,
 };
 
 /* Which connections are meant; an empty member means all. */
@@ -40,23 +40,23 @@ struct amqp_choice {
     struct slice user;
 };
 
-void amqp_census_take(struct amqp_front *f, const struct amqp_choice *which, enum amqp_census_depth depth,
-                      struct buf *out);
+void amqp_client_list_take(struct amqp_front *f, const struct amqp_choice *which,
+                           enum amqp_client_list_depth depth, struct buf *out);
 /* Ends them with CONNECTION_FORCED; how many there were. */
-uint64_t amqp_census_close(struct amqp_front *f, const struct amqp_choice *which, struct slice reason);
+uint64_t amqp_client_list_close(struct amqp_front *f, const struct amqp_choice *which, struct slice reason);
 
 /* The bytes of a consumer's record follow those of its channel, and these those of its connection. */
-struct amqp_census_record {
-    enum amqp_census_depth kind; /* not the first */
+struct amqp_client_list_record {
+    enum amqp_client_list_depth kind; /* not the first */
     struct slice bytes;
 };
-bool amqp_census_next(struct reader *r, struct amqp_census_record *ret);
-void amqp_census_connection(struct slice bytes, struct amqp_seen_connection *ret);
-void amqp_census_channel(struct slice bytes, struct amqp_seen_channel *ret);
+bool amqp_client_list_next(struct reader *r, struct amqp_client_list_record *ret);
+void amqp_client_list_connection(struct slice bytes, struct amqp_seen_connection *ret);
+void amqp_client_list_channel(struct slice bytes, struct amqp_seen_channel *ret);
 /* Its events now and `span_ms` ago. */
-void amqp_census_events(const struct amqp_seen_channel *ch, uint64_t ret_now[AMQP_EVENTS],
-                        uint64_t ret_before[AMQP_EVENTS]);
-void amqp_census_consumer(struct slice bytes, struct amqp_seen_consumer *ret);
+void amqp_client_list_events(const struct amqp_seen_channel *ch, uint64_t ret_now[AMQP_EVENTS],
+                             uint64_t ret_before[AMQP_EVENTS]);
+void amqp_client_list_consumer(struct slice bytes, struct amqp_seen_consumer *ret);
 
 /* The version of RabbitMQ that clients are told. Any thread. */
 struct slice amqp_front_version(const struct amqp_front *f);

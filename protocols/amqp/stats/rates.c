@@ -4,15 +4,15 @@
 
 #include "base/mem.h"
 
-struct amqp_past {
+struct amqp_samples {
     uint64_t at_us[2]; /* the latest first */
     uint64_t counters[];
 };
 
-void amqp_past_note(struct amqp_past **past, uint64_t now_us, const uint64_t *counters, size_t count)
+void amqp_samples_note(struct amqp_samples **past, uint64_t now_us, const uint64_t *counters, size_t count)
 {
     size_t size = count * sizeof(*counters);
-    struct amqp_past *p = *past;
+    struct amqp_samples *p = *past;
 
     if (p == NULL)
         p = *past = mem_zalloc(sizeof(*p) + 2 * size);
@@ -24,7 +24,7 @@ void amqp_past_note(struct amqp_past **past, uint64_t now_us, const uint64_t *co
     memcpy(p->counters, counters, size);
 }
 
-uint64_t amqp_past_recall(const struct amqp_past *past, uint64_t now_us, uint64_t *ret, size_t count)
+uint64_t amqp_samples_recall(const struct amqp_samples *past, uint64_t now_us, uint64_t *ret, size_t count)
 {
     for (size_t i = 0; past != NULL && i < 2; i++) {
         if (amqp_note_is_older(past->at_us[i], now_us, AMQP_SPAN_MIN_US)) {

@@ -9,12 +9,12 @@
 
 enum { AMQP_NOTE_EVERY_US = 5000000, AMQP_SPAN_MIN_US = 2000000 };
 
-struct amqp_past; /* mem_free frees it; NULL: nothing was noted */
+struct amqp_samples; /* mem_free frees it; NULL: nothing was noted */
 
 /* Does nothing if the last note is recent. `count` is the same each time. */
-void amqp_past_note(struct amqp_past **past, uint64_t now_us, const uint64_t *counters, size_t count);
+void amqp_samples_note(struct amqp_samples **past, uint64_t now_us, const uint64_t *counters, size_t count);
 /* Copies the latest note that is old enough for a rate, and returns its age in ms; 0: there is none. */
-uint64_t amqp_past_recall(const struct amqp_past *past, uint64_t now_us, uint64_t *ret, size_t count);
+uint64_t amqp_samples_recall(const struct amqp_samples *past, uint64_t now_us, uint64_t *ret, size_t count);
 
 /* Of a note at this time; 0: none was made. */
 static inline bool amqp_note_is_older(uint64_t at_us, uint64_t now_us, uint64_t age_us)

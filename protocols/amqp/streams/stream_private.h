@@ -86,10 +86,10 @@ void stream_call_fini(struct stream_call *c); /* under way or not */
 void stream_calls_stop(struct amqp_streams *all);
 
 /* ---- stream_dead_letters.c ---- */
-/* Makes the call's request of the first letters of a parcel; returns their end, for queue_parcel_done. */
+/* Makes the call's request of the first letters of a message batch; returns their end, for queue_message_batch_done. */
 int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_queue *target,
                                uint64_t source, struct slice letters);
-/* The same for all intents of an outbox's parcel. */
+/* The same for all intents of an outbox's message batch. */
 int64_t stream_intents_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_topic *t,
                                uint32_t index, uint64_t source, struct slice intents);
 

@@ -109,9 +109,9 @@ static void wish_for(struct kafka_session *s, struct kafka_admin *a, uint32_t pa
     const struct topology *v = kafka_view(s);
     struct kafka_leadership l = kafka_leadership_of(s, partition);
     struct kafka_admin_item *item = &a->items[partition];
-    struct topo_wish wish = {*asked, kafka_replicas_of(s, &l).all}, was;
-    bool wished = l.record != NULL && topo_wish_get(v, partition, kafka_replication_factor(s), &was);
-    bool moving = wished && !topo_wish_is_met(&was, l.record);
+    struct topo_reassignment wish = {*asked, kafka_replicas_of(s, &l).all}, was;
+    bool wished = l.record != NULL && topo_reassignment_get(v, partition, kafka_replication_factor(s), &was);
+    bool moving = wished && !topo_reassignment_is_met(&was, l.record);
 
     if (moving)
         wish.origin = was.origin;
@@ -123,12 +123,12 @@ static void wish_for(struct kafka_session *s, struct kafka_admin *a, uint32_t pa
         return;
     else if (l.record == NULL)
         (void)kafka_admin_refused(item, KAFKA_ERR_LEADER_NOT_AVAILABLE);
-    else if (v->level < TOPO_WISH_LEVEL)
+    else if (v->level < TOPO_REASSIGNMENT_LEVEL)
         kafka_admin_fail(item, KAFKA_ERR_UNSUPPORTED_VERSION,
                          "this needs a newer version on all nodes of the cluster");
     if (item->code != 0)
         return;
-    topo_cmd_wish(&item->proposal.command, partition, &wish);
+    topo_cmd_reassignment(&item->proposal.command, partition, &wish);
     kafka_admin_propose(a, item);
 }
 
@@ -182,11 +182,12 @@ struct move { /* all.count 0: none */
 static bool find_move(const struct kafka_session *s, uint32_t partition, unsigned factor, struct move *ret)
 {
     const struct topo_partition *p = topo_partition_at(kafka_view(s), partition);
-    struct topo_wish wish;
+    struct topo_reassignment wish;
 
     if (p == NULL)
         return false;
-    if (topo_wish_get(kafka_view(s), partition, factor, &wish) && !topo_wish_is_met(&wish, p)) {
+    if (topo_reassignment_get(kafka_view(s), partition, factor, &wish) &&
+        !topo_reassignment_is_met(&wish, p)) {
         ret->all = ret->adding = wish.replicas;
         for (unsigned i = 0; i < p->replica_count; i++) {
             topo_set_remove(&ret->adding, p->members[i]);

@@ -155,7 +155,7 @@ static void put_partition(struct kafka_front *f, uint32_t index, struct slice on
     buf_fini(&ids);
 }
 
-void kafka_group_census(struct kafka_front *f, struct slice only, struct buf *out)
+void kafka_group_list(struct kafka_front *f, struct slice only, struct buf *out)
 {
     for (uint32_t i = 0; i < f->partition_count; i++)
         if ((only.data == NULL || placement_of_group(only, f->partition_count) == i) &&

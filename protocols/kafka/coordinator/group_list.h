@@ -20,7 +20,7 @@
 #include "protocols/kafka/front.h"
 
 /* `only` with data: that group alone. */
-void kafka_group_census(struct kafka_front *f, struct slice only, struct buf *out);
+void kafka_group_list(struct kafka_front *f, struct slice only, struct buf *out);
 int kafka_group_ends(struct kafka_front *f, struct reader *question, struct buf *out); /* ERR_MALFORMED */
 
 /* ---- group_reset.c: on any node; they return when the change is committed ----

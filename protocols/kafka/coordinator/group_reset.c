@@ -1,5 +1,5 @@
 /* An administrator resets a group's offsets, or deletes it (group_list.h). The work is done by
- * errands, which find the coordinator and wait for the commit. All offsets of a consumer group
+ * RPCs, which find the coordinator and wait for the commit. All offsets of a consumer group
  * change in one visit, so a member that joins sees the old ones or the new.
  *
  * A share group's state is with the leaders of its topic partitions. As in share_offsets.c the
@@ -15,7 +15,7 @@
 #include "stream/txn_offsets.h"
 
 /* False: the list has ended. */
-static bool next_offset(struct reader *r, struct errand_order *ret)
+static bool next_offset(struct reader *r, struct rpc_order *ret)
 {
     ret->target.topic_id = reader_uvarint(r);
     ret->target.name = reader_lslice(r);
@@ -29,7 +29,7 @@ static bool next_offset(struct reader *r, struct errand_order *ret)
 static void store_offsets(struct kv_ctx *kv, struct slice id, bool share, struct slice offsets)
 {
     struct reader r = reader_of(offsets);
-    struct errand_order o;
+    struct rpc_order o;
 
     while (next_offset(&r, &o)) {
         struct group_offset at = {o.target.topic_id, o.offset, -1, kv->fx->now_ms, SLICE_LIT("")};
@@ -43,7 +43,7 @@ static void store_offsets(struct kv_ctx *kv, struct slice id, bool share, struct
     }
 }
 
-int16_t group_errand_step(struct kafka_front *f, struct partition_guard *g, const struct errand_order *order)
+int16_t group_rpc_step(struct kafka_front *f, struct partition_guard *g, const struct rpc_order *order)
 {
     struct groups *groups = &f->parts[partition_index(g->p)].groups;
     uint64_t now_ms = clock_mono_us() / 1000;
@@ -52,7 +52,7 @@ int16_t group_errand_step(struct kafka_front *f, struct partition_guard *g, cons
 
     if (!partition_quorum_ok(g->p))
         return KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
-    if (group == NULL && order->kind == ERRAND_GROUP_RESET && !share) {
+    if (group == NULL && order->kind == RPC_GROUP_RESET && !share) {
         group = group_add(groups, order->id);
         group->changed = true;
     }
@@ -61,7 +61,7 @@ int16_t group_errand_step(struct kafka_front *f, struct partition_guard *g, cons
     group_tick(groups, group, now_ms);
     if (group->state != GROUP_EMPTY)
         return KAFKA_ERR_NON_EMPTY_GROUP;
-    if (order->kind == ERRAND_GROUP_DELETE) {
+    if (order->kind == RPC_GROUP_DELETE) {
         share_topic_remove(&g->kv, order->id, 0);
         group_remove(groups, group);
         group_erase(&g->kv, order->id);
@@ -69,7 +69,7 @@ int16_t group_errand_step(struct kafka_front *f, struct partition_guard *g, cons
         return 0;
     }
     store_offsets(&g->kv, order->id, share, order->target.name);
-    if (share && order->kind == ERRAND_GROUP_RESET)
+    if (share && order->kind == RPC_GROUP_RESET)
         group_bar(group, now_ms, g->fx.now_ms);
     else if (share)
         group_lift_bar(group);
@@ -80,33 +80,33 @@ int16_t group_errand_step(struct kafka_front *f, struct partition_guard *g, cons
 /* ---- at the node that was asked ---- */
 
 struct round {
-    struct kafka_errands errands;
+    struct kafka_rpcs rpcs;
     struct kafka_front *front;
-    struct buf orders; /* struct errand_order */
+    struct buf orders; /* struct rpc_order */
     int16_t code;      /* the first that is not 0 */
     sem_t over;
 };
 
-static void round_ended(struct kafka_errands *all)
+static void round_ended(struct kafka_rpcs *all)
 {
-    struct round *r = CONTAINER_OF(all, struct round, errands);
+    struct round *r = CONTAINER_OF(all, struct round, rpcs);
 
     for (unsigned i = 0; i < all->count && r->code == 0; i++)
         r->code = all->results[i]->code;
-    kafka_errands_fini(all);
+    kafka_rpcs_fini(all);
     sem_post(&r->over);
 }
 
 static void begin_round(struct worker *w, void *arg)
 {
     struct round *r = arg;
-    const struct errand_order *orders = (const void *)r->orders.data;
+    const struct rpc_order *orders = (const void *)r->orders.data;
 
-    kafka_errands_init(&r->errands, r->front, w, round_ended);
+    kafka_rpcs_init(&r->rpcs, r->front, w, round_ended);
     for (size_t i = 0; i < r->orders.len / sizeof(*orders); i++)
-        kafka_errands_add(&r->errands, &orders[i]);
-    if (kafka_errands_start(&r->errands))
-        round_ended(&r->errands);
+        kafka_rpcs_add(&r->rpcs, &orders[i]);
+    if (kafka_rpcs_start(&r->rpcs))
+        round_ended(&r->rpcs);
 }
 
 /* Takes the orders. */
@@ -125,10 +125,10 @@ static int run_round(struct kafka_front *f, struct buf *orders)
     return r.code == 0 ? 0 : r.code == KAFKA_ERR_GROUP_ID_NOT_FOUND ? ERR_NOT_FOUND : ERR_AGAIN;
 }
 
-static int tell_coordinator(struct kafka_front *f, enum errand_kind kind, struct slice id, bool share,
+static int tell_coordinator(struct kafka_front *f, enum rpc_kind kind, struct slice id, bool share,
                             struct slice offsets)
 {
-    struct errand_order order = {.kind = kind, .id = id, .target.name = offsets, .offset = share};
+    struct rpc_order order = {.kind = kind, .id = id, .target.name = offsets, .offset = share};
     struct buf orders = {0};
 
     buf_put(&orders, &order, sizeof(order));
@@ -137,26 +137,26 @@ static int tell_coordinator(struct kafka_front *f, enum errand_kind kind, struct
 
 int kafka_group_reset(struct kafka_front *f, struct slice id, bool share, struct slice offsets)
 {
-    struct errand_order order = {.kind = ERRAND_SHARE_SET, .id = id};
+    struct rpc_order order = {.kind = RPC_SHARE_SET, .id = id};
     struct reader r = reader_of(offsets);
     struct buf orders = {0};
-    int err = tell_coordinator(f, ERRAND_GROUP_RESET, id, share, offsets);
+    int err = tell_coordinator(f, RPC_GROUP_RESET, id, share, offsets);
 
     if (err != 0 || !share)
         return err;
     while (next_offset(&r, &order))
         buf_put(&orders, &order, sizeof(order));
     err = run_round(f, &orders);
-    if (err == 0) /* else errands may be under way, and the bar ends by its time */
-        (void)tell_coordinator(f, ERRAND_GROUP_UNBAR, id, true, SLICE_NONE);
+    if (err == 0) /* else RPCs may be under way, and the bar ends by its time */
+        (void)tell_coordinator(f, RPC_GROUP_UNBAR, id, true, SLICE_NONE);
     return err;
 }
 
 static int erase_share_state(struct kafka_front *f, struct slice id)
 {
-    struct errand_order order = {.kind = ERRAND_SHARE_ERASE, .id = id};
+    struct rpc_order order = {.kind = RPC_SHARE_ERASE, .id = id};
     struct buf orders = {0};
-    int err = tell_coordinator(f, ERRAND_GROUP_RESET, id, true, SLICE_NONE);
+    int err = tell_coordinator(f, RPC_GROUP_RESET, id, true, SLICE_NONE);
 
     if (err != 0)
         return err;
@@ -169,5 +169,5 @@ int kafka_group_delete(struct kafka_front *f, struct slice id, bool share)
 {
     int err = share ? erase_share_state(f, id) : 0;
 
-    return err != 0 ? err : tell_coordinator(f, ERRAND_GROUP_DELETE, id, share, SLICE_NONE);
+    return err != 0 ? err : tell_coordinator(f, RPC_GROUP_DELETE, id, share, SLICE_NONE);
 }

@@ -1,10 +1,10 @@
-/* See rpc.h. An errand is at one of three places: in a commit of this node, in a call to
+/* See rpc.h. An RPC is at one of three places: in a commit of this node, in a call to
  * another, or between two attempts; its timer runs in each.
  *
  * BUS_TXN_ERRAND
  *   request  u8 kind | lslice transactional id | lslice name, be64 topic id, be32 index |
  *            be64 producer id, be16 epoch, u8 commit, be32 coordinator epoch, be64 decided |
- *            from ERRAND_SHARE_ENROL on: be64 offset
+ *            from RPC_SHARE_ENROL on: be64 offset
  *   answer   be16 error code of Kafka's | be64 voucher | be64 offset, be64 lag */
 #include "protocols/kafka/coordinator/rpc.h"
 
@@ -19,8 +19,8 @@
 enum place { BETWEEN, COMMITTING, CALLING, OVER };
 
 struct errand {
-    struct errand_result result; /* its slices are in `bytes` */
-    struct kafka_errands *all;
+    struct rpc_result result; /* its slices are in `bytes` */
+    struct kafka_rpcs *all;
     struct buf bytes;
     enum place place;
     unsigned attempts;
@@ -31,7 +31,7 @@ struct errand {
     struct bus_call call;
 };
 
-static void encode(const struct errand_order *o, struct buf *b)
+static void encode(const struct rpc_order *o, struct buf *b)
 {
     buf_put_u8(b, (uint8_t)o->kind);
     buf_put_lslice(b, o->id);
@@ -43,15 +43,15 @@ static void encode(const struct errand_order *o, struct buf *b)
     buf_put_u8(b, o->marker.commit);
     buf_put_be32(b, (uint32_t)o->marker.coordinator_epoch);
     buf_put_be64(b, (uint64_t)o->marker.decided_ms);
-    if (o->kind >= ERRAND_SHARE_ENROL)
+    if (o->kind >= RPC_SHARE_ENROL)
         buf_put_be64(b, (uint64_t)o->offset);
 }
 
-static bool decode(struct slice bytes, struct errand_order *o)
+static bool decode(struct slice bytes, struct rpc_order *o)
 {
     struct reader r = reader_of(bytes);
 
-    o->kind = (enum errand_kind)reader_u8(&r);
+    o->kind = (enum rpc_kind)reader_u8(&r);
     o->id = reader_lslice(&r);
     o->target.name = reader_lslice(&r);
     o->target.topic_id = reader_be64(&r);
@@ -61,23 +61,23 @@ static bool decode(struct slice bytes, struct errand_order *o)
     o->marker.commit = reader_u8(&r) != 0;
     o->marker.coordinator_epoch = (int32_t)reader_be32(&r);
     o->marker.decided_ms = (int64_t)reader_be64(&r);
-    if (o->kind >= ERRAND_SHARE_ENROL)
+    if (o->kind >= RPC_SHARE_ENROL)
         o->offset = (int64_t)reader_be64(&r);
     return !r.bad;
 }
 
-bool errand_may_pass(int16_t code)
+bool rpc_may_pass(int16_t code)
 {
     return code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER || code == KAFKA_ERR_COORDINATOR_NOT_AVAILABLE ||
            code == KAFKA_ERR_CONCURRENT_TRANSACTIONS;
 }
 
-static struct errand *errand_at(const struct kafka_errands *all, unsigned i)
+static struct errand *rpc_at(const struct kafka_rpcs *all, unsigned i)
 {
     return CONTAINER_OF(all->results[i], struct errand, result);
 }
 
-static struct kafka_scratch *scratch_of(const struct kafka_errands *all)
+static struct kafka_scratch *scratch_of(const struct kafka_rpcs *all)
 {
     return &all->front->scratch[worker_index(all->worker)];
 }
@@ -87,10 +87,10 @@ static uint64_t age_ms(const struct errand *e)
     return (worker_now_us(e->all->worker) - e->began_us) / 1000;
 }
 
-bool errand_follower_is_in_sync(const struct kafka_front *f, const struct errand_order *order)
+bool rpc_follower_is_in_sync(const struct kafka_front *f, const struct rpc_order *order)
 {
     const struct topo_partition *p =
-        topo_partition_at(topology_view(f->options.topology), errand_partition(f, order));
+        topo_partition_at(topology_view(f->options.topology), rpc_partition(f, order));
 
     for (unsigned i = 0; p != NULL && i < TOPO_REPLICAS_MAX; i++)
         if ((p->insync >> i & 1) != 0 && p->members[i] == order->follower)
@@ -103,12 +103,12 @@ static uint32_t other_node(const struct errand *e)
 {
     const struct kafka_front_options *o = &e->all->front->options;
     const struct topo_partition *p = topo_partition_at(topology_view(o->topology), e->partition);
-    const struct errand_order *order = &e->result.order;
+    const struct rpc_order *order = &e->result.order;
 
     if (o->bus == NULL || p == NULL || e->all->only_here)
         return 0;
-    if (order->kind == ERRAND_START_SEEN)
-        return errand_follower_is_in_sync(e->all->front, order) ? order->follower : 0;
+    if (order->kind == RPC_START_SEEN)
+        return rpc_follower_is_in_sync(e->all->front, order) ? order->follower : 0;
     return partition_role(partitions_get(o->partitions, e->partition)) >= PARTITION_OPENING ? 0 : p->leader;
 }
 
@@ -123,12 +123,12 @@ static void withdraw(struct errand *e)
 /* `e` may be gone behind it. */
 static void attempt_ended(struct errand *e, int16_t code)
 {
-    struct kafka_errands *all = e->all;
+    struct kafka_rpcs *all = e->all;
     bool elsewhere = all->only_here && code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
 
     withdraw(e);
     e->result.code = code;
-    if (errand_may_pass(code) && !elsewhere && age_ms(e) < ERRAND_PATIENCE_MS) {
+    if (rpc_may_pass(code) && !elsewhere && age_ms(e) < RPC_PATIENCE_MS) {
         e->place = BETWEEN;
         io_timer_start(all->worker, &e->timer, MIN_OF(e->attempts, (unsigned)LOOK_MS), 0);
         return;
@@ -165,7 +165,7 @@ static void answered(struct bus_call *c, int err, struct slice payload)
 
 static void attempt(struct errand *e)
 {
-    struct kafka_errands *all = e->all;
+    struct kafka_rpcs *all = e->all;
 
     e->called = other_node(e);
     if (e->called != 0) {
@@ -178,7 +178,7 @@ static void attempt(struct errand *e)
         return;
     }
     log_commit_begin(&e->commit);
-    errand_perform(all->front, &e->result, e->attempts++ % 16 == 0, &e->commit);
+    rpc_perform(all->front, &e->result, e->attempts++ % 16 == 0, &e->commit);
     if (log_commit_arm(&e->commit)) {
         attempt_ended(e, e->result.code);
         return;
@@ -198,48 +198,47 @@ static void time_is_up(struct worker *w, struct io_timer *t)
         attempt_ended(e, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE);
 }
 
-void kafka_errands_init(struct kafka_errands *all, struct kafka_front *f, struct worker *w,
-                        void (*done)(struct kafka_errands *all))
+void kafka_rpcs_init(struct kafka_rpcs *all, struct kafka_front *f, struct worker *w,
+                     void (*done)(struct kafka_rpcs *all))
 {
-    *all = (struct kafka_errands){.front = f, .worker = w, .done = done};
+    *all = (struct kafka_rpcs){.front = f, .worker = w, .done = done};
 }
 
-void kafka_errands_add(struct kafka_errands *all, const struct errand_order *order)
+void kafka_rpcs_add(struct kafka_rpcs *all, const struct rpc_order *order)
 {
     struct errand *e = mem_zalloc(sizeof(*e));
 
     encode(order, &e->bytes);
-    e->result =
-        (struct errand_result){*order, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE, STREAM_NO_VOUCHER, -1, -1};
+    e->result = (struct rpc_result){*order, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE, STREAM_NO_VOUCHER, -1, -1};
     (void)decode(buf_slice(&e->bytes), &e->result.order);
     e->all = all;
-    e->partition = errand_partition(all->front, order);
+    e->partition = rpc_partition(all->front, order);
     io_timer_init(&e->timer, time_is_up);
     log_commit_init(&e->commit, all->worker, committed);
     if ((all->count & (all->count - 1)) == 0)
-        all->results = mem_realloc(all->results, MAX_OF(2 * all->count, 1u) * sizeof(struct errand_result *));
+        all->results = mem_realloc(all->results, MAX_OF(2 * all->count, 1u) * sizeof(struct rpc_result *));
     all->results[all->count++] = &e->result;
 }
 
-bool kafka_errands_start(struct kafka_errands *all)
+bool kafka_rpcs_start(struct kafka_rpcs *all)
 {
-    if (scratch_of(all)->errands_ended)
+    if (scratch_of(all)->rpcs_ended)
         return true;
     all->left = all->count + 1; /* `done` is not called from here */
     for (unsigned i = 0; i < all->count; i++) {
-        errand_at(all, i)->began_us = worker_now_us(all->worker);
-        attempt(errand_at(all, i));
+        rpc_at(all, i)->began_us = worker_now_us(all->worker);
+        attempt(rpc_at(all, i));
     }
     if (--all->left == 0)
         return true;
-    list_push_back(&scratch_of(all)->errands, &all->node);
+    list_push_back(&scratch_of(all)->rpcs, &all->node);
     return false;
 }
 
-void kafka_errands_fini(struct kafka_errands *all)
+void kafka_rpcs_fini(struct kafka_rpcs *all)
 {
     for (unsigned i = 0; i < all->count; i++) {
-        struct errand *e = errand_at(all, i);
+        struct errand *e = rpc_at(all, i);
 
         withdraw(e);
         buf_fini(&e->bytes);
@@ -255,12 +254,12 @@ static void end_all(struct worker *w, void *arg)
 {
     struct kafka_scratch *scratch = &((struct kafka_front *)arg)->scratch[worker_index(w)];
 
-    scratch->errands_ended = true;
-    for (struct list *n; (n = list_pop_front(&scratch->errands)) != NULL;) {
-        struct kafka_errands *all = LIST_ENTRY(n, struct kafka_errands, node);
+    scratch->rpcs_ended = true;
+    for (struct list *n; (n = list_pop_front(&scratch->rpcs)) != NULL;) {
+        struct kafka_rpcs *all = LIST_ENTRY(n, struct kafka_rpcs, node);
 
         for (unsigned i = 0; i < all->count; i++) {
-            struct errand *e = errand_at(all, i);
+            struct errand *e = rpc_at(all, i);
 
             withdraw(e);
             if (e->place != OVER)
@@ -270,7 +269,7 @@ static void end_all(struct worker *w, void *arg)
     }
 }
 
-void kafka_front_end_errands(struct kafka_front *f)
+void kafka_front_end_rpcs(struct kafka_front *f)
 {
     if (f != NULL)
         workers_run_each(f->options.workers, end_all, f);
@@ -279,13 +278,13 @@ void kafka_front_end_errands(struct kafka_front *f)
 /* ---- for other nodes ---------------------------------------------------------------------- */
 
 struct served {
-    struct kafka_errands errands;
+    struct kafka_rpcs rpcs;
     struct bus_request *request;
 };
 
-static void served_done(struct kafka_errands *all)
+static void served_done(struct kafka_rpcs *all)
 {
-    struct served *v = CONTAINER_OF(all, struct served, errands);
+    struct served *v = CONTAINER_OF(all, struct served, rpcs);
     uint8_t answer[ANSWER_BYTES];
 
     be16_put(answer, (uint16_t)all->results[0]->code);
@@ -293,21 +292,21 @@ static void served_done(struct kafka_errands *all)
     be64_put(answer + 10, (uint64_t)all->results[0]->offset);
     be64_put(answer + 18, (uint64_t)all->results[0]->lag);
     bus_reply(all->front->options.bus, v->request, 0, slice_of(answer, sizeof(answer)));
-    kafka_errands_fini(all);
+    kafka_rpcs_fini(all);
     mem_free(v);
 }
 
-static bool is_for_other_nodes(const struct errand_order *o)
+static bool is_for_other_nodes(const struct rpc_order *o)
 {
-    if (o->kind <= ERRAND_MARK)
+    if (o->kind <= RPC_MARK)
         return o->marker.producer_id >= 0;
-    return o->kind >= ERRAND_SHARE_ENROL && o->kind <= ERRAND_GROUP_DELETE && o->offset >= 0;
+    return o->kind >= RPC_SHARE_ENROL && o->kind <= RPC_GROUP_DELETE && o->offset >= 0;
 }
 
 static void serve(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
 {
     struct kafka_front *f = arg;
-    struct errand_order order = {0};
+    struct rpc_order order = {0};
     struct served *v;
 
     (void)from;
@@ -319,14 +318,14 @@ static void serve(void *arg, const struct bus_peer *from, struct bus_request *r,
     }
     v = mem_zalloc(sizeof(*v));
     v->request = r;
-    kafka_errands_init(&v->errands, f, worker_current(), served_done);
-    v->errands.only_here = true;
-    kafka_errands_add(&v->errands, &order);
-    if (kafka_errands_start(&v->errands))
-        served_done(&v->errands);
+    kafka_rpcs_init(&v->rpcs, f, worker_current(), served_done);
+    v->rpcs.only_here = true;
+    kafka_rpcs_add(&v->rpcs, &order);
+    if (kafka_rpcs_start(&v->rpcs))
+        served_done(&v->rpcs);
 }
 
-void kafka_errands_serve(struct kafka_front *f)
+void kafka_rpcs_serve(struct kafka_front *f)
 {
     if (f->options.bus != NULL)
         bus_handle(f->options.bus, BUS_TXN_ERRAND, serve, f);
@@ -334,9 +333,9 @@ void kafka_errands_serve(struct kafka_front *f)
 
 /* ---- for a request ------------------------------------------------------------------------ */
 
-static void asked_done(struct kafka_errands *all)
+static void asked_done(struct kafka_rpcs *all)
 {
-    kafka_retry(&CONTAINER_OF(all, struct kafka_asked, errands)->async, 0);
+    kafka_retry(&CONTAINER_OF(all, struct kafka_asked, rpcs)->async, 0);
 }
 
 /* True: they are over already. */
@@ -345,48 +344,48 @@ static bool start_asked(struct kafka_asked *a)
     for (unsigned i = 0; i < a->before.count; i++)
         if (a->before.results[i]->code != 0)
             return true;
-    return kafka_errands_start(&a->errands);
+    return kafka_rpcs_start(&a->rpcs);
 }
 
-static void before_done(struct kafka_errands *all)
+static void before_done(struct kafka_rpcs *all)
 {
     struct kafka_asked *a = CONTAINER_OF(all, struct kafka_asked, before);
 
     if (start_asked(a))
-        asked_done(&a->errands);
+        asked_done(&a->rpcs);
 }
 
 struct kafka_asked *kafka_asked(struct kafka_session *s)
 {
     if (s->asked == NULL) {
         s->asked = mem_zalloc(sizeof(*s->asked));
-        kafka_errands_init(&s->asked->before, s->front, s->conn->worker, before_done);
+        kafka_rpcs_init(&s->asked->before, s->front, s->conn->worker, before_done);
         s->asked->before.only_here = true;
-        kafka_errands_init(&s->asked->errands, s->front, s->conn->worker, asked_done);
+        kafka_rpcs_init(&s->asked->rpcs, s->front, s->conn->worker, asked_done);
     }
     return s->asked;
 }
 
-void kafka_ask_add(struct kafka_session *s, const struct errand_order *order)
+void kafka_ask_add(struct kafka_session *s, const struct rpc_order *order)
 {
-    kafka_errands_add(&kafka_asked(s)->errands, order);
+    kafka_rpcs_add(&kafka_asked(s)->rpcs, order);
 }
 
 void kafka_ask_behind_commit(struct kafka_session *s, const struct partition_guard *g, struct slice id)
 {
-    struct kafka_errands *before = &kafka_asked(s)->before;
-    struct errand_order order = {
-        .kind = ERRAND_DECIDED, .id = id, .marker.coordinator_epoch = partition_epoch(g->p)};
+    struct kafka_rpcs *before = &kafka_asked(s)->before;
+    struct rpc_order order = {
+        .kind = RPC_DECIDED, .id = id, .marker.coordinator_epoch = partition_epoch(g->p)};
 
     for (unsigned i = 0; i < before->count; i++)
-        if (errand_at(before, i)->partition == partition_index(g->p))
+        if (rpc_at(before, i)->partition == partition_index(g->p))
             return;
-    kafka_errands_add(before, &order);
+    kafka_rpcs_add(before, &order);
 }
 
 int kafka_ask_start(struct kafka_session *s)
 {
-    if (s->asked == NULL || (kafka_errands_start(&s->asked->before) && start_asked(s->asked)))
+    if (s->asked == NULL || (kafka_rpcs_start(&s->asked->before) && start_asked(s->asked)))
         return 0;
     kafka_retry_later(s, &s->asked->async);
     return KAFKA_RETRY;
@@ -396,8 +395,8 @@ void kafka_ask_drop(struct kafka_session *s)
 {
     if (s->asked == NULL)
         return;
-    kafka_errands_fini(&s->asked->before);
-    kafka_errands_fini(&s->asked->errands);
+    kafka_rpcs_fini(&s->asked->before);
+    kafka_rpcs_fini(&s->asked->rpcs);
     buf_fini(&s->asked->notes);
     mem_free(s->asked);
     s->asked = NULL;

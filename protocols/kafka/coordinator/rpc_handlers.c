@@ -1,4 +1,4 @@
-/* What an errand does on the node that leads its partition. See rpc.h. */
+/* What an RPC does on the node that leads its partition. See rpc.h. */
 #include "protocols/kafka/coordinator/txn.h"
 
 #include "base/diag.h"
@@ -9,16 +9,15 @@
 #include "protocols/kafka/coordinator/share.h"
 #include "stream/txn_offsets.h"
 
-uint32_t errand_partition(const struct kafka_front *f, const struct errand_order *order)
+uint32_t rpc_partition(const struct kafka_front *f, const struct rpc_order *order)
 {
     const struct txn_target *target = &order->target;
 
-    if (order->kind == ERRAND_SHARE_ERASE)
+    if (order->kind == RPC_SHARE_ERASE)
         return target->index % f->partition_count;
-    if (order->kind == ERRAND_SHARE_READ || order->kind == ERRAND_SHARE_SET ||
-        order->kind == ERRAND_START_SEEN)
+    if (order->kind == RPC_SHARE_READ || order->kind == RPC_SHARE_SET || order->kind == RPC_START_SEEN)
         return topo_topic_home_by_name(f->options.topology, target->name, target->index, f->partition_count);
-    if (order->kind != ERRAND_MARK)
+    if (order->kind != RPC_MARK)
         return placement_of_group(order->id, f->partition_count);
     if (target->topic_id == 0)
         return placement_of_group(target->name, f->partition_count);
@@ -66,7 +65,7 @@ static void opening_run(struct bg_job *job)
     mem_free(o);
 }
 
-void errand_open_stream(struct kafka_front *f, const struct topo_topic *t, uint32_t index)
+void rpc_open_stream(struct kafka_front *f, const struct topo_topic *t, uint32_t index)
 {
     struct opening *o = mem_zalloc(sizeof(*o) + t->name.len + 1);
 
@@ -77,8 +76,8 @@ void errand_open_stream(struct kafka_front *f, const struct topo_topic *t, uint3
     bg_submit(f->options.workers, BG_FREE, &o->job);
 }
 
-static int mark_stream(struct kafka_front *f, struct partition *p, const struct errand_order *order,
-                       bool open, struct log_commit *commit)
+static int mark_stream(struct kafka_front *f, struct partition *p, const struct rpc_order *order, bool open,
+                       struct log_commit *commit)
 {
     const struct txn_target *target = &order->target;
     const struct topo_topic *t = topo_topic_find(topology_view(f->options.topology), target->name);
@@ -95,7 +94,7 @@ static int mark_stream(struct kafka_front *f, struct partition *p, const struct 
     st = stream_find(f->options.streams, t->id, target->index);
     if (st == NULL) {
         if (open)
-            errand_open_stream(f, t, target->index);
+            rpc_open_stream(f, t, target->index);
         return ERR_AGAIN;
     }
     err = stream_end_txn(st, &order->marker, worker_wall_ms(commit->worker), commit);
@@ -103,7 +102,7 @@ static int mark_stream(struct kafka_front *f, struct partition *p, const struct 
     return err;
 }
 
-static int see_start(struct kafka_front *f, const struct errand_order *order, bool open)
+static int see_start(struct kafka_front *f, const struct rpc_order *order, bool open)
 {
     const struct txn_target *target = &order->target;
     const struct topology *v = topology_view(f->options.topology);
@@ -115,7 +114,7 @@ static int see_start(struct kafka_front *f, const struct errand_order *order, bo
         return target->topic_id >= v->next_id ? ERR_AGAIN : ERR_NOT_FOUND;
     st = stream_find(f->options.streams, t->id, target->index);
     if (st == NULL && open && target->index < t->partitions)
-        errand_open_stream(f, t, target->index);
+        rpc_open_stream(f, t, target->index);
     seen = st != NULL && stream_start(st) >= order->offset;
     stream_unref(st);
     return seen ? 0 : ERR_AGAIN;
@@ -123,15 +122,15 @@ static int see_start(struct kafka_front *f, const struct errand_order *order, bo
 
 /* ---- in a main log ------------------------------------------------------------------------ */
 
-static int16_t vouch(struct kafka_front *f, struct partition_guard *g, struct errand_result *r)
+static int16_t vouch(struct kafka_front *f, struct partition_guard *g, struct rpc_result *r)
 {
-    const struct errand_order *order = &r->order;
+    const struct rpc_order *order = &r->order;
     struct txn_producer by = {order->marker.producer_id, order->marker.producer_epoch};
     enum txn_error err;
     struct txn t;
 
     (void)kafka_txn_load(f, g, order->id, &t);
-    if (order->kind == ERRAND_VERIFY) {
+    if (order->kind == RPC_VERIFY) {
         err = txn_verify(&g->kv, &t, by, &order->target);
     } else if ((err = txn_begin(&g->kv, &t, by, true)) == TXN_OK) {
         txn_add(&g->kv, &t, &order->target);
@@ -141,20 +140,20 @@ static int16_t vouch(struct kafka_front *f, struct partition_guard *g, struct er
     return kafka_txn_code(err);
 }
 
-static int16_t step(struct kafka_front *f, struct partition_guard *g, struct errand_result *r)
+static int16_t step(struct kafka_front *f, struct partition_guard *g, struct rpc_result *r)
 {
     const struct stream_marker *m = &r->order.marker;
     struct txn t;
 
-    if (r->order.kind == ERRAND_VERIFY || r->order.kind == ERRAND_ADD)
+    if (r->order.kind == RPC_VERIFY || r->order.kind == RPC_ADD)
         return vouch(f, g, r);
-    if (r->order.kind == ERRAND_MARK) {
+    if (r->order.kind == RPC_MARK) {
         txn_offsets_end(&g->kv, r->order.target.name, m->producer_id, m->decided_ms, m->commit);
         return 0;
     }
     if (partition_epoch(g->p) != m->coordinator_epoch) /* the decision may have been cut off */
         return KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
-    if (r->order.kind != ERRAND_COMPLETE || !kafka_txn_load(f, g, r->order.id, &t) || !txn_is_decided(&t))
+    if (r->order.kind != RPC_COMPLETE || !kafka_txn_load(f, g, r->order.id, &t) || !txn_is_decided(&t))
         return 0;
     txn_complete(&g->kv, &t, m->decided_ms);
     if (!txn_is_decided(&t))
@@ -162,26 +161,26 @@ static int16_t step(struct kafka_front *f, struct partition_guard *g, struct err
     return 0;
 }
 
-void errand_perform(struct kafka_front *f, struct errand_result *r, bool open, struct log_commit *commit)
+void rpc_perform(struct kafka_front *f, struct rpc_result *r, bool open, struct log_commit *commit)
 {
-    struct partition *p = partitions_get(f->options.partitions, errand_partition(f, &r->order));
+    struct partition *p = partitions_get(f->options.partitions, rpc_partition(f, &r->order));
     struct partition_guard g;
     int err;
 
-    if (r->order.kind == ERRAND_MARK && r->order.target.topic_id != 0) {
+    if (r->order.kind == RPC_MARK && r->order.target.topic_id != 0) {
         r->code = code_of(mark_stream(f, p, &r->order, open, commit));
         return;
     }
-    if (r->order.kind == ERRAND_START_SEEN) {
+    if (r->order.kind == RPC_START_SEEN) {
         r->code = code_of(see_start(f, &r->order, open));
         return;
     }
     err = partition_enter(p, PARTITION_NO_KEYS, NULL, &g);
-    if (err == 0 && r->order.kind >= ERRAND_SHARE_ENROL) {
-        if (r->order.kind >= ERRAND_GROUP_RESET)
-            r->code = group_errand_step(f, &g, &r->order);
+    if (err == 0 && r->order.kind >= RPC_SHARE_ENROL) {
+        if (r->order.kind >= RPC_GROUP_RESET)
+            r->code = group_rpc_step(f, &g, &r->order);
         else
-            r->code = share_errand_step(f, &g, r, open);
+            r->code = share_rpc_step(f, &g, r, open);
         err = kafka_group_leave(f, &g, partition_index(p), NULL);
     } else if (err == 0) {
         r->code = step(f, &g, r);
@@ -190,6 +189,6 @@ void errand_perform(struct kafka_front *f, struct errand_result *r, bool open, s
     if (err != 0)
         r->code = err == ERR_NOT_LEADER ? code_of(err) : KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     /* A completion that is lost is made again, and whatever follows it waits for the same log. */
-    else if (r->order.kind != ERRAND_COMPLETE && !errand_may_pass(r->code))
+    else if (r->order.kind != RPC_COMPLETE && !rpc_may_pass(r->code))
         log_commit_add(commit, g.main, partition_guard_end(&g));
 }

@@ -1,11 +1,11 @@
 /* Share groups (KIP-932), from level 3 on. Members are the coordinator's (group_consumers.c). The
  * state of records is kept by the leader of each topic partition (stream/share_state.h), which
- * serves share sessions (share_session.h). Errands lead between the two:
+ * serves share sessions (share_session.h). RPCs lead between the two:
  *
- *   - Before a leader makes state, the coordinator has noted the topic (ERRAND_SHARE_ENROL). If
+ *   - Before a leader makes state, the coordinator has noted the topic (RPC_SHARE_ENROL). If
  *     the leader has erased any state meanwhile, it asks again.
  *   - The coordinator reads, sets and erases state for administrators (share_offsets.c), and lets
- *     nobody join or enrol meanwhile. That bar is committed before its errands begin, so the next
+ *     nobody join or enrol meanwhile. That bar is committed before its RPCs begin, so the next
  *     coordinator keeps it.
  *
  * On the session's worker. */
@@ -17,7 +17,7 @@
 
 enum {
     SHARE_LEVEL = 3,
-    SHARE_ID_MAX = 1024, /* bytes of a group's id, which each errand carries */
+    SHARE_ID_MAX = 1024, /* bytes of a group's id, which each RPC carries */
 };
 
 /* 0, or why the client may not use the share group so. */
@@ -34,8 +34,7 @@ int16_t kafka_share_end_group(struct kafka_session *s, struct partition_guard *g
 /* Fits the state to the log as it is now. Before each use, inside the partition. */
 void share_follow_stream(struct share_state *state, struct stream *st);
 
-/* The step of an errand of theirs, inside its partition: share_rpc.c. Returns its code. */
-int16_t share_errand_step(struct kafka_front *f, struct partition_guard *g, struct errand_result *r,
-                          bool open);
+/* The step of an RPC of theirs, inside its partition: share_rpc.c. Returns its code. */
+int16_t share_rpc_step(struct kafka_front *f, struct partition_guard *g, struct rpc_result *r, bool open);
 
 #endif

@@ -1,7 +1,7 @@
 /* DescribeShareGroupOffsets 0-1, AlterShareGroupOffsets 0, DeleteShareGroupOffsets 0, and the share
  * groups' part in DeleteGroups. See share.h.
  *
- * Each request runs twice. The first time it checks the group and sends errands to the leaders; the
+ * Each request runs twice. The first time it checks the group and sends RPCs to the leaders; the
  * second time it answers from their results. What it refused in between is kept as notes. */
 #include "protocols/kafka/coordinator/share.h"
 
@@ -14,14 +14,14 @@
 #include "stream/share_state.h"
 
 enum {
-    ERRANDS_MAX = 20000, /* of a request */
-    STEPS_MAX = 200000,  /* through groups' topics; behind them a request begins no further group */
+    RPCS_MAX = 20000,   /* of a request */
+    STEPS_MAX = 200000, /* through groups' topics; behind them a request begins no further group */
     REQUEST_BYTES_MAX = 1 << 20,
 };
 
 /* ---- notes and results ---- */
 
-/* The code of one entry of the request; its number is the `nth` of its errands. */
+/* The code of one entry of the request; its number is the `nth` of its RPCs. */
 static unsigned note(struct kafka_session *s, int16_t code)
 {
     struct buf *notes = &kafka_asked(s)->notes;
@@ -41,7 +41,7 @@ static int16_t noted(const struct kafka_session *s, unsigned nth)
 }
 
 /* The place of the entry's first result, or of a later entry's. */
-static unsigned first_result(const struct kafka_errands *all, unsigned nth)
+static unsigned first_result(const struct kafka_rpcs *all, unsigned nth)
 {
     unsigned low = 0, high = all->count;
 
@@ -56,14 +56,14 @@ static unsigned first_result(const struct kafka_errands *all, unsigned nth)
     return low;
 }
 
-static int16_t result_code(const struct errand_result *r)
+static int16_t result_code(const struct rpc_result *r)
 {
-    return errand_may_pass(r->code) ? (int16_t)KAFKA_ERR_COORDINATOR_NOT_AVAILABLE : r->code;
+    return rpc_may_pass(r->code) ? (int16_t)KAFKA_ERR_COORDINATOR_NOT_AVAILABLE : r->code;
 }
 
 static int16_t outcome_of(const struct kafka_session *s, unsigned nth)
 {
-    const struct kafka_errands *all = &s->asked->errands;
+    const struct kafka_rpcs *all = &s->asked->rpcs;
     int16_t code = noted(s, nth);
 
     for (unsigned i = first_result(all, nth);
@@ -78,8 +78,7 @@ static void put_code(struct kout *o, int16_t code)
     kout_str(o, "ErrorMessage", code == 0 ? NULL : kafka_error_text(code));
 }
 
-static void ask(struct kafka_session *s, struct errand_order order, const struct topo_topic *t,
-                uint32_t index)
+static void ask(struct kafka_session *s, struct rpc_order order, const struct topo_topic *t, uint32_t index)
 {
     if (t != NULL) {
         order.target.name = t->name;
@@ -91,7 +90,7 @@ static void ask(struct kafka_session *s, struct errand_order order, const struct
 
 static bool has_room(struct kafka_session *s, size_t more)
 {
-    return kafka_asked(s)->errands.count + more <= ERRANDS_MAX;
+    return kafka_asked(s)->rpcs.count + more <= RPCS_MAX;
 }
 
 static int16_t partition_code(struct kafka_session *s, uint32_t operation, const struct kafka_walk *w)
@@ -152,13 +151,13 @@ static int16_t claim(struct kafka_session *s, struct entry *e)
     return 0;
 }
 
-/* The bar stays unless all errands are known to be over. */
+/* The bar stays unless all RPCs are known to be over. */
 static void unclaim(struct kafka_session *s, struct group *group)
 {
-    const struct kafka_errands *all = &s->asked->errands;
+    const struct kafka_rpcs *all = &s->asked->rpcs;
 
     for (unsigned i = 0; i < all->count; i++)
-        if (errand_may_pass(all->results[i]->code))
+        if (rpc_may_pass(all->results[i]->code))
             return;
     if (group_is_share(group))
         group_lift_bar(group);
@@ -176,7 +175,7 @@ static int leave_and_ask(struct kafka_session *s, struct entry *e)
 
     if (code != 0) {
         amend(s, 0, code);
-        kafka_errands_fini(&s->asked->errands);
+        kafka_rpcs_fini(&s->asked->rpcs);
     }
     return kafka_ask_start(s);
 }
@@ -185,7 +184,7 @@ static int leave_and_ask(struct kafka_session *s, struct entry *e)
 
 struct survey {
     struct kafka_session *s;
-    struct errand_order order;
+    struct rpc_order order;
     size_t *steps;
 };
 
@@ -207,7 +206,7 @@ static bool ask_of_topic(uint64_t topic_id, struct slice name, void *arg)
 /* A note for each group, and for each partition that is named. False: parked. */
 static bool ask_of_group(struct kafka_session *s, struct kin *in, size_t *steps)
 {
-    struct survey x = {s, {.kind = ERRAND_SHARE_READ, .id = kin_string(in, "GroupId")}, steps};
+    struct survey x = {s, {.kind = RPC_SHARE_READ, .id = kin_string(in, "GroupId")}, steps};
     struct kafka_walk w;
     struct entry e;
     bool all = kafka_walk_begin(&w, in, kafka_view(s), NULL) < 0;
@@ -235,16 +234,15 @@ static bool ask_of_group(struct kafka_session *s, struct kin *in, size_t *steps)
 }
 
 /* `r` NULL: nobody was asked. */
-static void put_position(struct kafka_session *s, struct kout *o, int32_t index,
-                         const struct errand_result *r, int16_t code)
+static void put_position(struct kafka_session *s, struct kout *o, int32_t index, const struct rpc_result *r,
+                         int16_t code)
 {
     bool known = r != NULL && r->code == 0;
 
     kout_item(o);
     kout_i32(o, "PartitionIndex", index);
     kout_i64(o, "StartOffset", known ? r->offset : -1);
-    kout_i32(o, "LeaderEpoch",
-             known ? kafka_leadership_of(s, errand_partition(s->front, &r->order)).epoch : -1);
+    kout_i32(o, "LeaderEpoch", known ? kafka_leadership_of(s, rpc_partition(s->front, &r->order)).epoch : -1);
     kout_i64(o, "Lag", known ? r->lag : -1);
     put_code(o, r != NULL ? result_code(r) : code);
 }
@@ -263,7 +261,7 @@ static void put_topic(struct kafka_session *s, struct kout *o, struct slice name
 
 static void put_group(struct kafka_session *s, struct kin *in, struct kout *o, unsigned *nth)
 {
-    const struct kafka_errands *all = &s->asked->errands;
+    const struct kafka_rpcs *all = &s->asked->rpcs;
     int16_t code = noted(s, *nth);
     struct kafka_walk w;
     bool first = true;
@@ -273,7 +271,7 @@ static void put_group(struct kafka_session *s, struct kin *in, struct kout *o, u
     kout_array(o, "Topics");
     for (unsigned i = first_result(all, *nth);
          code == 0 && i < all->count && all->results[i]->order.nth == *nth; i++) {
-        const struct errand_result *r = all->results[i];
+        const struct rpc_result *r = all->results[i];
 
         if (r->order.target.index == 0)
             put_topic(s, o, r->order.target.name, first);
@@ -338,7 +336,7 @@ int kafka_handle_describe_share_group_offsets(struct kafka_session *s, struct ka
 static int ask_to_set(struct kafka_session *s, const struct kafka_request *rq)
 {
     struct kin in;
-    struct errand_order order = {.kind = ERRAND_SHARE_SET, .id = group_of(rq, &in)};
+    struct rpc_order order = {.kind = RPC_SHARE_SET, .id = group_of(rq, &in)};
     struct kafka_walk w;
     struct entry e;
 
@@ -407,7 +405,7 @@ int kafka_handle_alter_share_group_offsets(struct kafka_session *s, struct kafka
     return KAFKA_DONE;
 }
 
-/* ---- erasing: an errand for each of our partitions that owns one of a topic's ---- */
+/* ---- erasing: an RPC for each of our partitions that owns one of a topic's ---- */
 
 static uint32_t owner_count(const struct kafka_session *s, const struct topo_topic *t)
 {
@@ -418,7 +416,7 @@ static uint32_t owner_count(const struct kafka_session *s, const struct topo_top
 static int ask_to_erase(struct kafka_session *s, const struct kafka_request *rq)
 {
     struct kin in;
-    struct errand_order order = {.kind = ERRAND_SHARE_ERASE, .id = group_of(rq, &in)};
+    struct rpc_order order = {.kind = RPC_SHARE_ERASE, .id = group_of(rq, &in)};
     struct entry e;
 
     if (!enter(s, MAY_DELETE, order.id, &e))
@@ -447,11 +445,11 @@ static int ask_to_erase(struct kafka_session *s, const struct kafka_request *rq)
 /* A topic stays known if somebody has joined meanwhile, for there may be new state. */
 static int16_t forget_erased(struct kafka_session *s, struct entry *e, struct slice id)
 {
-    const struct kafka_errands *all = &s->asked->errands;
+    const struct kafka_rpcs *all = &s->asked->rpcs;
 
     unclaim(s, e->group);
     for (unsigned i = 0; i < all->count && e->group != NULL && e->group->member_count == 0; i++) {
-        const struct errand_order *order = &all->results[i]->order;
+        const struct rpc_order *order = &all->results[i]->order;
 
         if (first_result(all, order->nth) == i && outcome_of(s, order->nth) == 0)
             share_topic_remove(&e->g.kv, id, order->target.topic_id);
@@ -518,7 +516,7 @@ static bool mark_owners(uint64_t topic_id, struct slice name, void *arg)
     return false;
 }
 
-static int16_t erase_group(struct kafka_session *s, struct entry *e, struct errand_order order, size_t *steps)
+static int16_t erase_group(struct kafka_session *s, struct entry *e, struct rpc_order order, size_t *steps)
 {
     struct owners x = {.s = s};
     int16_t code = claim(s, e);
@@ -546,7 +544,7 @@ int kafka_share_erase_groups(struct kafka_session *s, const struct kafka_request
         return 0;
     kin_init(&in, rq->api->request, rq->version, rq->body);
     for (int64_t n = kin_list(&in, "GroupsNames"); n > 0; n--) {
-        struct errand_order order = {.kind = ERRAND_SHARE_ERASE, .id = kin_elem_string(&in)};
+        struct rpc_order order = {.kind = RPC_SHARE_ERASE, .id = kin_elem_string(&in)};
         struct entry e;
 
         order.nth = note(s, KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS);

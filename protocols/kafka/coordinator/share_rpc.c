@@ -1,4 +1,4 @@
-/* What the errands of share groups do where they belong. See share.h. */
+/* What the RPCs of share groups do where they belong. See share.h. */
 #include "protocols/kafka/coordinator/share.h"
 
 #include "base/err.h"
@@ -19,7 +19,7 @@ void share_follow_stream(struct share_state *state, struct stream *st)
     state->epoch = log_epoch_at(l, INT64_MAX);
 }
 
-static int16_t enrol(struct kafka_front *f, struct partition_guard *g, const struct errand_order *order)
+static int16_t enrol(struct kafka_front *f, struct partition_guard *g, const struct rpc_order *order)
 {
     uint64_t now_ms = worker_now_us(worker_current()) / 1000;
     const struct group *group = kafka_group_at(f, g, order->id, now_ms);
@@ -33,7 +33,7 @@ static int16_t enrol(struct kafka_front *f, struct partition_guard *g, const str
 }
 
 /* Fits the state to its log first. */
-static int16_t measure(struct kafka_front *f, struct share_state *state, struct errand_result *r, bool open)
+static int16_t measure(struct kafka_front *f, struct share_state *state, struct rpc_result *r, bool open)
 {
     const struct txn_target *target = &r->order.target;
     const struct topology *v = topology_view(f->options.topology);
@@ -47,7 +47,7 @@ static int16_t measure(struct kafka_front *f, struct share_state *state, struct 
     st = stream_find(f->options.streams, t->id, target->index);
     if (st == NULL) {
         if (open)
-            errand_open_stream(f, t, target->index);
+            rpc_open_stream(f, t, target->index);
         return KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     }
     share_follow_stream(state, st);
@@ -57,23 +57,22 @@ static int16_t measure(struct kafka_front *f, struct share_state *state, struct 
     return 0;
 }
 
-int16_t share_errand_step(struct kafka_front *f, struct partition_guard *g, struct errand_result *r,
-                          bool open)
+int16_t share_rpc_step(struct kafka_front *f, struct partition_guard *g, struct rpc_result *r, bool open)
 {
-    const struct errand_order *order = &r->order;
+    const struct rpc_order *order = &r->order;
     struct share_key key = {order->id, order->target.name, order->target.topic_id, order->target.index};
     struct share_state state = {0};
     int16_t code = 0;
     int err;
 
     switch (order->kind) {
-    case ERRAND_SHARE_ENROL:
+    case RPC_SHARE_ENROL:
         return enrol(f, g, order);
-    case ERRAND_SHARE_ERASE:
+    case RPC_SHARE_ERASE:
         share_state_erase(&g->kv, key.group, key.topic_id);
         f->parts[partition_index(g->p)].share_erasures++;
         return 0;
-    case ERRAND_SHARE_SET:
+    case RPC_SHARE_SET:
         share_state_init(&state, order->offset);
         code = measure(f, &state, r, open);
         if (code == 0)

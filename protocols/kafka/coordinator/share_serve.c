@@ -446,11 +446,11 @@ static bool lacks_state(const struct share_part *p)
     return p->w.begin >= 0 && !p->w.enrolled && p->w.code == 0;
 }
 
-/* An errand is for the parts of one topic, from its `nth` on. */
+/* An RPC is for the parts of one topic, from its `nth` on. */
 static void take_enrolments(struct share_session *ss)
 {
-    for (unsigned i = 0; i < ss->errands.count; i++) {
-        const struct errand_result *r = ss->errands.results[i];
+    for (unsigned i = 0; i < ss->rpcs.count; i++) {
+        const struct rpc_result *r = ss->rpcs.results[i];
 
         for (uint32_t n = r->order.nth; n < ss->count && ss->parts[n].w.topic_id == r->order.target.topic_id;
              n++) {
@@ -465,13 +465,13 @@ static void take_enrolments(struct share_session *ss)
             atomic_store(&p->w.news, true);
         }
     }
-    kafka_errands_fini(&ss->errands);
+    kafka_rpcs_fini(&ss->rpcs);
     ss->visited = 0;
 }
 
-static void enrolled(struct kafka_errands *all)
+static void enrolled(struct kafka_rpcs *all)
 {
-    struct share_session *ss = CONTAINER_OF(all, struct share_session, errands);
+    struct share_session *ss = CONTAINER_OF(all, struct share_session, rpcs);
 
     take_enrolments(ss);
     share_session_serve(ss);
@@ -483,17 +483,17 @@ static enum progress enrol(struct share_session *ss)
 
     for (uint32_t i = 0; i < ss->count; i++) {
         const struct share_part *p = &ss->parts[i];
-        struct errand_order order = {.kind = ERRAND_SHARE_ENROL, .id = buf_slice(&ss->group), .nth = i};
+        struct rpc_order order = {.kind = RPC_SHARE_ENROL, .id = buf_slice(&ss->group), .nth = i};
 
         if (!lacks_state(p) || p->w.topic_id == last)
             continue;
         order.target.name = stream_topic(p->w.stream);
         order.target.topic_id = last = p->w.topic_id;
-        kafka_errands_add(&ss->errands, &order);
+        kafka_rpcs_add(&ss->rpcs, &order);
     }
     if (last == 0)
         return NEXT_PART;
-    if (!kafka_errands_start(&ss->errands))
+    if (!kafka_rpcs_start(&ss->rpcs))
         return PAUSED;
     take_enrolments(ss);
     return SAME_PART;
@@ -638,7 +638,7 @@ struct share_session *share_session_new(struct kafka_session *s)
     ss->read.job = (struct bg_job){.reply_to = ss->worker, .run = read_run, .done = read_done};
     ss->mail.deliver = news_came;
     io_timer_init(&ss->timer, time_is_up);
-    kafka_errands_init(&ss->errands, s->front, ss->worker, enrolled);
+    kafka_rpcs_init(&ss->rpcs, s->front, ss->worker, enrolled);
     return ss;
 }
 
@@ -675,7 +675,7 @@ void kafka_share_session_free(struct share_session *ss)
     if (ss == NULL)
         return;
     io_timer_stop(ss->worker, &ss->timer);
-    kafka_errands_fini(&ss->errands);
+    kafka_rpcs_fini(&ss->rpcs);
     for (uint32_t i = 0; i < ss->count; i++)
         stream_unwait(&ss->parts[i].w.waiter);
     if (!atomic_load(&ss->owner->front->stopping)) /* that is not the member's fault */

@@ -69,7 +69,7 @@ struct share_session {
     unsigned rounds;         /* reads of the part in hand */
     bool got, waits, reading, has_read;
     struct share_read read;
-    struct kafka_errands errands;
+    struct kafka_rpcs rpcs;
     struct io_timer timer;
     struct worker *worker;
     struct mail mail;

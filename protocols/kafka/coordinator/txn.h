@@ -32,8 +32,8 @@ struct txn_ending {
     struct txn_producer producer;       /* as it goes on */
     bool decided;                       /* that is committed: the outcome is final */
     /* inside */
-    struct kafka_errands step, markers;
-    struct errand_order order;
+    struct kafka_rpcs step, markers;
+    struct rpc_order order;
     struct list node;
 };
 struct txn_ending *kafka_ending_new(struct kafka_front *f, struct partition_guard *g, const struct txn *t);

@@ -263,7 +263,7 @@ int kafka_handle_list_transactions(struct kafka_session *s, struct kafka_request
 
 struct marking {
     struct kafka_session *s;
-    struct kout *o; /* NULL: the errands are being gathered */
+    struct kout *o; /* NULL: the RPCs are being gathered */
     int16_t refusal;
     unsigned nth, answered;
 };
@@ -272,14 +272,14 @@ struct marking {
 static int16_t mark_partition(struct marking *m, const struct kafka_walk *w,
                               const struct stream_marker *marker)
 {
-    const struct kafka_errands *all = m->s->asked == NULL ? NULL : &m->s->asked->errands;
-    struct errand_order order = {.kind = ERRAND_MARK, .marker = *marker, .nth = m->nth++};
+    const struct kafka_rpcs *all = m->s->asked == NULL ? NULL : &m->s->asked->rpcs;
+    struct rpc_order order = {.kind = RPC_MARK, .marker = *marker, .nth = m->nth++};
 
     if (m->o != NULL && all != NULL && m->answered < all->count &&
         all->results[m->answered]->order.nth == order.nth) {
         int16_t code = all->results[m->answered++]->code;
 
-        return errand_may_pass(code) ? KAFKA_ERR_NOT_LEADER_OR_FOLLOWER : code;
+        return rpc_may_pass(code) ? KAFKA_ERR_NOT_LEADER_OR_FOLLOWER : code;
     }
     if (m->refusal != 0)
         return m->refusal;
@@ -288,7 +288,7 @@ static int16_t mark_partition(struct marking *m, const struct kafka_walk *w,
     if (m->o == NULL && w->topic != NULL && w->index >= 0 && (uint32_t)w->index < w->topic->partitions) {
         order.target = (struct txn_target){w->topic->name, w->topic->id, (uint32_t)w->index};
         kafka_ask_add(m->s, &order);
-        m->s->asked->errands.only_here = true;
+        m->s->asked->rpcs.only_here = true;
     }
     return KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
 }

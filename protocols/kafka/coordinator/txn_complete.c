@@ -8,7 +8,7 @@
 #include "metrics/metrics.h"
 #include "stream/txn_offsets.h"
 
-#define MARKERS_KEPT_MS 86400000 /* in groups: no errand and no voucher is that old */
+#define MARKERS_KEPT_MS 86400000 /* in groups: no RPC and no voucher is that old */
 
 static int64_t max_idle_ms(const struct kafka_front *f)
 {
@@ -34,7 +34,7 @@ bool kafka_txn_load(const struct kafka_front *f, struct partition_guard *g, stru
 void kafka_txn_watch(struct kafka_front *f, struct partition_guard *g, const struct txn *t)
 {
     struct kafka_txn_part *part = &f->txn_parts[partition_index(g->p)];
-    int64_t due_ms = txn_is_decided(t) ? g->fx.now_ms + ERRAND_PATIENCE_MS : t->started_ms + t->timeout_ms;
+    int64_t due_ms = txn_is_decided(t) ? g->fx.now_ms + RPC_PATIENCE_MS : t->started_ms + t->timeout_ms;
 
     if (due_ms < part->due_ms)
         part->due_ms = due_ms;
@@ -42,7 +42,7 @@ void kafka_txn_watch(struct kafka_front *f, struct partition_guard *g, const str
 
 /* ---- endings ------------------------------------------------------------------------------ */
 
-static bool all_marked(const struct kafka_errands *markers)
+static bool all_marked(const struct kafka_rpcs *markers)
 {
     for (unsigned i = 0; i < markers->count; i++) {
         int16_t code = markers->results[i]->code;
@@ -59,16 +59,16 @@ static bool from_markers(struct txn_ending *e)
 {
     if (!all_marked(&e->markers))
         return true;
-    e->order.kind = ERRAND_COMPLETE;
-    kafka_errands_fini(&e->step);
-    kafka_errands_add(&e->step, &e->order);
-    return kafka_errands_start(&e->step);
+    e->order.kind = RPC_COMPLETE;
+    kafka_rpcs_fini(&e->step);
+    kafka_rpcs_add(&e->step, &e->order);
+    return kafka_rpcs_start(&e->step);
 }
 
 static bool from_decision(struct txn_ending *e)
 {
     e->decided = e->step.results[0]->code == 0;
-    return !e->decided || (kafka_errands_start(&e->markers) && from_markers(e));
+    return !e->decided || (kafka_rpcs_start(&e->markers) && from_markers(e));
 }
 
 static void over(struct txn_ending *e)
@@ -78,15 +78,15 @@ static void over(struct txn_ending *e)
     kafka_ending_free(e);
 }
 
-static void step_done(struct kafka_errands *step)
+static void step_done(struct kafka_rpcs *step)
 {
     struct txn_ending *e = CONTAINER_OF(step, struct txn_ending, step);
 
-    if (e->order.kind == ERRAND_COMPLETE || from_decision(e))
+    if (e->order.kind == RPC_COMPLETE || from_decision(e))
         over(e);
 }
 
-static void markers_done(struct kafka_errands *markers)
+static void markers_done(struct kafka_rpcs *markers)
 {
     struct txn_ending *e = CONTAINER_OF(markers, struct txn_ending, markers);
 
@@ -98,8 +98,8 @@ static void add_marker(const struct txn_target *target, void *arg)
 {
     struct txn_ending *e = arg;
 
-    kafka_errands_add(&e->markers, &(struct errand_order){
-                                       .kind = ERRAND_MARK, .target = *target, .marker = e->order.marker});
+    kafka_rpcs_add(&e->markers,
+                   &(struct rpc_order){.kind = RPC_MARK, .target = *target, .marker = e->order.marker});
 }
 
 struct txn_ending *kafka_ending_new(struct kafka_front *f, struct partition_guard *g, const struct txn *t)
@@ -108,8 +108,8 @@ struct txn_ending *kafka_ending_new(struct kafka_front *f, struct partition_guar
 
     memcpy(e + 1, t->id.data, t->id.len);
     e->producer = t->producer;
-    e->order = (struct errand_order){
-        .kind = ERRAND_DECIDED,
+    e->order = (struct rpc_order){
+        .kind = RPC_DECIDED,
         .id = slice_of(e + 1, t->id.len),
         .marker = {.producer_id = t->marked.id,
                    .producer_epoch = t->marked.epoch,
@@ -117,10 +117,10 @@ struct txn_ending *kafka_ending_new(struct kafka_front *f, struct partition_guar
                    .coordinator_epoch = partition_epoch(g->p),
                    .decided_ms = t->decided_ms},
     };
-    kafka_errands_init(&e->step, f, worker_current(), step_done);
-    kafka_errands_init(&e->markers, f, worker_current(), markers_done);
+    kafka_rpcs_init(&e->step, f, worker_current(), step_done);
+    kafka_rpcs_init(&e->markers, f, worker_current(), markers_done);
     e->step.only_here = true;
-    kafka_errands_add(&e->step, &e->order);
+    kafka_rpcs_add(&e->step, &e->order);
     txn_each_target(&g->kv, t, add_marker, e);
     kafka_txn_watch(f, g, t);
     return e;
@@ -128,15 +128,15 @@ struct txn_ending *kafka_ending_new(struct kafka_front *f, struct partition_guar
 
 bool kafka_ending_start(struct txn_ending *e)
 {
-    return kafka_errands_start(&e->step) && from_decision(e);
+    return kafka_rpcs_start(&e->step) && from_decision(e);
 }
 
 void kafka_ending_free(struct txn_ending *e)
 {
     if (e == NULL)
         return;
-    kafka_errands_fini(&e->step);
-    kafka_errands_fini(&e->markers);
+    kafka_rpcs_fini(&e->step);
+    kafka_rpcs_fini(&e->markers);
     mem_free(e);
 }
 
@@ -156,7 +156,7 @@ static void look_at(struct slice id, int64_t due_ms, void *arg)
     if (due || l->first) /* an open one may be doubted */
         buf_put_lslice(&l->due, id);
     if (!due)
-        l->next_ms = MIN_OF(l->next_ms, decided ? l->now_ms + ERRAND_PATIENCE_MS : due_ms);
+        l->next_ms = MIN_OF(l->next_ms, decided ? l->now_ms + RPC_PATIENCE_MS : due_ms);
 }
 
 static void gather_endings(struct kafka_front *f, struct partition_guard *g, uint64_t now_us,
@@ -170,7 +170,7 @@ static void gather_endings(struct kafka_front *f, struct partition_guard *g, uin
     l.first = part->epoch != partition_epoch(g->p);
     l.resumes = l.first || now_us >= part->resume_us;
     if (l.resumes)
-        part->resume_us = now_us + ERRAND_PATIENCE_MS * 1000 / 2;
+        part->resume_us = now_us + RPC_PATIENCE_MS * 1000 / 2;
     txn_each_incomplete(&g->kv, look_at, &l);
     part->epoch = partition_epoch(g->p);
     part->due_ms = l.next_ms;

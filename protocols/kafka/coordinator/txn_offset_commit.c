@@ -9,7 +9,7 @@
 #include "stream/txn_offsets.h"
 
 struct commit {
-    struct errand_order order;
+    struct rpc_order order;
     int32_t generation;
     struct slice member, instance;
 };
@@ -19,7 +19,7 @@ static void parse(const struct kafka_request *rq, struct commit *c)
     struct kin in;
 
     kin_init(&in, rq->api->request, rq->version, rq->body);
-    c->order.kind = rq->version >= 5 ? ERRAND_ADD : ERRAND_VERIFY;
+    c->order.kind = rq->version >= 5 ? RPC_ADD : RPC_VERIFY;
     c->order.id = kin_string(&in, "TransactionalId");
     c->order.target.name = kin_string(&in, "GroupId");
     c->order.marker.producer_id = kin_i64(&in, "ProducerId", -1);
@@ -105,7 +105,7 @@ static int16_t refusal(struct kafka_session *s, const struct commit *c)
 
 int kafka_handle_txn_offset_commit(struct kafka_session *s, struct kafka_request *rq)
 {
-    const struct errand_result *vouched = NULL;
+    const struct rpc_result *vouched = NULL;
     struct partition_guard g;
     struct commit c = {0};
     int16_t code;
@@ -118,8 +118,8 @@ int kafka_handle_txn_offset_commit(struct kafka_session *s, struct kafka_request
             return KAFKA_RETRY;
     }
     if (code == 0) {
-        vouched = s->asked->errands.results[0];
-        code = errand_may_pass(vouched->code) ? KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS : vouched->code;
+        vouched = s->asked->rpcs.results[0];
+        code = rpc_may_pass(vouched->code) ? KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS : vouched->code;
     }
     if (code == 0) {
         int err = kafka_enter_coordinator(s, kafka_group_partition(s, c.order.target.name), &g);

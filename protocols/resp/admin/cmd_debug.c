@@ -301,7 +301,7 @@ static void debug_sleep(struct exec *x)
         return;
     }
     if (!x->in_script && seconds != 0)
-        away_sleep(x, (uint64_t)(seconds * 1e6));
+        nested_loop_sleep(x, (uint64_t)(seconds * 1e6));
     reply_ok(&x->r);
 }
 

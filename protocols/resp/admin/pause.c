@@ -24,11 +24,11 @@ uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n)
 {
     struct resp_front *f = s->w->front;
     uint32_t mode = __atomic_load_n(&f->pause_mode, __ATOMIC_ACQUIRE);
-    enum away_verdict verdict = away_verdict(s);
+    enum nested_loop_verdict verdict = nested_loop_verdict(s);
 
-    s->w->hears_busy = verdict == AWAY_BUSY;
-    if (verdict != AWAY_RUN)
-        return verdict == AWAY_BUSY ? n : 0;
+    s->w->hears_busy = verdict == NESTED_LOOP_BUSY;
+    if (verdict != NESTED_LOOP_RUN)
+        return verdict == NESTED_LOOP_BUSY ? n : 0;
     if (mode & PAUSE_HELD)
         return transaction_in_pieces(s) ||
                migrate_holds(s); /* then the command comes again, and held them itself */

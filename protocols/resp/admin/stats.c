@@ -2,9 +2,9 @@
 
 #include "protocols/resp/databases.h"
 
-void resp_front_figures(const struct resp_front *f, struct resp_figures *ret)
+void resp_front_figures(const struct resp_front *f, struct resp_stats *ret)
 {
-    *ret = (struct resp_figures){0};
+    *ret = (struct resp_stats){0};
     for (const struct resp_worker *w = f->workers; w < f->workers + f->workers_count; w++) {
         ret->blocked += __atomic_load_n(&w->blocked_now, __ATOMIC_RELAXED);
         ret->connections += __atomic_load_n(&w->connections_total, __ATOMIC_RELAXED);

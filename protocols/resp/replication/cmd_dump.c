@@ -131,8 +131,8 @@ void cmd_dump(struct exec *x)
         return;
     }
     CHECK(kv_key_bytes(kv, x->argv[1], &bytes) == 0);
-    if (GM_UNLIKELY(bytes >= ASIDE_BYTES) && aside_takes(x)) {
-        aside_start(x);
+    if (GM_UNLIKELY(bytes >= OFFLOAD_BYTES) && offload_takes(x)) {
+        offload_start(x);
         return;
     }
     if (bytes >= BUDGET_LARGE && !budget_claim(bytes)) {

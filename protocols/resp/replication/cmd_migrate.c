@@ -32,7 +32,7 @@ enum {
     TIMEOUT_MS = 1000,      /* in place of none */
 };
 
-struct parcel {
+struct message_batch {
     uint32_t arg;       /* of its key */
     struct buf payload; /* what DUMP answers; empty: to be deleted there */
     int64_t expire_at;  /* 0: never */
@@ -59,8 +59,8 @@ struct migration {
     int port;
     struct slice *keys; /* owned */
     uint32_t n;
-    struct parcel *parcels; /* owned */
-    char why[512];          /* the first error, as it is answered; "": none */
+    struct message_batch *message_batches; /* owned */
+    char why[512];                         /* the first error, as it is answered; "": none */
 };
 
 static uint32_t threads; /* atomic */
@@ -70,10 +70,10 @@ static void unref(struct migration *m)
     if (__atomic_sub_fetch(&m->refs, 1, __ATOMIC_ACQ_REL) != 0)
         return;
     for (uint32_t i = 0; i < m->n; i++)
-        buf_fini(&m->parcels[i].payload);
+        buf_fini(&m->message_batches[i].payload);
     buf_fini(&m->words);
     mem_free(m->keys);
-    mem_free(m->parcels);
+    mem_free(m->message_batches);
     mem_free(m);
 }
 
@@ -175,8 +175,8 @@ static bool greet(struct migration *m, redisContext *c)
     return send_all(m, c) && read_answer(m, c, &ok) && ok;
 }
 
-static void append_parcel(const struct migration *m, redisContext *c, const struct parcel *p,
-                          struct slice key)
+static void append_message_batch(const struct migration *m, redisContext *c, const struct message_batch *p,
+                                 struct slice key)
 {
     char ttl[24];
 
@@ -190,27 +190,27 @@ static void append_parcel(const struct migration *m, redisContext *c, const stru
                             slice_str(ttl), buf_slice(&p->payload), SLICE_LIT("REPLACE")});
 }
 
-static void send_parcels(struct migration *m, redisContext *c)
+static void send_message_batches(struct migration *m, redisContext *c)
 {
     for (uint32_t i = 0; i < m->n;) {
         uint32_t from = i;
         bool ok;
 
         for (size_t bytes = 0; i < m->n && bytes < FLIGHT_BYTES; i++) {
-            if (m->parcels[i].state != TO_SEND)
+            if (m->message_batches[i].state != TO_SEND)
                 continue;
-            append_parcel(m, c, &m->parcels[i], m->keys[i]);
-            bytes += m->parcels[i].payload.len;
+            append_message_batch(m, c, &m->message_batches[i], m->keys[i]);
+            bytes += m->message_batches[i].payload.len;
         }
         if (!send_all(m, c))
             return;
         for (; from < i; from++) {
-            if (m->parcels[from].state != TO_SEND)
+            if (m->message_batches[from].state != TO_SEND)
                 continue;
             if (!read_answer(m, c, &ok))
                 return;
-            m->parcels[from].state = ok ? ARRIVED : HERE;
-            m->parcels[from].ours |= ok;
+            m->message_batches[from].state = ok ? ARRIVED : HERE;
+            m->message_batches[from].ours |= ok;
         }
     }
 }
@@ -224,7 +224,7 @@ static void *journey(void *arg)
     if (c == NULL || c->err != 0 || redisSetTimeout(c, t) != REDIS_OK)
         snprintf(m->why, sizeof(m->why), "IOERR error or timeout connecting to the client");
     else if (greet(m, c))
-        send_parcels(m, c);
+        send_message_batches(m, c);
     redisFree(c);
     __atomic_sub_fetch(&threads, 1, __ATOMIC_RELAXED);
     __atomic_store_n(&m->over, true, __ATOMIC_RELEASE);
@@ -298,12 +298,12 @@ static bool has_memory(struct exec *x, struct migration *m, struct slice key)
 }
 
 /* Deletes what has arrived as it is, and packs what has to be sent. How many those are. */
-static uint32_t look_at_parcels(struct exec *x, struct migration *m)
+static uint32_t look_at_message_batches(struct exec *x, struct migration *m)
 {
     uint32_t to_send = 0;
 
     for (uint32_t i = 0; i < m->n; i++) {
-        struct parcel *p = &m->parcels[i];
+        struct message_batch *p = &m->message_batches[i];
         struct slice key = x->argv[p->arg];
         struct buf now = {0};
         int64_t expire_at;
@@ -342,7 +342,7 @@ static uint32_t look_at_parcels(struct exec *x, struct migration *m)
 static void go_on(struct exec *x, struct migration *m)
 {
     bool first = m->journeys == 0;
-    uint32_t to_send = look_at_parcels(x, m);
+    uint32_t to_send = look_at_message_batches(x, m);
 
     if (to_send != 0 && m->why[0] == '\0' && m->journeys++ < JOURNEYS_MAX) {
         if (m->journeys > JOURNEYS_FREE && !m->holds)
@@ -439,10 +439,10 @@ static struct migration *begin(struct exec *x, const struct command_keys *keys)
         m->user = copied(m, x->argv[user]);
     if (password != 0)
         m->password = copied(m, x->argv[password]);
-    m->parcels = mem_calloc(keys->last - keys->first + 1, sizeof(m->parcels[0]));
+    m->message_batches = mem_calloc(keys->last - keys->first + 1, sizeof(m->message_batches[0]));
     m->keys = mem_calloc(keys->last - keys->first + 1, sizeof(m->keys[0]));
     for (uint32_t i = keys->first; i <= keys->last; i++) {
-        m->parcels[m->n].arg = i;
+        m->message_batches[m->n].arg = i;
         m->keys[m->n++] = copied(m, x->argv[i]);
     }
     return m;

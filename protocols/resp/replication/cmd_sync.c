@@ -476,7 +476,7 @@ void cmd_sync(struct exec *x)
 
 /* What redis-cli and replicas say before SYNC. `rdb-only keys` is ours: gomsgctl asks
  * several nodes, which all have the same functions. So is `capa field-times`: the file has the times of
- * hash fields, and their changes are told. A retold RESTORE lacks them; gomsgctl asks for that key by DUMP. */
+ * hash fields, and their changes are told. A propagated RESTORE lacks them; gomsgctl asks for that key by DUMP. */
 void cmd_replconf(struct exec *x)
 {
     int64_t port;

@@ -11,7 +11,7 @@
 #include "rdb/rdb.h"
 
 /* What a visit has to say; its first guard has it. */
-struct retelling {
+struct propagation {
     struct buf commands; /* as feed_send takes them */
     size_t unit_at;      /* where the open unit begins */
     uint32_t unit_count; /* its commands */
@@ -23,14 +23,14 @@ struct retelling {
 
 /* That of the call from outside which is under way. Each sets it: other visits are made on the thread while
  * a script runs long. */
-static __thread struct retelling *visit;
+static __thread struct propagation *visit;
 
 static void turn_to(struct partition_guard *g)
 {
     g -= g->set_at;
-    if (g->retelling == NULL)
-        g->retelling = mem_zalloc(sizeof(*g->retelling));
-    visit = g->retelling;
+    if (g->propagation == NULL)
+        g->propagation = mem_zalloc(sizeof(*g->propagation));
+    visit = g->propagation;
 }
 
 /* ---- saying ---- */
@@ -157,7 +157,7 @@ static bool is_lapse(const struct effect *e)
 /* True: there were others than lapses. */
 static bool tell_effects(struct partition_guard *g, enum telling how)
 {
-    struct effect_walk all = effect_walk_from(g, g->retold), w = all;
+    struct effect_walk all = effect_walk_from(g, g->propagated), w = all;
     struct effect e;
     bool changed = false;
 
@@ -166,7 +166,7 @@ static bool tell_effects(struct partition_guard *g, enum telling how)
         if ((how != ONLY_LAPSES || is_lapse(&e)) && !say_effect(g, &e, all, how == EACH_OF_NEW_LISTS))
             visit->lost = "a write cannot be propagated as commands";
     }
-    g->retold = g->fx.batch->bytes.len;
+    g->propagated = g->fx.batch->bytes.len;
     visit->unit_asked = visit->unit_asked || changed;
     return changed;
 }
@@ -185,7 +185,7 @@ static bool has_effect(const struct exec *x, enum effect_kind kind)
     struct effect e;
 
     for (uint32_t i = 0; i < x->guards_count; i++) {
-        struct effect_walk w = effect_walk_from(&x->guards[i], x->guards[i].retold);
+        struct effect_walk w = effect_walk_from(&x->guards[i], x->guards[i].propagated);
 
         while (effect_walk_next(&w, &e))
             if (e.kind == kind)
@@ -194,32 +194,32 @@ static bool has_effect(const struct exec *x, enum effect_kind kind)
     return false;
 }
 
-void retell_as(struct kv_ctx *kv, struct kv_ctx *to, const struct slice *argv, size_t argc)
+void propagate_as(struct kv_ctx *kv, struct kv_ctx *to, const struct slice *argv, size_t argc)
 {
-    turn_to(retell_guard(kv));
-    tell_effects(retell_guard(kv), ONLY_LAPSES);
+    turn_to(propagate_guard(kv));
+    tell_effects(propagate_guard(kv), ONLY_LAPSES);
     if (to != NULL)
-        tell_effects(retell_guard(to), ONLY_LAPSES);
+        tell_effects(propagate_guard(to), ONLY_LAPSES);
     say_all(kv->db, argv, argc);
 }
 
-void retell_popped(struct kv_ctx *kv, const char *name, struct slice key, uint64_t count)
+void propagate_popped(struct kv_ctx *kv, const char *name, struct slice key, uint64_t count)
 {
     uint8_t text[DECIMAL_MAX];
     struct slice argv[] = {slice_str(name), key, slice_of(text, decimal_put(text, count))};
 
-    retell_as(kv, NULL, argv, count == 0 ? 2 : 3);
+    propagate_as(kv, NULL, argv, count == 0 ? 2 : 3);
 }
 
-void retell_deleted(const struct resp_front *f, struct kv_ctx *kv, struct slice key)
+void propagate_deleted(const struct resp_front *f, struct kv_ctx *kv, struct slice key)
 {
-    retell_popped(kv, __atomic_load_n(&f->followers_unlink, __ATOMIC_RELAXED) ? "UNLINK" : "DEL", key, 0);
+    propagate_popped(kv, __atomic_load_n(&f->followers_unlink, __ATOMIC_RELAXED) ? "UNLINK" : "DEL", key, 0);
 }
 
-void retell_end(struct kv_ctx *kv)
+void propagate_end(struct kv_ctx *kv)
 {
-    turn_to(retell_guard(kv));
-    tell_effects(retell_guard(kv), EACH);
+    turn_to(propagate_guard(kv));
+    tell_effects(propagate_guard(kv), EACH);
     end_unit();
 }
 
@@ -292,7 +292,7 @@ static void tell_restored(struct exec *x)
     bool absolute = false;
 
     if (type == KV_NONE) {
-        retell_deleted(x->w->front, &kv, key);
+        propagate_deleted(x->w->front, &kv, key);
         return;
     }
     dump_value_untimed(&kv, key, type, &payload);
@@ -334,7 +334,7 @@ static void tell_command(struct exec *x)
     }
 }
 
-void retell_command(struct exec *x)
+void propagate_command(struct exec *x)
 {
     bool visits = x->guards_count != 0 && x->guards[0].followed;
 
@@ -354,7 +354,7 @@ void retell_command(struct exec *x)
         end_unit();
 }
 
-void retell_flushed(struct exec *x)
+void propagate_flushed(struct exec *x)
 {
     turn_to(x->guards);
     tell_command_effects(x, ONLY_LAPSES);

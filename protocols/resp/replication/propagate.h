@@ -1,7 +1,7 @@
 /* What a visit of partitions changed, told again as commands that Redis 7.2 replays to the same state: for
  * followers (replica_feed.h).
  *
- * The effects in the visit's batches are the truth, and each is told once (partition_guard.retold). Most say
+ * The effects in the visit's batches are the truth, and each is told once (partition_guard.propagated). Most say
  * absolutely what is there now and become a command each (propagate_effects.c). Those of lists name places that
  * Redis does not know, so the command that made them is told in their stead, as are some that are shorter
  * than their effects. An effect that was not told either way loses the followers: none stays wrong.
@@ -16,28 +16,28 @@
 
 #include "protocols/resp/exec.h"
 
-static inline struct partition_guard *retell_guard(const struct kv_ctx *kv)
+static inline struct partition_guard *propagate_guard(const struct kv_ctx *kv)
 {
     return CONTAINER_OF(kv->fx, struct partition_guard, fx);
 }
-static inline bool retell_wanted(const struct kv_ctx *kv)
+static inline bool propagate_wanted(const struct kv_ctx *kv)
 {
-    return GM_UNLIKELY(retell_guard(kv)->followed);
+    return GM_UNLIKELY(propagate_guard(kv)->followed);
 }
 
 /* The handler of a command has run. */
-void retell_command(struct exec *x);
-/* The others only where retell_wanted. What was done since the last time is told as this command; `to`
+void propagate_command(struct exec *x);
+/* The others only where propagate_wanted. What was done since the last time is told as this command; `to`
  * is another keyspace that it changed, or NULL. */
-void retell_as(struct kv_ctx *kv, struct kv_ctx *to, const struct slice *argv, size_t argc);
+void propagate_as(struct kv_ctx *kv, struct kv_ctx *to, const struct slice *argv, size_t argc);
 /* The same for "name key count", or without a count of 0. */
-void retell_popped(struct kv_ctx *kv, const char *name, struct slice key, uint64_t count);
+void propagate_popped(struct kv_ctx *kv, const char *name, struct slice key, uint64_t count);
 /* A unit ends that no handler made: a client that waited is served. */
-void retell_end(struct kv_ctx *kv);
+void propagate_end(struct kv_ctx *kv);
 /* FLUSHDB or FLUSHALL has run, with all partitions held. */
-void retell_flushed(struct exec *x);
+void propagate_flushed(struct exec *x);
 /* DEL, or UNLINK where lazyfree-lazy-server-del says so: of a value that a command took away by the way. */
-void retell_deleted(const struct resp_front *f, struct kv_ctx *kv, struct slice key);
+void propagate_deleted(const struct resp_front *f, struct kv_ctx *kv, struct slice key);
 
 /* ---- between propagate.c and propagate_effects.c ---- */
 void say_begin(uint32_t db, const char *name);

@@ -239,7 +239,7 @@ static struct long_run *advance_phase(struct lua_home *h, uint64_t now)
     if (r == NULL) {
         r = h->long_run = mem_zalloc(sizeof(*r));
         *r = (struct long_run){.w = h->w, .home = h, .is_function = h->functions != NULL};
-        away_begin(h->x);
+        nested_loop_begin(h->x);
     }
     if (r->number == 0 && now - h->began_ns >= threshold_ns(f))
         become_busy(h, r);
@@ -273,14 +273,14 @@ void busy_look(struct lua_home *h)
     if (r->number != 0 && x->guards_count != 0 && !x->in_exec && !x->guards[0].stale &&
         phase_of(h->w) == LUA_RUNS && now - r->entered_ns >= ENTERED_NS && all_have_heard(h->w->front, r))
         leave(x, r);
-    away_serve(x, 0);
+    nested_loop_serve(x, 0);
     schedule_turn(r, now);
 }
 
 void busy_serve(struct lua_home *h, unsigned wait_ms)
 {
     (void)advance_phase(h, clock_mono_ns());
-    away_serve(h->x, wait_ms);
+    nested_loop_serve(h->x, wait_ms);
 }
 
 bool busy_hold(struct lua_home *h)
@@ -289,7 +289,7 @@ bool busy_hold(struct lua_home *h)
 
     away_lock(h->x);
     if (h->x->guards_count == 0 && keys_are_awaited(r))
-        away_serve(h->x, 1);
+        nested_loop_serve(h->x, 1);
     while (r->left != NULL && h->x->guards_count == 0 && !r->lost) {
         int err = enter_again(h->x, r);
 
@@ -301,7 +301,7 @@ bool busy_hold(struct lua_home *h)
             (void)kill_script(h->w);
         if (phase_of(h->w) == LUA_KILLED)
             return false;
-        away_serve(h->x, 1);
+        nested_loop_serve(h->x, 1);
     }
     if (r->lost)
         (void)kill_script(h->w);
@@ -321,7 +321,7 @@ bool busy_end(struct lua_home *h)
             partitions_set_expiry(f->o.partitions, EXPIRY_SCRIPT, true);
         mutex_unlock(&f->busy->mutex);
     }
-    away_end(h->x);
+    nested_loop_end(h->x);
     h->long_run = NULL;
     mem_free(r->indexes);
     mem_free(r->left);

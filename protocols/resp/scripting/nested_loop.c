@@ -21,7 +21,7 @@ struct away {
     struct reservation keys;
 };
 
-void away_begin(struct exec *x)
+void nested_loop_begin(struct exec *x)
 {
     struct resp_worker *w = x->w;
     struct away *a = mem_zalloc(sizeof(*a));
@@ -42,7 +42,7 @@ void away_begin(struct exec *x)
     __atomic_add_fetch(&w->front->away, 1, __ATOMIC_SEQ_CST);
 }
 
-void away_end(struct exec *x)
+void nested_loop_end(struct exec *x)
 {
     struct resp_worker *w = x->w;
     struct away *a = w->away;
@@ -93,7 +93,7 @@ static void find_rules_again(struct session *s)
         s->acl = &nothing;
 }
 
-void away_serve(struct exec *x, unsigned wait_ms)
+void nested_loop_serve(struct exec *x, unsigned wait_ms)
 {
     struct resp_worker *w = x->w;
     struct log_hold *hold = w->hold;
@@ -110,32 +110,32 @@ void away_serve(struct exec *x, unsigned wait_ms)
     find_rules_again(x->s);
 }
 
-void away_sleep(struct exec *x, uint64_t us)
+void nested_loop_sleep(struct exec *x, uint64_t us)
 {
     struct resp_front *f = x->w->front;
     uint64_t now = clock_mono_us(), until = now + us;
 
     __atomic_add_fetch(&f->sleepers, 1, __ATOMIC_SEQ_CST);
-    away_begin(x);
+    nested_loop_begin(x);
     for (; now < until && !__atomic_load_n(&f->stopping, __ATOMIC_RELAXED); now = clock_mono_us())
-        away_serve(x, (unsigned)MIN_OF((until - now + 999) / 1000, (uint64_t)SLEEP_STEP_MS));
+        nested_loop_serve(x, (unsigned)MIN_OF((until - now + 999) / 1000, (uint64_t)SLEEP_STEP_MS));
     __atomic_sub_fetch(&f->sleepers, 1, __ATOMIC_SEQ_CST);
-    away_end(x);
+    nested_loop_end(x);
 }
 
-enum away_verdict away_verdict(const struct session *s)
+enum nested_loop_verdict nested_loop_verdict(const struct session *s)
 {
     const struct resp_front *f = s->w->front;
     bool begun = transaction_in_pieces(s) || s->migration != NULL; /* cannot be refused any more */
 
     if (busy_is_on(f))
-        return begun ? AWAY_WAIT : AWAY_BUSY;
+        return begun ? NESTED_LOOP_WAIT : NESTED_LOOP_BUSY;
     if (s->w->away != NULL || (__atomic_load_n(&f->sleepers, __ATOMIC_RELAXED) != 0 && !s->ctl))
-        return AWAY_WAIT;
-    return AWAY_RUN;
+        return NESTED_LOOP_WAIT;
+    return NESTED_LOOP_RUN;
 }
 
-bool away_defers(struct resp_worker *w, struct mail *m)
+bool nested_loop_defers(struct resp_worker *w, struct mail *m)
 {
     if (w->away == NULL)
         return false;

@@ -10,23 +10,23 @@
 #include "protocols/resp/exec.h"
 
 /* x has all partitions that its session holds. */
-void away_begin(struct exec *x);
+void nested_loop_begin(struct exec *x);
 /* A turn for the others, which waits so long for something to do. From then on the command has only the
  * keys of its partitions (partition/key_reservation.h); each of the next three takes their locks again. */
-void away_serve(struct exec *x, unsigned wait_ms);
+void nested_loop_serve(struct exec *x, unsigned wait_ms);
 void away_lock(struct exec *x);
 int away_leave(struct exec *x); /* as exec_leave */
-void away_end(struct exec *x);
+void nested_loop_end(struct exec *x);
 
 /* DEBUG SLEEP outside of scripts: commands of the whole node wait meanwhile. */
-void away_sleep(struct exec *x, uint64_t us);
+void nested_loop_sleep(struct exec *x, uint64_t us);
 
 /* What becomes of a session's next commands while some worker is away. */
-enum away_verdict { AWAY_RUN, AWAY_WAIT, AWAY_BUSY };
-enum away_verdict away_verdict(const struct session *s);
+enum nested_loop_verdict { NESTED_LOOP_RUN, NESTED_LOOP_WAIT, NESTED_LOOP_BUSY };
+enum nested_loop_verdict nested_loop_verdict(const struct session *s);
 
 /* For mail whose delivery is taken to mean that no command runs on the worker. True: one does, and the mail
  * comes again behind it. */
-bool away_defers(struct resp_worker *w, struct mail *m);
+bool nested_loop_defers(struct resp_worker *w, struct mail *m);
 
 #endif

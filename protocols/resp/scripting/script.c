@@ -448,7 +448,7 @@ static struct lua_compiled *by_text(struct exec *x, struct lua_home *h, struct s
 
 /* ---- running ---- */
 
-/* In a cluster a script has the partition of its keys; on a node alone all of them, unless it surely needs
+/* In a cluster a script has the partition of its keys; on a standalone node all of them, unless it surely needs
  * only some. Who debugs it may ask for any. */
 static bool enter(struct exec *x, const struct script_entry *c, uint32_t keys)
 {

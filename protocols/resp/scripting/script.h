@@ -1,7 +1,7 @@
 /* EVAL and its like: the scripts a node knows, by the SHA1 of their text, and how one runs.
  *
  * A script runs on its connection's worker, under the locks of its partitions from the first command to the
- * last, and what it changed is one set of batches that names all participants, as after EXEC. A node alone
+ * last, and what it changed is one set of batches that names all participants, as after EXEC. A standalone node
  * gives it every partition, since scripts reach for keys they did not name; in a cluster it gets that of its
  * keys. Any worker. */
 #ifndef GM_RESP_SCRIPTING_SCRIPT_H

@@ -466,7 +466,7 @@ bool topic_key_try(struct exec *x, bool *ret_has_topics)
     return ok;
 }
 
-static void call_aside(struct exec *x)
+static void call_offload(struct exec *x)
 {
     struct topology_store *store = x->w->front->o.topology;
     bool refused = refuse_impossible(x, topology_pin(store), true);
@@ -500,7 +500,7 @@ void topic_key_call(struct exec *x)
     else if (GM_LIKELY(!is_suspected(x)))
         x->cmd->handler(x);
     else if (x->s->c == NULL)
-        call_aside(x);
+        call_offload(x);
     else
         call_with_topics(x);
 }

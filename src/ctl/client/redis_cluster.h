@@ -1,6 +1,6 @@
 /* Redis commands to the nodes that lead their keys, many at once.
  *
- * A node alone takes them all, of a cluster each its own. Commands gather by node, and a node is sent a share
+ * A standalone node takes them all, of a cluster each its own. Commands gather by node, and a node is sent a share
  * while it answers the one before. What a node refuses since it does not lead the key any more, or what was
  * under way on a connection that broke, goes to the leader of now, until nothing was answered for a minute.
  * One thread. */

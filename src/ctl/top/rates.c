@@ -216,7 +216,7 @@ static json_t *totals_of(const json_t *now, const json_t *nodes, const json_t *p
     return t;
 }
 
-json_t *picture_of(const json_t *before, const json_t *now, size_t rows)
+json_t *rates_of(const json_t *before, const json_t *now, size_t rows)
 {
     json_t *nodes = json_array(), *protocol_rows = json_array(), *picture, *node;
     size_t i;

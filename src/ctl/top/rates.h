@@ -9,6 +9,6 @@
 
 /* {"totals", "nodes", "protocols", "topics", "queues", "groups"}, with at most `rows` topics, the
  * busiest first. `before` may be NULL. Owned. */
-json_t *picture_of(const json_t *before, const json_t *now, size_t rows);
+json_t *rates_of(const json_t *before, const json_t *now, size_t rows);
 
 #endif

@@ -261,7 +261,7 @@ static int look(struct watch *w)
     code = answer != NULL ? EXIT_DONE : reply != NULL ? EXIT_REFUSED : EXIT_UNREACHABLE;
     if (answer != NULL) {
         json_decref(w->picture);
-        w->picture = picture_of(w->answer, answer, (size_t)w->rows);
+        w->picture = rates_of(w->answer, answer, (size_t)w->rows);
     } else {
         w->trouble = reply != NULL && reply->type == REDIS_REPLY_ERROR
                          ? client_refusal(reply->str)

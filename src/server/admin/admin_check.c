@@ -6,7 +6,7 @@
 #include "server/status/groups.h"
 #include "server/status/node_stats.h"
 
-enum { REASONS_MAX = 20, VITALS_LEVEL = 5 /* from which every node answers for its vitals */ };
+enum { REASONS_MAX = 20, NODE_STATS_LEVEL = 5 /* from which every node answers for its statistics */ };
 
 __attribute__((format(printf, 3, 4))) static json_t *judge(json_t *rows, bool ok, const char *format, ...)
 {
@@ -82,9 +82,9 @@ json_t *admin_check_listener(struct server *s, unsigned argc, const struct slice
     if (!slice_to_i64(argv[0], &port))
         port = -1;
     json_array_foreach (json_object_get(facts, "listeners"), i, l)
-        if (vitals_number(l, "port") == port || slice_ieq(argv[0], vitals_text(l, "protocol")))
-            rows = judge(rows, true, "%s listens on %s, port %lld", vitals_text(l, "protocol"),
-                         vitals_text(l, "ip_address"), vitals_number(l, "port"));
+        if (node_stats_number(l, "port") == port || slice_ieq(argv[0], node_stats_text(l, "protocol")))
+            rows = judge(rows, true, "%s listens on %s, port %lld", node_stats_text(l, "protocol"),
+                         node_stats_text(l, "ip_address"), node_stats_number(l, "port"));
     json_decref(facts);
     return rows != NULL ? rows
                         : judge(NULL, false, "there is no listener for %.*s",
@@ -95,10 +95,10 @@ json_t *admin_check_listener(struct server *s, unsigned argc, const struct slice
  * is cut from another stays there until a write waits for it. */
 static bool is_doubtful(const struct topology *v, const json_t *nodes, const json_t *node)
 {
-    if (vitals_number(node, "uptime_ms") == 0)
-        return v->level >= VITALS_LEVEL;
-    return vitals_flag(node, "disk_full") || vitals_flag(node, "disk_failed") ||
-           vitals_cut_from(nodes, node) != 0;
+    if (node_stats_number(node, "uptime_ms") == 0)
+        return v->level >= NODE_STATS_LEVEL;
+    return node_stats_flag(node, "disk_full") || node_stats_flag(node, "disk_failed") ||
+           node_stats_cut_from(nodes, node) != 0;
 }
 
 /* Whether it has a quorum of in-sync replicas without `self` only if the doubtful ones count. */
@@ -109,7 +109,7 @@ static bool rests_on_doubtful(const struct topology *v, const struct topo_partit
 
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *node = json_array_get(nodes, i);
-        uint32_t id = (uint32_t)vitals_number(node, "node");
+        uint32_t id = (uint32_t)node_stats_number(node, "node");
 
         sound += id != self && topo_is_insync(p, id) && !is_doubtful(v, nodes, node);
     }
@@ -136,9 +136,9 @@ static bool is_needed_for_majority(struct server *s, const struct topology *v, c
         voters += g.members[i].voter;
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *node = json_array_get(nodes, i);
-        uint32_t id = (uint32_t)vitals_number(node, "node");
+        uint32_t id = (uint32_t)node_stats_number(node, "node");
 
-        sound += id != self && votes(&g, id) && strcmp(vitals_text(node, "state"), "away") != 0 &&
+        sound += id != self && votes(&g, id) && strcmp(node_stats_text(node, "state"), "away") != 0 &&
                  !is_doubtful(v, nodes, node);
     }
     return votes(&g, self) && sound <= voters / 2;
@@ -146,7 +146,7 @@ static bool is_needed_for_majority(struct server *s, const struct topology *v, c
 
 static json_t *judge_other_nodes(struct server *s)
 {
-    json_t *nodes = server_vitals(s);
+    json_t *nodes = server_node_stats(s);
     const struct topology *v = topology_pin(s->topology);
     bool needed = is_needed_for_majority(s, v, nodes);
     unsigned count = 0;
@@ -189,7 +189,7 @@ json_t *admin_check_quorum_critical(struct server *s, unsigned argc, const struc
 json_t *admin_check_healthy(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     json_t *health = admin_cluster_health(s, argc, argv, why), *reason;
-    bool healthy = vitals_flag(health, "healthy");
+    bool healthy = node_stats_flag(health, "healthy");
     json_t *rows = judge(NULL, healthy, "the cluster is %s", healthy ? "healthy" : "not healthy");
     size_t i;
 
@@ -210,16 +210,16 @@ static json_t *judge_alarms(json_t *nodes)
     size_t i;
 
     json_array_foreach (nodes, i, n) {
-        if (strcmp(vitals_text(n, "state"), "silent") == 0)
-            (void)judge(rows, false, "node %lld does not answer", vitals_number(n, "node"));
+        if (strcmp(node_stats_text(n, "state"), "silent") == 0)
+            (void)judge(rows, false, "node %lld does not answer", node_stats_number(n, "node"));
         for (size_t k = 0; k < ARRAY_LEN(alarms); k++)
-            if (vitals_flag(n, alarms[k][0]) || (k == 0 && vitals_flag(n, "memory_short")))
-                (void)judge(rows, false, "node %lld %s", vitals_number(n, "node"), alarms[k][1]);
+            if (node_stats_flag(n, alarms[k][0]) || (k == 0 && node_stats_flag(n, "memory_short")))
+                (void)judge(rows, false, "node %lld %s", node_stats_number(n, "node"), alarms[k][1]);
         for (enum engine e = 0; e < ENGINES; e++)
             for (enum engine_resource r = 0; r < ENGINE_RESOURCES; r++)
-                if (vitals_flag(budgets_of_node(n, e, r), "exhausted"))
+                if (node_stats_flag(budgets_of_node(n, e, r), "exhausted"))
                     (void)judge(rows, false, "node %lld has exhausted the %s budget of %s",
-                                vitals_number(n, "node"), engine_resource_name(r), engine_name(e));
+                                node_stats_number(n, "node"), engine_resource_name(r), engine_name(e));
     }
     json_decref(nodes);
     return unless_failed(rows, "enough memory and disk space are free");
@@ -228,13 +228,13 @@ static json_t *judge_alarms(json_t *nodes)
 json_t *admin_check_alarms(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     (void)argc, (void)argv, (void)why;
-    return judge_alarms(server_vitals(s));
+    return judge_alarms(server_node_stats(s));
 }
 
 json_t *admin_check_local_alarms(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     (void)argc, (void)argv, (void)why;
-    return judge_alarms(json_pack("[o]", server_own_vitals(s)));
+    return judge_alarms(json_pack("[o]", server_own_node_stats(s)));
 }
 
 /* ---- consumers ---- */
@@ -258,7 +258,7 @@ json_t *admin_check_lag(struct server *s, unsigned argc, const struct slice *arg
         return NULL;
     survey = server_groups(s, argv[0]);
     group = json_array_get(json_object_get(survey, "groups"), 0);
-    if (!vitals_flag(survey, "whole"))
+    if (!node_stats_flag(survey, "whole"))
         rows = judge(NULL, false, "the lag is not known: a leader does not answer");
     else if (group == NULL)
         rows = judge(NULL, false, "there is no group %.*s", (int)MIN_OF(argv[0].len, (size_t)300),
@@ -266,8 +266,8 @@ json_t *admin_check_lag(struct server *s, unsigned argc, const struct slice *arg
     else if (json_is_null(json_object_get(group, "lag")))
         rows = judge(NULL, false, "the lag is not known: the group has committed nothing");
     else
-        rows = judge(NULL, vitals_number(group, "lag") <= most, "the lag is %lld; the limit is %lld",
-                     vitals_number(group, "lag"), (long long)most);
+        rows = judge(NULL, node_stats_number(group, "lag") <= most, "the lag is %lld; the limit is %lld",
+                     node_stats_number(group, "lag"), (long long)most);
     json_decref(survey);
     return rows;
 }

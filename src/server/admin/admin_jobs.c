@@ -257,16 +257,17 @@ static int cancel_wish(struct server *s, uint32_t partition)
     const struct topology *v = topology_pin(s->topology);
     const struct topo_partition *p = topo_partition_at(v, partition);
     struct buf command = {0};
-    struct topo_wish wish;
-    bool moving = p != NULL &&
-                  topo_wish_get(v, partition, topo_effective_factor(v, v->replication_factor), &wish) &&
-                  !topo_wish_is_met(&wish, p);
+    struct topo_reassignment wish;
+    bool moving =
+        p != NULL &&
+        topo_reassignment_get(v, partition, topo_effective_factor(v, v->replication_factor), &wish) &&
+        !topo_reassignment_is_met(&wish, p);
 
     topology_unpin(s->topology);
     if (!moving)
         return 0;
     wish.replicas = wish.origin;
-    topo_cmd_wish(&command, partition, &wish);
+    topo_cmd_reassignment(&command, partition, &wish);
     return propose(s, &command);
 }
 

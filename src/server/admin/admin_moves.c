@@ -48,11 +48,11 @@ static const char *reason_of(const struct topology *v, const struct move *m)
 {
     const struct topo_node *from = topo_node_find(v, m->from);
     uint32_t successor;
-    struct topo_wish wish;
+    struct topo_reassignment wish;
 
     if (from != NULL && (topo_node_leaves(from) || (m->leadership && from->drain != TOPO_DRAIN_NONE)))
         return job_of(v, from, &successor);
-    if (topo_wish_get(v, m->partition, topo_effective_factor(v, v->replication_factor), &wish))
+    if (topo_reassignment_get(v, m->partition, topo_effective_factor(v, v->replication_factor), &wish))
         return "reassignment";
     return from == NULL || !topo_node_alive(from) ? "repair" : "balance";
 }

@@ -6,7 +6,7 @@
 #include "server/internal.h"
 
 admin_handler admin_outbox; /* a row a lane */
-/* For the node's vitals: "waiting", "bytes", "full" (lanes), and "worst", the row of a lane that is full or
+/* For the node's statistics: "waiting", "bytes", "full" (lanes), and "worst", the row of a lane that is full or
  * else has waited longest. Owned. */
 json_t *server_outbox_summary(struct server *s);
 void server_outbox_gauges(struct server *s);

@@ -37,7 +37,7 @@ __attribute__((format(printf, 4, 5))) static void tell(struct inquiry *q, const 
 
 static long long mib(const json_t *row, const char *key)
 {
-    return vitals_number(row, key) >> 20;
+    return node_stats_number(row, key) >> 20;
 }
 
 /* ---- nodes and partitions ---- */
@@ -48,8 +48,8 @@ static void look_at_nodes(struct inquiry *q)
     size_t i;
 
     json_array_foreach (q->nodes, i, n) {
-        const char *state = vitals_text(n, "state"), *name = vitals_text(n, "name");
-        long long id = vitals_number(n, "node"), other = vitals_cut_from(q->nodes, n);
+        const char *state = node_stats_text(n, "state"), *name = node_stats_text(n, "name");
+        long long id = node_stats_number(n, "node"), other = node_stats_cut_from(q->nodes, n);
 
         if (other != 0)
             tell(q, "bad", "check that each node can reach the cluster.listen port of every other",
@@ -84,26 +84,26 @@ static void look_at_writes(struct inquiry *q)
     size_t i;
 
     json_array_foreach (findings, i, row) {
-        const char *check = vitals_text(row, "check"), *level = vitals_text(row, "level");
+        const char *check = node_stats_text(row, "check"), *level = node_stats_text(row, "level");
 
         if (strcmp(level, "ok") != 0 && (strcmp(check, "cluster") == 0 || strcmp(check, "majority") == 0 ||
                                          strcmp(check, "partitions") == 0))
-            tell(q, level, vitals_text(row, "advice"), "%s", vitals_text(row, "finding"));
+            tell(q, level, node_stats_text(row, "advice"), "%s", node_stats_text(row, "finding"));
     }
     json_decref(findings);
     (void)server_damage(q->server, topology_pin(q->server->topology), tell_damage, q);
     topology_unpin(q->server->topology);
     json_array_foreach (q->nodes, i, row)
-        if (vitals_flag(row, "paused"))
+        if (node_stats_flag(row, "paused"))
             tell(q, "warn", "CLIENT UNPAUSE on that node ends it",
-                 "Redis clients of node %lld are paused by CLIENT PAUSE", vitals_number(row, "node"));
+                 "Redis clients of node %lld are paused by CLIENT PAUSE", node_stats_number(row, "node"));
 }
 
 /* ---- room ---- */
 
 static bool is_exhausted(const json_t *node, enum engine e, enum engine_resource r)
 {
-    return vitals_flag(budgets_of_node(node, e, r), "exhausted");
+    return node_stats_flag(budgets_of_node(node, e, r), "exhausted");
 }
 
 /* Exhausted budgets, and the usage of each engine if one is exhausted or the subject was asked for. */
@@ -119,7 +119,7 @@ static void report_budgets(struct inquiry *q, const json_t *node, enum engine_re
         {"consume or purge queues", "consume or purge queues"},
         {"delete unused groups", "delete topics or shorten their retention"},
     };
-    long long id = vitals_number(node, "node");
+    long long id = node_stats_number(node, "node");
     bool show_usage = q->one_subject;
     struct buf usage = {0};
     char advice[200];
@@ -152,13 +152,13 @@ static void look_at_memory(struct inquiry *q)
     size_t i;
 
     json_array_foreach (q->nodes, i, n) {
-        long long id = vitals_number(n, "node"), used = mib(n, "memory_bytes"),
+        long long id = node_stats_number(n, "node"), used = mib(n, "memory_bytes"),
                   limit = mib(n, "memory_limit_bytes");
 
-        if (vitals_flag(n, "memory_short"))
+        if (node_stats_flag(n, "memory_short"))
             tell(q, "bad", advice, "node %lld uses %lld of %lld MiB: it refuses writes that add data", id,
                  used, limit);
-        else if (vitals_flag(n, "keys_refused") && !is_exhausted(n, ENGINE_KEYS, ENGINE_MEMORY))
+        else if (node_stats_flag(n, "keys_refused") && !is_exhausted(n, ENGINE_KEYS, ENGINE_MEMORY))
             tell(q, "bad", "delete keys, raise kv.maxmemory, or let kv.maxmemory_policy evict",
                  "node %lld is above kv.maxmemory (%lld MiB) and cannot evict keys: Redis writes get OOM", id,
                  mib(n, "maxmemory_bytes"));
@@ -177,18 +177,18 @@ static void look_at_disks(struct inquiry *q)
     size_t i;
 
     json_array_foreach (q->nodes, i, n) {
-        long long id = vitals_number(n, "node"), left = mib(n, "disk_free_bytes"),
+        long long id = node_stats_number(n, "node"), left = mib(n, "disk_free_bytes"),
                   reserve = mib(n, "disk_reserve_bytes");
 
-        if (vitals_flag(n, "disk_failed"))
+        if (node_stats_flag(n, "disk_failed"))
             tell(q, "bad", "replace the disk and restart the node",
                  "node %lld is read-only: an fsync of its disk failed", id);
-        else if (vitals_flag(n, "disk_full"))
+        else if (node_stats_flag(n, "disk_full"))
             tell(q, "bad", advice,
                  "node %lld is read-only except for deletions: %lld MiB are free, and log.disk_reserve is "
                  "%lld MiB",
                  id, left, reserve);
-        else if (vitals_flag(n, "no_inodes"))
+        else if (node_stats_flag(n, "no_inodes"))
             tell(q, "bad", "delete files there, or topics and queues; df -i counts them",
                  "the disk of node %lld is out of inodes: writes that need a new file are refused", id);
         else if (left != 0 && left < 4 * reserve)
@@ -205,13 +205,13 @@ static void look_at_connections(struct inquiry *q)
     size_t i;
 
     json_array_foreach (q->nodes, i, n) {
-        long long id = vitals_number(n, "node");
+        long long id = node_stats_number(n, "node");
 
-        if (vitals_flag(n, "no_descriptors"))
+        if (node_stats_flag(n, "no_descriptors"))
             tell(q, "bad", "raise LimitNOFILE or ulimit -n, or look for a leak with gomsgctl connections",
                  "node %lld refuses new clients: it has no file descriptors left for them", id);
         json_object_foreach (json_object_get(n, "protocols"), name, protocol)
-            if (vitals_flag(protocol, "full"))
+            if (node_stats_flag(protocol, "full"))
                 tell(q, "bad", "raise that option, or look for a leak with gomsgctl connections",
                      "node %lld refuses new clients: %s.max_connections is reached", id, name);
     }
@@ -227,17 +227,17 @@ static unsigned count_blocked(struct server *s)
     unsigned blocked = 0;
 
     buf_put_u8(&question, API_ASK_CENSUS);
-    buf_put_u8(&question, AMQP_CENSUS_CONNECTIONS);
+    buf_put_u8(&question, AMQP_CLIENT_LIST_CONNECTIONS);
     buf_put_lslice(&question, SLICE_NONE);
     buf_put_lslice(&question, SLICE_NONE);
     api_ask_nodes(s, &question, &reports);
     for (unsigned i = 0; i < reports.count; i++) {
         struct reader r = reader_of(buf_slice(&reports.of[i].bytes));
-        struct amqp_census_record record;
+        struct amqp_client_list_record record;
         struct amqp_seen_connection c;
 
-        while (amqp_census_next(&r, &record)) {
-            amqp_census_connection(record.bytes, &c);
+        while (amqp_client_list_next(&r, &record)) {
+            amqp_client_list_connection(record.bytes, &c);
             blocked += c.blocked != 0;
         }
     }
@@ -252,17 +252,17 @@ static void look_at_publishers(struct inquiry *q)
     size_t i;
 
     json_array_foreach (q->nodes, i, n) {
-        bool disk = (vitals_flag(n, "disk_full") || is_exhausted(n, ENGINE_QUEUES, ENGINE_DISK)) &&
-                    vitals_number(n, "leads") != 0,
+        bool disk = (node_stats_flag(n, "disk_full") || is_exhausted(n, ENGINE_QUEUES, ENGINE_DISK)) &&
+                    node_stats_number(n, "leads") != 0,
              memory = !disk;
 
         /* A full node that leads nothing passes on what is published (amqp/alarm.c). */
-        if (!disk && !vitals_flag(n, "memory_short") && !is_exhausted(n, ENGINE_QUEUES, ENGINE_MEMORY))
+        if (!disk && !node_stats_flag(n, "memory_short") && !is_exhausted(n, ENGINE_QUEUES, ENGINE_MEMORY))
             continue;
         tell(q, "bad",
              "they resume automatically when that node has free space; consumers are served meanwhile",
              "AMQP publishers%s are blocked, as node %lld is low on %s; connections notified: %u",
-             memory ? " whose messages stay in memory" : "", vitals_number(n, "node"),
+             memory ? " whose messages stay in memory" : "", node_stats_number(n, "node"),
              memory ? "memory" : "disk", blocked);
         return;
     }
@@ -281,20 +281,20 @@ static double how_stuck(const struct api_count *c)
 
 static void explain_queue(struct inquiry *q, const json_t *queue)
 {
-    long long ready = vitals_number(queue, "ready"), in = vitals_number(queue, "in"),
-              out = vitals_number(queue, "out");
+    long long ready = node_stats_number(queue, "ready"), in = node_stats_number(queue, "in"),
+              out = node_stats_number(queue, "out");
     char what[600];
 
-    snprintf(what, sizeof(what), "queue %s of virtual host %s has %lld ready", vitals_text(queue, "name"),
-             vitals_text(queue, "vhost"), ready);
-    if (vitals_number(queue, "consumers") == 0 && out == 0)
+    snprintf(what, sizeof(what), "queue %s of virtual host %s has %lld ready", node_stats_text(queue, "name"),
+             node_stats_text(queue, "vhost"), ready);
+    if (node_stats_number(queue, "consumers") == 0 && out == 0)
         tell(q, ready < BACKLOG ? "note" : "warn",
              "start a consumer, or limit the queue's length with a policy", "%s and no consumer", what);
     else if (json_is_null(json_object_get(queue, "out")))
         tell(q, "note", "try again in a few seconds, when its rates are known", "%s", what);
     else if (out == 0)
         tell(q, "warn", "check whether its consumers hang; gomsgctl consumers names them",
-             "%s; its consumers hold %lld and acknowledge none", what, vitals_number(queue, "unacked"));
+             "%s; its consumers hold %lld and acknowledge none", what, node_stats_number(queue, "unacked"));
     else if (in >= out)
         tell(q, "warn", "add consumers, or raise their prefetch",
              "%s; %lld messages per second arrive and %lld leave", what, in, out);
@@ -332,13 +332,14 @@ static void look_at_outboxes(struct inquiry *q)
 
     json_array_foreach (q->nodes, i, n) {
         const json_t *outbox = json_object_get(n, "outbox"), *worst = json_object_get(outbox, "worst");
-        bool full = vitals_number(outbox, "full") != 0;
+        bool full = node_stats_number(outbox, "full") != 0;
 
-        if (full || vitals_number(worst, "age") >= OUTBOX_SLOW_S)
+        if (full || node_stats_number(worst, "age") >= OUTBOX_SLOW_S)
             tell(q, full ? "bad" : "warn", advice,
                  "the outbox for %s %s %s on node %lld; waiting there: %lld, for %lld s",
-                 vitals_text(worst, "kind"), vitals_text(worst, "target"), full ? "is full" : "is behind",
-                 vitals_number(n, "node"), vitals_number(worst, "waiting"), vitals_number(worst, "age"));
+                 node_stats_text(worst, "kind"), node_stats_text(worst, "target"),
+                 full ? "is full" : "is behind", node_stats_number(n, "node"),
+                 node_stats_number(worst, "waiting"), node_stats_number(worst, "age"));
     }
 }
 
@@ -349,15 +350,15 @@ static void explain_running_group(struct inquiry *q, const json_t *group, const 
 {
     size_t members = json_array_size(json_object_get(group, "members")),
            partitions = json_array_size(json_object_get(group, "partitions"));
-    bool shares = strcmp(vitals_text(group, "type"), "share") == 0;
+    bool shares = strcmp(node_stats_text(group, "type"), "share") == 0;
 
-    if (strcmp(vitals_text(group, "state"), "Stable") != 0)
+    if (strcmp(node_stats_text(group, "state"), "Stable") != 0)
         tell(q, "warn", "if that lasts, look for a member that restarts or polls too seldom",
-             "%s and rebalances (%s)", what, vitals_text(group, "state"));
-    else if (partitions > 1 && vitals_number(worst, "lag") > vitals_number(group, "lag") / 4 * 3)
+             "%s and rebalances (%s)", what, node_stats_text(group, "state"));
+    else if (partitions > 1 && node_stats_number(worst, "lag") > node_stats_number(group, "lag") / 4 * 3)
         tell(q, "warn", "look for a hot key or a stuck member; gomsgctl groups lag names the member",
-             "%s, %lld of them in partition %lld of %s", what, vitals_number(worst, "lag"),
-             vitals_number(worst, "partition"), vitals_text(worst, "topic"));
+             "%s, %lld of them in partition %lld of %s", what, node_stats_number(worst, "lag"),
+             node_stats_number(worst, "partition"), node_stats_text(worst, "topic"));
     else
         tell(q, "warn",
              shares || members < partitions ? "if the lag grows, add consumers"
@@ -367,18 +368,18 @@ static void explain_running_group(struct inquiry *q, const json_t *group, const 
 
 static void explain_group(struct inquiry *q, const json_t *group)
 {
-    long long lag = vitals_number(group, "lag"), missed = 0;
+    long long lag = node_stats_number(group, "lag"), missed = 0;
     json_t *p, *worst = NULL;
     char what[400];
     size_t i;
 
     json_array_foreach (json_object_get(group, "partitions"), i, p) {
-        if (vitals_number(p, "lag") > vitals_number(worst, "lag"))
+        if (node_stats_number(p, "lag") > node_stats_number(worst, "lag"))
             worst = p;
-        if (vitals_number(p, "lag") != 0)
-            missed += MAX_OF(vitals_number(p, "start") - vitals_number(p, "committed"), 0LL);
+        if (node_stats_number(p, "lag") != 0)
+            missed += MAX_OF(node_stats_number(p, "start") - node_stats_number(p, "committed"), 0LL);
     }
-    snprintf(what, sizeof(what), "group %.300s is %lld record%s behind", vitals_text(group, "name"), lag,
+    snprintf(what, sizeof(what), "group %.300s is %lld record%s behind", node_stats_text(group, "name"), lag,
              lag == 1 ? "" : "s");
     if (missed != 0)
         tell(q, "bad", "increase the topic's retention; gomsgctl groups reset sets where the group resumes",
@@ -398,7 +399,7 @@ static void look_at_lag(struct inquiry *q)
     size_t i, before = json_array_size(q->rows);
 
     json_array_foreach (groups, i, group) {
-        if (vitals_number(group, "lag") == 0)
+        if (node_stats_number(group, "lag") == 0)
             break;
         if (json_array_size(q->rows) - before == NAMED_MAX) {
             tell(q, "note", "gomsgctl groups lists them", "further groups are behind");
@@ -406,7 +407,7 @@ static void look_at_lag(struct inquiry *q)
         }
         explain_group(q, group);
     }
-    if (!vitals_flag(survey, "whole"))
+    if (!node_stats_flag(survey, "whole"))
         tell(q, "warn", "see gomsgctl why writes",
              "the lag of some groups is not known: a leader does not answer");
     json_decref(groups);
@@ -471,7 +472,7 @@ json_t *admin_why(struct server *s, unsigned argc, const struct slice *argv, str
         tell_not_ready(&q);
         return q.rows;
     }
-    q.nodes = server_vitals(s);
+    q.nodes = server_node_stats(s);
     for (size_t i = first; i < (argc == 0 ? end : first + 1); i++) {
         q.subject = subjects[i].name;
         subjects[i].look(&q);

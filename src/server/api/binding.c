@@ -183,18 +183,18 @@ static void put_method(struct buf *out, bool add, const struct api_path *p, stru
                        struct slice args)
 {
     if (p->queue.data != NULL && add)
-        amqp_put_queue_bind(out, AMQP_VISIT_CHANNEL,
+        amqp_put_queue_bind(out, AMQP_INTERNAL_SESSION_CHANNEL,
                             &(struct amqp_queue_bind){0, p->queue, p->exchange, key, false, args});
     else if (p->queue.data != NULL)
-        amqp_put_queue_unbind(out, AMQP_VISIT_CHANNEL,
+        amqp_put_queue_unbind(out, AMQP_INTERNAL_SESSION_CHANNEL,
                               &(struct amqp_queue_unbind){0, p->queue, p->exchange, key, args});
     else if (add)
         amqp_put_exchange_bind(
-            out, AMQP_VISIT_CHANNEL,
+            out, AMQP_INTERNAL_SESSION_CHANNEL,
             &(struct amqp_exchange_bind){0, p->destination, p->exchange, key, false, args});
     else
         amqp_put_exchange_unbind(
-            out, AMQP_VISIT_CHANNEL,
+            out, AMQP_INTERNAL_SESSION_CHANNEL,
             &(struct amqp_exchange_unbind){0, p->destination, p->exchange, key, false, args});
 }
 

@@ -18,13 +18,13 @@ struct client {
 struct census {
     struct api_request *request;
     const struct topology *view;
-    enum amqp_census_depth depth;
+    enum amqp_client_list_depth depth;
     struct api_reports reports;
     struct client *clients; /* owned; they point into the reports */
     size_t count, cap;
 };
 
-static void ask(struct api_request *r, enum api_question kind, enum amqp_census_depth depth,
+static void ask(struct api_request *r, enum api_question kind, enum amqp_client_list_depth depth,
                 const struct amqp_choice *which, struct slice reason, struct api_reports *ret)
 {
     struct buf question = {0};
@@ -44,7 +44,7 @@ static bool is_shown(const struct census *c, const struct amqp_seen_connection *
 
     if (r->path.vhost.data != NULL && !slice_eq(seen->vhost, r->path.vhost))
         return false;
-    if (c->depth == AMQP_CENSUS_CONSUMERS)
+    if (c->depth == AMQP_CLIENT_LIST_CONSUMERS)
         return api_sees(r, c->view, seen->vhost);
     return (r->tags & API_MONITORING) || slice_eq(seen->user, r->user);
 }
@@ -52,20 +52,21 @@ static bool is_shown(const struct census *c, const struct amqp_seen_connection *
 static void read_report(struct census *c, struct slice bytes)
 {
     struct reader in = reader_of(bytes);
-    struct amqp_census_record record;
+    struct amqp_client_list_record record;
     struct client client = {0};
     bool shown = false;
 
-    while (amqp_census_next(&in, &record)) {
-        if (record.kind == AMQP_CENSUS_CONNECTIONS) {
+    while (amqp_client_list_next(&in, &record)) {
+        if (record.kind == AMQP_CLIENT_LIST_CONNECTIONS) {
             struct amqp_seen_connection seen;
 
-            amqp_census_connection(client.connection = record.bytes, &seen);
+            amqp_client_list_connection(client.connection = record.bytes, &seen);
             shown = is_shown(c, &seen);
         } else {
-            *(record.kind == AMQP_CENSUS_CHANNELS ? &client.channel : &client.consumer) = record.bytes;
+            *(record.kind == AMQP_CLIENT_LIST_CHANNELS ? &client.channel : &client.consumer) = record.bytes;
         }
-        if (!shown || record.kind != MAX_OF(c->depth, (enum amqp_census_depth)AMQP_CENSUS_CONNECTIONS))
+        if (!shown ||
+            record.kind != MAX_OF(c->depth, (enum amqp_client_list_depth)AMQP_CLIENT_LIST_CONNECTIONS))
             continue;
         if (c->count == c->cap) {
             c->cap = MAX_OF(c->cap * 2, (size_t)16);
@@ -76,7 +77,7 @@ static void read_report(struct census *c, struct slice bytes)
 }
 
 /* The view stays pinned until census_end. */
-static void census_take(struct census *c, struct api_request *r, enum amqp_census_depth depth)
+static void census_take(struct census *c, struct api_request *r, enum amqp_client_list_depth depth)
 {
     *c = (struct census){.request = r, .depth = depth};
     ask(r, API_ASK_CENSUS, depth, &(struct amqp_choice){r->path.connection, r->path.user}, SLICE_NONE,
@@ -130,7 +131,7 @@ static void fill_connection(struct row *row, const void *item, void *arg)
     struct amqp_value given;
     char name[NAME_MAX_BYTES];
 
-    amqp_census_connection(((const struct client *)item)->connection, &c);
+    amqp_client_list_connection(((const struct client *)item)->connection, &c);
     if (amqp_table_check(c.properties) < 0)
         c.properties = SLICE_NONE;
     ROW(row, "name", api_text(name_of(&c, 0, name)));
@@ -185,7 +186,7 @@ static void put_events(struct row *row, const struct amqp_seen_channel *ch)
     uint64_t now[AMQP_EVENTS], before[AMQP_EVENTS];
     struct api_events events = {0};
 
-    amqp_census_events(ch, now, before);
+    amqp_client_list_events(ch, now, before);
     api_events_add(&events, now, before, (uint64_t)ch->span_ms);
     if (api_events_any(&events))
         ROW(row, "message_stats", api_events_json(&events, API_EVENTS_OF_CHANNELS));
@@ -198,8 +199,8 @@ static void fill_channel(struct row *row, const void *item, void *arg)
     struct amqp_seen_channel ch;
     char name[NAME_MAX_BYTES];
 
-    amqp_census_connection(client->connection, &c);
-    amqp_census_channel(client->channel, &ch);
+    amqp_client_list_connection(client->connection, &c);
+    amqp_client_list_channel(client->channel, &ch);
     ROW(row, "name", api_text(name_of(&c, ch.number, name)));
     ROW(row, "vhost", api_text(c.vhost));
     put_owner(row, arg, &c);
@@ -237,9 +238,9 @@ static void fill_consumer(struct row *row, const void *item, void *arg)
     const struct topo_queue *q;
     struct amqp_value single;
 
-    amqp_census_connection(client->connection, &c);
-    amqp_census_channel(client->channel, &ch);
-    amqp_census_consumer(client->consumer, &s);
+    amqp_client_list_connection(client->connection, &c);
+    amqp_client_list_channel(client->channel, &ch);
+    amqp_client_list_consumer(client->consumer, &s);
     q = topo_queue_by_id(census->view, (uint64_t)s.queue_id);
     ROW(row, "consumer_tag", api_text(s.tag));
     ROW(row, "queue",
@@ -272,14 +273,14 @@ static struct slice name_of_client(const struct client *client, char text[NAME_M
     struct amqp_seen_connection c;
     struct amqp_seen_channel ch;
 
-    amqp_census_connection(client->connection, &c);
-    amqp_census_channel(client->channel, &ch);
+    amqp_client_list_connection(client->connection, &c);
+    amqp_client_list_channel(client->channel, &ch);
     return name_of(&c, ch.number, text);
 }
 
 /* ---- lists ---- */
 
-static void list(struct api_request *r, enum amqp_census_depth depth, listing_fill *fill)
+static void list(struct api_request *r, enum amqp_client_list_depth depth, listing_fill *fill)
 {
     char name[NAME_MAX_BYTES];
     struct listing l;
@@ -298,17 +299,17 @@ static void list(struct api_request *r, enum amqp_census_depth depth, listing_fi
 
 void api_connections(struct api_request *r)
 {
-    list(r, AMQP_CENSUS_CONNECTIONS, fill_connection);
+    list(r, AMQP_CLIENT_LIST_CONNECTIONS, fill_connection);
 }
 
 void api_channels(struct api_request *r)
 {
-    list(r, AMQP_CENSUS_CHANNELS, fill_channel);
+    list(r, AMQP_CLIENT_LIST_CHANNELS, fill_channel);
 }
 
 void api_consumers(struct api_request *r)
 {
-    list(r, AMQP_CENSUS_CONSUMERS, fill_consumer);
+    list(r, AMQP_CLIENT_LIST_CONSUMERS, fill_consumer);
 }
 
 /* Those of a queue, or with id 0 of the channel with this name. */
@@ -318,11 +319,11 @@ static json_t *consumers_of(struct api_request *r, uint64_t queue_id, struct sli
     char name[NAME_MAX_BYTES];
     struct census c;
 
-    census_take(&c, r, AMQP_CENSUS_CONSUMERS);
+    census_take(&c, r, AMQP_CLIENT_LIST_CONSUMERS);
     for (size_t i = 0; i < c.count; i++) {
         struct amqp_seen_consumer s;
 
-        amqp_census_consumer(c.clients[i].consumer, &s);
+        amqp_client_list_consumer(c.clients[i].consumer, &s);
         if (queue_id != 0 ? (uint64_t)s.queue_id == queue_id
                           : slice_eq(channel, name_of_client(&c.clients[i], name)))
             json_array_append_new(rows, object_of(&c, fill_consumer, &c.clients[i]));
@@ -341,11 +342,11 @@ void api_count_clients(struct api_request *r, json_t *totals)
     json_int_t channels = 0, consumers = 0;
     struct census c;
 
-    census_take(&c, r, AMQP_CENSUS_COUNTS);
+    census_take(&c, r, AMQP_CLIENT_LIST_COUNTS);
     for (size_t i = 0; i < c.count; i++) {
         struct amqp_seen_connection seen;
 
-        amqp_census_connection(c.clients[i].connection, &seen);
+        amqp_client_list_connection(c.clients[i].connection, &seen);
         channels += seen.channels;
         consumers += seen.consumers;
     }
@@ -357,7 +358,7 @@ void api_count_clients(struct api_request *r, json_t *totals)
 
 /* ---- single ones ---- */
 
-static json_t *find(struct api_request *r, enum amqp_census_depth depth, listing_fill *fill,
+static json_t *find(struct api_request *r, enum amqp_client_list_depth depth, listing_fill *fill,
                     struct slice name)
 {
     char text[NAME_MAX_BYTES];
@@ -374,7 +375,7 @@ static json_t *find(struct api_request *r, enum amqp_census_depth depth, listing
 
 void api_connection_get(struct api_request *r)
 {
-    api_answer_row(r, find(r, AMQP_CENSUS_CONNECTIONS, fill_connection, r->path.connection));
+    api_answer_row(r, find(r, AMQP_CLIENT_LIST_CONNECTIONS, fill_connection, r->path.connection));
 }
 
 void api_channel_get(struct api_request *r)
@@ -383,7 +384,7 @@ void api_channel_get(struct api_request *r)
     json_t *channel;
 
     r->path.connection = slice_of(r->path.name.data, blank == NULL ? 0 : (size_t)(blank - r->path.name.data));
-    channel = find(r, AMQP_CENSUS_CHANNELS, fill_channel, r->path.name);
+    channel = find(r, AMQP_CLIENT_LIST_CHANNELS, fill_channel, r->path.name);
     if (channel != NULL)
         json_object_set_new(channel, "consumer_details", consumers_of(r, 0, r->path.name));
     api_answer_row(r, channel);
@@ -400,7 +401,8 @@ static bool choose_to_close(struct api_request *r, struct amqp_choice *ret)
         return api_not_found(r);
     if (r->tags & API_ADMINISTRATOR)
         return true;
-    if (ret->name.len != 0 && (connection = find(r, AMQP_CENSUS_COUNTS, fill_connection, ret->name)) == NULL)
+    if (ret->name.len != 0 &&
+        (connection = find(r, AMQP_CLIENT_LIST_COUNTS, fill_connection, ret->name)) == NULL)
         return api_not_found(r);
     own = slice_eq(r->user, connection != NULL ? api_slice(json_object_get(connection, "user")) : ret->user);
     json_decref(connection);
@@ -418,7 +420,7 @@ void api_connections_close(struct api_request *r)
 
     if (!choose_to_close(r, &which))
         return;
-    ask(r, API_ASK_CLOSE, AMQP_CENSUS_COUNTS, &which,
+    ask(r, API_ASK_CLOSE, AMQP_CLIENT_LIST_COUNTS, &which,
         reason.len != 0 ? reason : SLICE_LIT("Closed via management plugin"), &reports);
     for (unsigned i = 0; i < reports.count; i++) {
         struct reader in = reader_of(buf_slice(&reports.of[i].bytes));
@@ -459,7 +461,7 @@ json_t *admin_consumers(struct server *s, unsigned argc, const struct slice *arg
     json_t *rows = NULL;
     struct census c;
 
-    census_take(&c, &r, AMQP_CENSUS_CONSUMERS);
+    census_take(&c, &r, AMQP_CLIENT_LIST_CONSUMERS);
     if (argc > 0 && topo_vhost_find(c.view, argv[0]) == NULL)
         buf_put_str(why, "no such virtual host");
     else

@@ -120,7 +120,7 @@ bool api_exchange_method(struct api_request *r, struct slice name, const json_t 
 
     m.arguments = buf_slice(&arguments);
     if (good)
-        amqp_put_exchange_declare(out, AMQP_VISIT_CHANNEL, &m);
+        amqp_put_exchange_declare(out, AMQP_INTERNAL_SESSION_CHANNEL, &m);
     buf_fini(&arguments);
     return good;
 }
@@ -143,7 +143,7 @@ void api_exchange_delete(struct api_request *r)
         return;
     }
     amqp_put_exchange_delete(
-        &method, AMQP_VISIT_CHANNEL,
+        &method, AMQP_INTERNAL_SESSION_CHANNEL,
         &(struct amqp_exchange_delete){.exchange = r->path.exchange, .if_unused = api_flag(r, "if-unused")});
     if (api_amqp(r, &method))
         api_answer(r, 204, NULL);

@@ -39,7 +39,7 @@ void api_aliveness(struct api_request *r)
 {
     struct buf method = {0};
 
-    amqp_put_basic_qos(&method, AMQP_VISIT_CHANNEL, &(struct amqp_basic_qos){0});
+    amqp_put_basic_qos(&method, AMQP_INTERNAL_SESSION_CHANNEL, &(struct amqp_basic_qos){0});
     if (api_amqp(r, &method))
         api_check_serves(r);
 }
@@ -219,10 +219,10 @@ static void judge_as_the_verb(struct api_request *r)
 {
     json_t *rows = admin_check_quorum_critical(r->server, 0, NULL, NULL), *row = json_array_get(rows, 0);
 
-    if (strcmp(vitals_text(row, "state"), "ok") == 0)
+    if (strcmp(node_stats_text(row, "state"), "ok") == 0)
         verdict(r, NULL, NULL);
     else
-        verdict(r, vitals_text(row, "finding"), json_pack("{s:[]}", "partitions"));
+        verdict(r, node_stats_text(row, "finding"), json_pack("{s:[]}", "partitions"));
     json_decref(rows);
 }
 

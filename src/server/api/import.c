@@ -180,13 +180,13 @@ static void propose_all(struct api_request *r, const struct kind *kind, const js
     r->item = NULL;
 }
 
-static void await_answer(struct api_request *r, struct amqp_visit *v, const json_t *item)
+static void await_answer(struct api_request *r, struct amqp_internal_session *v, const json_t *item)
 {
-    if (amqp_visit_hear(v))
+    if (amqp_internal_session_hear(v))
         return;
     r->item = item;
     if (v->code == AMQP_INTERNAL_ERROR || v->code == AMQP_RESOURCE_ERROR)
-        api_visit_failed(r, v);
+        api_internal_session_failed(r, v);
     else
         api_bad(r, "%s", v->text);
 }
@@ -194,29 +194,29 @@ static void await_answer(struct api_request *r, struct amqp_visit *v, const json
 static void declare_in(struct api_request *r, const struct kind *kind, struct slice vhost,
                        const json_t *items)
 {
-    struct amqp_visit *visits = mem_calloc(VISITS, sizeof(*visits));
+    struct amqp_internal_session *visits = mem_calloc(VISITS, sizeof(*visits));
     const json_t *asked[VISITS] = {0};
     struct buf method = {0};
     size_t sent = 0;
 
     for (size_t i = 0; i < json_array_size(items) && goes_on(r); i++) {
-        struct amqp_visit *v = &visits[sent % VISITS];
+        struct amqp_internal_session *v = &visits[sent % VISITS];
 
         buf_clear(&method);
         r->item = json_array_get(items, i);
         if (!kind->declare(r, vhost, r->item, &method) || method.len == 0)
             continue;
         if (sent++ < VISITS)
-            api_visit(r, vhost, true, v);
+            api_internal_session(r, vhost, true, v);
         else
             await_answer(r, v, asked[v - visits]);
         asked[v - visits] = json_array_get(items, i);
         buf_put_slice(&v->out, buf_slice(&method));
-        amqp_visit_send(v);
+        amqp_internal_session_send(v);
     }
     for (size_t i = 0; i < MIN_OF(sent, (size_t)VISITS); i++) {
         await_answer(r, &visits[i], asked[i]);
-        amqp_visit_end(&visits[i]);
+        amqp_internal_session_end(&visits[i]);
     }
     r->item = NULL;
     buf_fini(&method);

@@ -118,26 +118,28 @@ static bool read_payload(struct api_request *r, struct buf *space, struct slice 
 
 static void publish(struct api_request *r, struct slice key, struct slice properties, struct slice payload)
 {
-    struct amqp_visit v;
+    struct amqp_internal_session v;
     bool routed = true;
 
-    api_visit(r, r->path.vhost, false, &v);
-    amqp_put_confirm_select(&v.out, AMQP_VISIT_CHANNEL, &(struct amqp_confirm_select){.nowait = true});
+    api_internal_session(r, r->path.vhost, false, &v);
+    amqp_put_confirm_select(&v.out, AMQP_INTERNAL_SESSION_CHANNEL,
+                            &(struct amqp_confirm_select){.nowait = true});
     amqp_put_basic_publish(
-        &v.out, AMQP_VISIT_CHANNEL,
+        &v.out, AMQP_INTERNAL_SESSION_CHANNEL,
         &(struct amqp_basic_publish){.exchange = r->path.exchange, .routing_key = key, .mandatory = true});
-    amqp_put_content(&v.out, AMQP_VISIT_CHANNEL, AMQP_VISIT_FRAME_MAX, properties, payload);
-    while (amqp_visit_hear(&v) && v.method == AMQP_ID_basic_return)
+    amqp_put_content(&v.out, AMQP_INTERNAL_SESSION_CHANNEL, AMQP_INTERNAL_SESSION_FRAME_MAX, properties,
+                     payload);
+    while (amqp_internal_session_hear(&v) && v.method == AMQP_ID_basic_return)
         routed = false;
     if (v.code == AMQP_PRECONDITION_FAILED)
         api_bad(r, "406 PRECONDITION_FAILED - %s", v.text);
     else if (v.code != 0)
-        api_visit_failed(r, &v);
+        api_internal_session_failed(r, &v);
     else if (v.method != AMQP_ID_basic_ack)
         api_bad(r, "Unable to publish message. Check queue limits.");
     else
         api_answer(r, 200, json_pack("{s:b}", "routed", routed));
-    amqp_visit_end(&v);
+    amqp_internal_session_end(&v);
 }
 
 void api_publish(struct api_request *r)
@@ -193,7 +195,8 @@ static bool read_getting(struct api_request *r, struct getting *g)
 }
 
 /* Returns its delivery tag. */
-static uint64_t write_message(struct api_request *r, const struct getting *g, const struct amqp_visit *v)
+static uint64_t write_message(struct api_request *r, const struct getting *g,
+                              const struct amqp_internal_session *v)
 {
     struct slice body = slice_of(v->body.data, MIN_OF(v->body.len, (size_t)g->truncate));
     json_t *payload = g->base64 ? NULL : json_stringn(body.len == 0 ? "" : (const char *)body.data, body.len);
@@ -221,15 +224,16 @@ static uint64_t write_message(struct api_request *r, const struct getting *g, co
 }
 
 /* Messages are settled when all of the answer is written: one that cannot be given takes none away. */
-static void get(struct api_request *r, const struct getting *g, struct amqp_visit *v)
+static void get(struct api_request *r, const struct getting *g, struct amqp_internal_session *v)
 {
     struct http_call *call = r->call;
     uint64_t last = 0;
 
     buf_put_u8(&call->out, '[');
     for (int64_t i = 0; i < g->count && call->spilled < GOT_BYTES_MAX && call->spill_err == 0; i++) {
-        amqp_put_basic_get(&v->out, AMQP_VISIT_CHANNEL, &(struct amqp_basic_get){.queue = r->path.queue});
-        if (!amqp_visit_hear(v) || v->method != AMQP_ID_basic_get_ok)
+        amqp_put_basic_get(&v->out, AMQP_INTERNAL_SESSION_CHANNEL,
+                           &(struct amqp_basic_get){.queue = r->path.queue});
+        if (!amqp_internal_session_hear(v) || v->method != AMQP_ID_basic_get_ok)
             break;
         buf_put_str(&call->out, i == 0 ? "" : ",");
         last = write_message(r, g, v);
@@ -238,26 +242,26 @@ static void get(struct api_request *r, const struct getting *g, struct amqp_visi
     if (call->spilled != 0)
         http_call_spill_rest(call);
     if (last != 0 && call->spill_err == 0 && g->mode->ack)
-        amqp_put_basic_ack(&v->out, AMQP_VISIT_CHANNEL, &(struct amqp_basic_ack){last, true});
+        amqp_put_basic_ack(&v->out, AMQP_INTERNAL_SESSION_CHANNEL, &(struct amqp_basic_ack){last, true});
     else if (last != 0 && call->spill_err == 0)
-        amqp_put_basic_nack(&v->out, AMQP_VISIT_CHANNEL,
+        amqp_put_basic_nack(&v->out, AMQP_INTERNAL_SESSION_CHANNEL,
                             &(struct amqp_basic_nack){last, true, g->mode->requeue});
-    if (amqp_visit_settle(v))
+    if (amqp_internal_session_settle(v))
         api_answer(r, 200, NULL);
     else
-        api_visit_failed(r, v);
+        api_internal_session_failed(r, v);
 }
 
 void api_get_messages(struct api_request *r)
 {
     struct getting g = {.truncate = INT64_MAX};
-    struct amqp_visit v;
+    struct amqp_internal_session v;
 
     if (api_queue_id(r) == 0) {
         api_fail(r, 404, "not_found", "queue_not_found");
     } else if (read_getting(r, &g)) {
-        api_visit(r, r->path.vhost, false, &v);
+        api_internal_session(r, r->path.vhost, false, &v);
         get(r, &g, &v);
-        amqp_visit_end(&v);
+        amqp_internal_session_end(&v);
     }
 }

@@ -163,16 +163,18 @@ bool api_verb(struct api_request *r, const char *name, admin_handler *handler, u
 
 /* ---- by AMQP ---- */
 
-void api_visit(struct api_request *r, struct slice vhost, bool all_rights, struct amqp_visit *ret)
+void api_internal_session(struct api_request *r, struct slice vhost, bool all_rights,
+                          struct amqp_internal_session *ret)
 {
-    amqp_visit_begin(ret, r->server->amqp,
-                     &(struct amqp_visitor){.user = r->user,
-                                            .vhost = vhost,
-                                            .address = r->route == NULL ? NULL : &r->call->address,
-                                            .all_rights = all_rights});
+    amqp_internal_session_begin(
+        ret, r->server->amqp,
+        &(struct amqp_internal_client){.user = r->user,
+                                       .vhost = vhost,
+                                       .address = r->route == NULL ? NULL : &r->call->address,
+                                       .all_rights = all_rights});
 }
 
-bool api_visit_failed(struct api_request *r, const struct amqp_visit *v)
+bool api_internal_session_failed(struct api_request *r, const struct amqp_internal_session *v)
 {
     switch (v->code) {
     case AMQP_ACCESS_REFUSED:
@@ -190,13 +192,13 @@ bool api_visit_failed(struct api_request *r, const struct amqp_visit *v)
 
 bool api_amqp(struct api_request *r, struct buf *method)
 {
-    struct amqp_visit v;
+    struct amqp_internal_session v;
     bool done;
 
-    api_visit(r, r->path.vhost, false, &v);
+    api_internal_session(r, r->path.vhost, false, &v);
     v.out = *method;
     *method = (struct buf){0};
-    done = amqp_visit_hear(&v) || api_visit_failed(r, &v);
-    amqp_visit_end(&v);
+    done = amqp_internal_session_hear(&v) || api_internal_session_failed(r, &v);
+    amqp_internal_session_end(&v);
     return done;
 }

@@ -427,7 +427,7 @@ bool api_queue_method(struct api_request *r, struct slice name, const json_t *de
         amqp_table_put_str(&arguments, "x-queue-type", type);
     m.arguments = buf_slice(&arguments);
     if (good)
-        amqp_put_queue_declare(out, AMQP_VISIT_CHANNEL, &m);
+        amqp_put_queue_declare(out, AMQP_INTERNAL_SESSION_CHANNEL, &m);
     buf_fini(&arguments);
     return good;
 }
@@ -449,7 +449,7 @@ void api_queue_delete(struct api_request *r)
         api_not_found(r);
         return;
     }
-    amqp_put_queue_delete(&method, AMQP_VISIT_CHANNEL,
+    amqp_put_queue_delete(&method, AMQP_INTERNAL_SESSION_CHANNEL,
                           &(struct amqp_queue_delete){.queue = r->path.queue,
                                                       .if_unused = api_flag(r, "if-unused"),
                                                       .if_empty = api_flag(r, "if-empty")});
@@ -465,7 +465,8 @@ void api_queue_purge(struct api_request *r)
         api_not_found(r);
         return;
     }
-    amqp_put_queue_purge(&method, AMQP_VISIT_CHANNEL, &(struct amqp_queue_purge){.queue = r->path.queue});
+    amqp_put_queue_purge(&method, AMQP_INTERNAL_SESSION_CHANNEL,
+                         &(struct amqp_queue_purge){.queue = r->path.queue});
     if (api_amqp(r, &method))
         api_answer(r, 204, NULL);
 }

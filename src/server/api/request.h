@@ -116,8 +116,9 @@ bool api_changes_end(struct api_request *r);
 /* A verb of gomsgctl that changes something. */
 bool api_verb(struct api_request *r, const char *name, admin_handler *handler, unsigned argc,
               const struct slice *argv);
-void api_visit(struct api_request *r, struct slice vhost, bool all_rights, struct amqp_visit *ret);
-bool api_visit_failed(struct api_request *r, const struct amqp_visit *v);
+void api_internal_session(struct api_request *r, struct slice vhost, bool all_rights,
+                          struct amqp_internal_session *ret);
+bool api_internal_session_failed(struct api_request *r, const struct amqp_internal_session *v);
 /* One method in the vhost of the path, and its answer. Takes the method. */
 bool api_amqp(struct api_request *r, struct buf *method);
 

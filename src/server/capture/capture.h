@@ -1,6 +1,6 @@
 /* Change data capture: each change of a matching key becomes a record in the outbox of the key's partition,
  * in the batch of the change itself. So it is committed, replicated and lost with that change and never
- * alone, and the outbox's courier carries it once (partition/outbox.h). docs/bridges/cdc.md has the format.
+ * alone, and the outbox's relay carries it once (partition/outbox.h). docs/bridges/cdc.md has the format.
  *
  *   manager.c    follows the topology's captures; a thread for their targets and snapshots
  *   tap.c       which keys a visit of a partition changes, and what they held

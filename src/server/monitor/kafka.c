@@ -62,7 +62,7 @@ struct topics {
     uint64_t held, led, under_replicated, offline; /* topic partitions */
 };
 
-/* A node alone may have no records of partitions. */
+/* A standalone node may have no records of partitions. */
 static struct topo_partition record_of(const struct topics *all, uint32_t partition)
 {
     const struct topo_partition *p = topo_partition_at(all->view, partition);

@@ -131,7 +131,7 @@ void monitor_survey_groups(struct server *s, struct monitor_findings *f)
 
     if (f->objects_max == 0)
         return;
-    kafka_group_census(s->kafka, SLICE_NONE, &census);
+    kafka_group_list(s->kafka, SLICE_NONE, &census);
     for (struct reader r = reader_of(buf_slice(&census)); reader_left(&r) != 0;) {
         (void)reader_uvarint(&r); /* the partition */
         for (struct groups_head group; groups_read_head(&r, &group);)

@@ -77,7 +77,7 @@ static void put_memory(struct server *s, struct buf *out)
     metrics_put_figures(out, figures, ARRAY_LEN(figures));
 }
 
-static void put_front(struct server *s, const struct resp_figures *front, struct buf *out)
+static void put_front(struct server *s, const struct resp_stats *front, struct buf *out)
 {
     const struct metrics_figure figures[] = {
         {"redis_up", "1 when commands are served", monitor_is_serving(s) && server_has_majority(s)},
@@ -102,7 +102,7 @@ static void put_front(struct server *s, const struct resp_figures *front, struct
 
 void monitor_put_redis(struct server *s, struct buf *out)
 {
-    struct resp_figures front;
+    struct resp_stats front;
     struct buf labels = {0};
 
     metrics_put_label(&labels, "redis_version", SLICE_LIT(RESP_REDIS_VERSION));
@@ -137,7 +137,7 @@ void monitor_survey_redis(struct server *s, struct monitor_findings *f)
     };
     struct metrics_table table = {.columns = columns, .column_count = COLUMNS};
     int64_t counts[KV_DATABASES][COLUMNS] = {0};
-    struct resp_figures front;
+    struct resp_stats front;
 
     for (uint32_t i = 0; i < partitions_count(s->partitions); i++)
         if (monitor_leads(s, i) && partition_state(partitions_get(s->partitions, i)) == PARTITION_OPEN)

@@ -18,7 +18,7 @@ struct sink_figures {
 
 struct sinks {
     struct server *server;
-    struct bus *bus; /* NULL: a node alone */
+    struct bus *bus; /* NULL: a standalone node */
     struct worker *worker;
     struct io_timer timer;
     bool started, stopped;

@@ -1,5 +1,5 @@
 /* What this node has lost to its disk, and nobody else has: partitions that refuse to work, and logs of
- * queues and topics that failed, on a node alone or where there is one copy. Where there are more, the
+ * queues and topics that failed, on a standalone node or where there is one copy. Where there are more, the
  * replicas see to it (repair.c), and the topology tells. */
 #include <stdio.h>
 #include <stdlib.h>

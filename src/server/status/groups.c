@@ -14,7 +14,7 @@ int server_groups_report(struct server *s, struct reader *question, struct buf *
 
     if (kind == ASK_ENDS)
         return kafka_group_ends(s->kafka, question, out);
-    kafka_group_census(s->kafka, kind == ASK_ONE ? reader_lslice(question) : SLICE_NONE, out);
+    kafka_group_list(s->kafka, kind == ASK_ONE ? reader_lslice(question) : SLICE_NONE, out);
     return 0;
 }
 

@@ -17,7 +17,7 @@ enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, REPORT_LEVEL = 3, READY_AGAIN_US = 
 
 struct api {
     struct server *server;
-    struct bus *bus; /* NULL: a node alone */
+    struct bus *bus; /* NULL: a standalone node */
     struct mutex lock;
     pthread_cond_t news;
     struct list questions GUARDED_BY(lock);
@@ -71,7 +71,7 @@ static int report(struct api *a, struct slice question, struct buf *out)
     struct server *s = a->server;
     struct reader r = reader_of(question);
     enum api_question kind = reader_u8(&r);
-    enum amqp_census_depth depth = kind == API_ASK_CENSUS ? reader_u8(&r) : AMQP_CENSUS_COUNTS;
+    enum amqp_client_list_depth depth = kind == API_ASK_CENSUS ? reader_u8(&r) : AMQP_CLIENT_LIST_COUNTS;
     struct amqp_choice which = {0};
 
     if (kind == API_ASK_CENSUS || kind == API_ASK_CLOSE) {
@@ -86,10 +86,10 @@ static int report(struct api *a, struct slice question, struct buf *out)
             open_the_rest(a);
         return 0;
     case API_ASK_CENSUS:
-        amqp_census_take(s->amqp, &which, depth, out);
+        amqp_client_list_take(s->amqp, &which, depth, out);
         return 0;
     case API_ASK_CLOSE:
-        buf_put_uvarint(out, amqp_census_close(s->amqp, &which, reader_lslice(&r)));
+        buf_put_uvarint(out, amqp_client_list_close(s->amqp, &which, reader_lslice(&r)));
         return 0;
     case API_ASK_CONSOLE:
         return console_report(s, &r, out);
@@ -100,8 +100,8 @@ static int report(struct api *a, struct slice question, struct buf *out)
         return server_groups_report(s, &r, out);
     case API_ASK_SINKS:
         return sinks_report(s, &r, out);
-    case API_ASK_VITALS:
-        server_vitals_report(s, out);
+    case API_ASK_NODE_STATS:
+        server_node_stats_report(s, out);
         return 0;
     case API_ASK_NODE:
         report_node(s, out);

@@ -8,7 +8,7 @@
  *   API_ASK_NODE                                     JSON: node.c
  *   API_ASK_FLOWS                                    exchange_stats.c
  *   API_ASK_GROUPS   server/status/groups.c                 protocols/kafka/coordinator/group_list.h
- *   API_ASK_VITALS                                   JSON: server/status/node_stats.c
+ *   API_ASK_NODE_STATS                                   JSON: server/status/node_stats.c
  *   API_ASK_SINKS    server/sink/sink_admin.c        the same
  *   API_ASK_CONSOLE  console.h                       JSON */
 #ifndef GM_SERVER_STATUS_NODE_QUERY_H
@@ -26,7 +26,7 @@ enum api_question {
     API_ASK_NODE,
     API_ASK_FLOWS,
     API_ASK_GROUPS,
-    API_ASK_VITALS,
+    API_ASK_NODE_STATS,
     API_ASK_CONSOLE,
     API_ASK_SINKS,
 };
@@ -115,18 +115,18 @@ void api_notes_free(struct api_notes *n);
 uint64_t api_notes_take(struct api_notes *n, struct server *s); /* returns the us until the next is due */
 /* The notes as they are at one moment, to be read without a lock. That is quickest in the order in
  * which the queues were noted. */
-struct api_past {
+struct api_samples {
     struct api_bookmark {
         struct api_note *note; /* counted */
         size_t next;           /* the place of the queue that is expected */
         uint64_t age_ms;       /* 0: too young for a rate */
     } of[2];                   /* the latest first */
 };
-void api_past_init(struct api_past *past, struct api_notes *n);
-void api_past_fini(struct api_past *past);
+void api_samples_init(struct api_samples *past, struct api_notes *n);
+void api_samples_fini(struct api_samples *past);
 /* Sets now->since_ms, to 0 if the queue has changed. Returns how many ms ago it was as *ret says; 0: that
  * is not known. */
-uint64_t api_past_recall(struct api_past *past, struct api_noted *now, struct api_levels *ret);
+uint64_t api_samples_recall(struct api_samples *past, struct api_noted *now, struct api_levels *ret);
 /* Puts these in the place of those that are kept, which are the caller's then. Either may be NULL. */
 struct api_matches *api_notes_swap_matches(struct api_notes *n, struct api_matches *matches);
 json_t *api_notes_of_node(struct api_notes *n, struct server *s);                /* its message_stats */

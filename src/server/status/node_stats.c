@@ -92,7 +92,7 @@ json_t *server_unreached(struct server *s)
     return ids;
 }
 
-json_t *server_own_vitals(struct server *s)
+json_t *server_own_node_stats(struct server *s)
 {
     json_t *row = json_pack("{s:b, s:b, s:b, s:b, s:b, s:{s:o, s:o, s:o}}", "memory_short", budget_is_short(),
                             "keys_refused", resp_is_out_of_memory(s->resp), "paused", resp_is_paused(s->resp),
@@ -122,9 +122,9 @@ json_t *server_own_vitals(struct server *s)
     return row;
 }
 
-void server_vitals_report(struct server *s, struct buf *out)
+void server_node_stats_report(struct server *s, struct buf *out)
 {
-    json_t *row = server_own_vitals(s);
+    json_t *row = server_own_node_stats(s);
     size_t len = json_dumpb(row, NULL, 0, JSON_COMPACT);
 
     buf_advance(out, json_dumpb(row, (char *)buf_reserve(out, len), len, JSON_COMPACT));
@@ -162,12 +162,12 @@ static bool add_node(const struct topo_node *n, void *arg)
     return true;
 }
 
-json_t *server_vitals(struct server *s)
+json_t *server_node_stats(struct server *s)
 {
     struct roll roll = {.rows = json_array()};
     struct buf question = {0};
 
-    buf_put_u8(&question, API_ASK_VITALS);
+    buf_put_u8(&question, API_ASK_NODE_STATS);
     api_ask_nodes(s, &question, &roll.reports);
     roll.view = topology_pin(s->topology);
     topo_each_node(roll.view, add_node, &roll);
@@ -176,14 +176,14 @@ json_t *server_vitals(struct server *s)
     return roll.rows;
 }
 
-long long vitals_cut_from(const json_t *nodes, const json_t *row)
+long long node_stats_cut_from(const json_t *nodes, const json_t *row)
 {
     json_t *id, *other;
     size_t i, k;
 
     json_array_foreach (json_object_get(row, "unreached"), i, id)
         json_array_foreach (nodes, k, other)
-            if (json_equal(json_object_get(other, "node"), id) && vitals_number(other, "uptime_ms") != 0)
+            if (json_equal(json_object_get(other, "node"), id) && node_stats_number(other, "uptime_ms") != 0)
                 return json_integer_value(id);
     return 0;
 }
@@ -234,7 +234,7 @@ json_t *server_laggards(const json_t *survey, unsigned most)
     size_t i, count;
 
     json_array_foreach (json_object_get(survey, "groups"), i, group)
-        rank(&ranking, (double)vitals_number(group, "lag"), group);
+        rank(&ranking, (double)node_stats_number(group, "lag"), group);
     count = settle(&ranking, most);
     for (i = 0; i < count; i++)
         json_array_append(rows, (json_t *)ranked_at(&ranking, i));
@@ -260,7 +260,7 @@ static json_t *rate_json(const struct api_count *c, double rate)
 
 struct weighing {
     const struct api_counts *counts;
-    vitals_weigh_fn *weigh;
+    node_stats_weigh_fn *weigh;
     struct buf ranking;
 };
 
@@ -274,7 +274,7 @@ static bool weigh_queue(const struct topo_queue *q, void *arg)
     return true;
 }
 
-json_t *server_heaviest_queues(struct server *s, const struct api_counts *counts, vitals_weigh_fn *weigh,
+json_t *server_heaviest_queues(struct server *s, const struct api_counts *counts, node_stats_weigh_fn *weigh,
                                unsigned most)
 {
     struct weighing w = {.counts = counts, .weigh = weigh};
@@ -331,9 +331,9 @@ static void add_groups(struct server *s, json_t *answer, unsigned rows)
     size_t i;
 
     json_array_foreach (json_object_get(survey, "groups"), i, group)
-        lag += (uint64_t)vitals_number(group, "lag");
+        lag += (uint64_t)node_stats_number(group, "lag");
     set_number(answer, "group_count", i);
-    if (vitals_flag(survey, "whole"))
+    if (node_stats_flag(survey, "whole"))
         set_number(answer, "lag", lag);
     json_array_foreach (shown, i, group) {
         set_number(group, "members", json_array_size(json_object_get(group, "members")));
@@ -377,7 +377,7 @@ static json_t *topics_json(struct server *s)
         uint64_t written = 0, records = 0;
         bool known = true;
 
-        for (long long n = vitals_number(row, "partitions"); n > 0; n--, p++) {
+        for (long long n = node_stats_number(row, "partitions"); n > 0; n--, p++) {
             known = known && p->end >= 0;
             written += (uint64_t)p->end;
             records += (uint64_t)(p->end - p->start);
@@ -403,7 +403,7 @@ json_t *admin_top(struct server *s, unsigned argc, const struct slice *argv, str
         buf_printf(why, "the number of rows must be from 0 to %d", ROWS_MAX);
         return NULL;
     }
-    answer = json_pack("{s:o}", "nodes", server_vitals(s));
+    answer = json_pack("{s:o}", "nodes", server_node_stats(s));
     if (rows != 0)
         json_object_set_new(answer, "topics", topics_json(s));
     set_number(answer, "time_ms", (uint64_t)clock_wall_ms());

@@ -8,33 +8,33 @@
 /* A row for each node: "node", "name" and "state", which is "away" (fenced), "silent", "leaving" (for
  * good), "drained" or "active". Those that answered have "uptime_ms" and all else that node_stats.c gathers.
  * Owned. */
-json_t *server_vitals(struct server *s);
-json_t *server_own_vitals(struct server *s);                  /* this node's row, without name and state */
-void server_vitals_report(struct server *s, struct buf *out); /* the answer to API_ASK_VITALS */
+json_t *server_node_stats(struct server *s);
+json_t *server_own_node_stats(struct server *s); /* this node's row, without name and state */
+void server_node_stats_report(struct server *s, struct buf *out); /* the answer to API_ASK_NODE_STATS */
 
 /* The ids of the nodes that count as alive, and to which this one has no connection. Owned; any
  * thread. */
 json_t *server_unreached(struct server *s);
-/* Of the rows of server_vitals: a node that answered, though `row`'s does not reach it; 0: none. */
-long long vitals_cut_from(const json_t *nodes, const json_t *row);
+/* Of the rows of server_node_stats: a node that answered, though `row`'s does not reach it; 0: none. */
+long long node_stats_cut_from(const json_t *nodes, const json_t *row);
 
 /* The `most` queues of the greatest weight above 0, the greatest first: "vhost", "name", "ready",
  * "unacked", "consumers", and "in" and "out" a second, null until they are known. Owned. */
-typedef double vitals_weigh_fn(const struct api_count *count);
-json_t *server_heaviest_queues(struct server *s, const struct api_counts *counts, vitals_weigh_fn *weigh,
+typedef double node_stats_weigh_fn(const struct api_count *count);
+json_t *server_heaviest_queues(struct server *s, const struct api_counts *counts, node_stats_weigh_fn *weigh,
                                unsigned most);
 /* Of the answer of server_groups, the `most` groups with the greatest lag. Owned. */
 json_t *server_laggards(const json_t *survey, unsigned most);
 
-static inline long long vitals_number(const json_t *row, const char *key)
+static inline long long node_stats_number(const json_t *row, const char *key)
 {
     return json_integer_value(json_object_get(row, key));
 }
-static inline bool vitals_flag(const json_t *row, const char *key)
+static inline bool node_stats_flag(const json_t *row, const char *key)
 {
     return json_is_true(json_object_get(row, key));
 }
-static inline const char *vitals_text(const json_t *row, const char *key)
+static inline const char *node_stats_text(const json_t *row, const char *key)
 {
     const char *text = json_string_value(json_object_get(row, key));
 

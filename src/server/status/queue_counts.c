@@ -48,7 +48,7 @@ struct counting {
     uint32_t node;
     struct buf *ids; /* a partition: those whose counts are still to come */
     struct buf *out;
-    struct api_past past; /* while a partition is entered */
+    struct api_samples past; /* while a partition is entered */
     int64_t now_ms;
     uint64_t opening_us; /* spent so far */
     bool out_of_time;
@@ -105,7 +105,7 @@ static void put_open_queue(struct counting *c, const struct queue *q)
                                 }},
                                0};
     count = (struct api_count){i.id, i.failed != 0, i.consumers, i.memory_bytes, .now = noted.levels};
-    count.span_ms = api_past_recall(&c->past, &noted, &count.before);
+    count.span_ms = api_samples_recall(&c->past, &noted, &count.before);
     if (c->noting) {
         noted.since_ms = noted.since_ms != 0 ? noted.since_ms : c->now_ms;
         buf_put(c->out, &noted, sizeof(noted));
@@ -185,7 +185,7 @@ static bool count_partition(struct counting *c, uint32_t index)
 
         (void)topology_pin(c->server->topology);
         partition_enter_background(p, PARTITION_NO_KEYS, &g);
-        api_past_init(&c->past, api_notes_of(c->server));
+        api_samples_init(&c->past, api_notes_of(c->server));
         do {
             if (i % AHEAD == 0) /* with very many queues, most of the time goes into waiting for memory */
                 queue_foresee(partition_queues(p), ids + i, MIN_OF(count - i, (size_t)AHEAD));
@@ -193,7 +193,7 @@ static bool count_partition(struct counting *c, uint32_t index)
                 ids[left++] = ids[i];
         } while (++i < count && !partition_is_wanted(p));
         (void)partition_leave(&g);
-        api_past_fini(&c->past);
+        api_samples_fini(&c->past);
         topology_unpin(c->server->topology);
     }
     c->ids[index].len = left * sizeof(*ids);

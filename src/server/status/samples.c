@@ -18,10 +18,10 @@ struct api_note {
 };
 
 struct api_notes {
-    struct mutex lock;                       /* taken under a partition's */
-    struct api_note *of[2] GUARDED_BY(lock); /* counted; the latest first */
-    struct amqp_past *node GUARDED_BY(lock); /* owned */
-    struct api_matches *matches;             /* owned, atomic; NULL while a request has them */
+    struct mutex lock;                          /* taken under a partition's */
+    struct api_note *of[2] GUARDED_BY(lock);    /* counted; the latest first */
+    struct amqp_samples *node GUARDED_BY(lock); /* owned */
+    struct api_matches *matches;                /* owned, atomic; NULL while a request has them */
 };
 
 static struct api_note *note_new(uint64_t at_us)
@@ -83,7 +83,7 @@ uint64_t api_notes_take(struct api_notes *n, struct server *s)
     note->next_id = api_counts_note(s, &note->queues);
     place_queues(note);
     mutex_lock(&n->lock);
-    amqp_past_note(&n->node, note->at_us, events, AMQP_EVENTS);
+    amqp_samples_note(&n->node, note->at_us, events, AMQP_EVENTS);
     oldest = n->of[1];
     n->of[1] = n->of[0];
     n->of[0] = note;
@@ -93,7 +93,7 @@ uint64_t api_notes_take(struct api_notes *n, struct server *s)
     return MAX_OF(rest_us, (uint64_t)AMQP_NOTE_EVERY_US);
 }
 
-void api_past_init(struct api_past *past, struct api_notes *n)
+void api_samples_init(struct api_samples *past, struct api_notes *n)
 {
     uint64_t now_us = clock_mono_us();
 
@@ -109,7 +109,7 @@ void api_past_init(struct api_past *past, struct api_notes *n)
     mutex_unlock(&n->lock);
 }
 
-void api_past_fini(struct api_past *past)
+void api_samples_fini(struct api_samples *past)
 {
     for (size_t i = 0; i < ARRAY_LEN(past->of); i++)
         note_unref(past->of[i].note);
@@ -136,7 +136,7 @@ static bool is_unchanged(const struct api_noted *then, const struct api_noted *n
 }
 
 /* A queue that was opened again has begun to count again. One that is new began at nothing. */
-uint64_t api_past_recall(struct api_past *past, struct api_noted *now, struct api_levels *ret)
+uint64_t api_samples_recall(struct api_samples *past, struct api_noted *now, struct api_levels *ret)
 {
     for (size_t i = 0; i < ARRAY_LEN(past->of); i++) {
         struct api_bookmark *b = &past->of[i];
@@ -163,7 +163,7 @@ json_t *api_notes_of_node(struct api_notes *n, struct server *s)
     struct api_events events = {0};
 
     mutex_lock(&n->lock);
-    span_ms = amqp_past_recall(n->node, clock_mono_us(), before, AMQP_EVENTS);
+    span_ms = amqp_samples_recall(n->node, clock_mono_us(), before, AMQP_EVENTS);
     mutex_unlock(&n->lock);
     amqp_front_events(s->amqp, now);
     api_events_add(&events, now, before, span_ms);

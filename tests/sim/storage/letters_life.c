@@ -96,24 +96,24 @@ static void do_route(struct run *r, struct letters_model *m)
 static void do_carry(struct run *r, struct letters_model *m, size_t max_bytes, bool answered)
 {
     struct buf letters = {0};
-    struct queue_parcel parcel = {.max_bytes = max_bytes, .read_cold = true, .out = &letters};
+    struct queue_message_batch message_batch = {.max_bytes = max_bytes, .read_cold = true, .out = &letters};
     struct queue_receipt receipt = {.source = SOURCE};
     int err;
 
     lane = lane || queue_lane_adopt(source) != 0;
-    err = lane ? queue_parcel_read(source, TARGET, &parcel) : ERR_NOT_FOUND;
+    err = lane ? queue_message_batch_read(source, TARGET, &message_batch) : ERR_NOT_FOUND;
     lane = err != ERR_NOT_FOUND;
     if (!lane)
         return;
     must(r, err);
     commit(r, m);
     receipt.letters = buf_slice(&letters);
-    must(r, queue_parcel_take(target, &receipt, m->now_ms));
+    must(r, queue_message_batch_take(target, &receipt, m->now_ms));
     buf_fini(&letters);
     if (!answered)
         return;
     commit(r, m);
-    queue_parcel_done(source, TARGET, receipt.end);
+    queue_message_batch_done(source, TARGET, receipt.end);
 }
 
 static void do_tick(struct letters_model *m, int64_t ms)

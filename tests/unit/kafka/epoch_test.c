@@ -1,4 +1,4 @@
-/* Leader epochs on a node alone: whatever a client is told of one, it can ask with it, and the log knows it.
+/* Leader epochs on a standalone node: whatever a client is told of one, it can ask with it, and the log knows it.
  */
 #include <criterion/criterion.h>
 

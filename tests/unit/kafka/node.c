@@ -127,7 +127,7 @@ void node_stop(struct node *n)
 {
     workers_run_each(n->workers, close_front, n);
     kafka_front_stop(n->front);
-    kafka_front_end_errands(n->front);
+    kafka_front_end_rpcs(n->front);
     partitions_stop(n->partitions);
     workers_stop(n->workers);
     partitions_join(n->partitions);

@@ -4,7 +4,7 @@
 #include "cluster/topology/reassignment.h"
 #include "world.h"
 
-static struct topo_wish wish;
+static struct topo_reassignment wish;
 
 static void six(void)
 {
@@ -19,11 +19,11 @@ static void wish_elsewhere(void)
 {
     struct buf command = {0};
 
-    wish = (struct topo_wish){.origin = topo_replicas(world_at(0))};
+    wish = (struct topo_reassignment){.origin = topo_replicas(world_at(0))};
     for (uint32_t id = 6; id >= 1; id--)
         if (!topo_set_has(&wish.origin, id))
             topo_set_add(&wish.replicas, id);
-    topo_cmd_wish(&command, 0, &wish);
+    topo_cmd_reassignment(&command, 0, &wish);
     cr_assert_eq(world_apply(&command), 0);
 }
 
@@ -37,7 +37,7 @@ Test(wish, all_replicas_move_and_stay_while_others_make_up_for_them, .init = six
         (void)world_catch_up();
     }
     cr_assert_lt(world_settle(100), 100);
-    cr_assert(topo_wish_is_met(&wish, world_at(0)));
+    cr_assert(topo_reassignment_is_met(&wish, world_at(0)));
     cr_assert_eq(world_at(0)->leader, wish.replicas.nodes[0]);
 }
 
@@ -71,5 +71,5 @@ Test(wish, a_lost_node_is_replaced_until_it_is_back, .init = six, .fini = world_
     cr_assert_eq(world_state(lost, TOPO_NODE_ACTIVE), 0);
     world_fact(lost)->state_ms = world.o.settle_ms;
     cr_assert_lt(world_settle(100), 100);
-    cr_assert(topo_wish_is_met(&wish, world_at(0)));
+    cr_assert(topo_reassignment_is_met(&wish, world_at(0)));
 }

@@ -23,20 +23,20 @@ static void add(struct partition_guard *g, struct outbox_lane to, unsigned count
     outbox_draft_fini(&d);
 }
 
-/* The offsets of a parcel count up by one. Returns the first; -1: the lane is empty. */
-static int64_t read_parcel(const struct partition_guard *g, size_t max_bytes, int64_t count)
+/* The offsets of a message batch count up by one. Returns the first; -1: the lane is empty. */
+static int64_t read_message_batch(const struct partition_guard *g, size_t max_bytes, int64_t count)
 {
-    struct buf parcel = {0};
+    struct buf message_batch = {0};
     struct outbox_intent i;
     int64_t first = -1, n = 0;
 
-    (void)outbox_parcel_read(g, lane, max_bytes, &parcel);
-    for (struct reader in = reader_of(buf_slice(&parcel)); outbox_intent_next(&in, &i); n++) {
+    (void)outbox_message_batch_read(g, lane, max_bytes, &message_batch);
+    for (struct reader in = reader_of(buf_slice(&message_batch)); outbox_intent_next(&in, &i); n++) {
         first = n == 0 ? i.offset : first;
         cr_assert_eq(i.offset, first + n);
     }
     cr_assert_eq(n, count);
-    buf_fini(&parcel);
+    buf_fini(&message_batch);
     return first;
 }
 
@@ -54,13 +54,13 @@ Test(outbox, offsets_never_go_back_though_an_empty_lane_leaves_nothing)
             int64_t first;
 
             add(&g, lane, 50);
-            first = read_parcel(&g, 1, 1);
+            first = read_message_batch(&g, 1, 1);
             cr_assert_geq(first, end);
-            cr_assert_eq(outbox_parcel_done(&g, lane, first + 20), 20);
-            cr_assert_eq(outbox_parcel_done(&g, lane, first + 20), 0);
-            cr_assert_eq(read_parcel(&g, 1 << 20, 30), first + 20);
+            cr_assert_eq(outbox_message_batch_done(&g, lane, first + 20), 20);
+            cr_assert_eq(outbox_message_batch_done(&g, lane, first + 20), 0);
+            cr_assert_eq(read_message_batch(&g, 1 << 20, 30), first + 20);
             end = first + 50;
-            cr_assert_eq(outbox_parcel_done(&g, lane, end), 30);
+            cr_assert_eq(outbox_message_batch_done(&g, lane, end), 30);
             cr_assert_eq(kv_db_size(g.kv.kv, KV_DB_INTERNAL), 0);
         }
         cr_assert_eq(partition_leave(&g), 0);
@@ -80,7 +80,7 @@ Test(outbox, a_lane_is_full_by_itself_until_it_has_shrunk)
     add(&g, other, 1);
     add(&g, lane, 100);
     cr_assert(outbox_is_full(&g, lane.id) && !outbox_is_full(&g, 9));
-    cr_assert_eq(outbox_parcel_done(&g, lane, read_parcel(&g, 1, 1) + 90), 90);
+    cr_assert_eq(outbox_message_batch_done(&g, lane, read_message_batch(&g, 1, 1) + 90), 90);
     cr_assert_not(outbox_has_full_lane(&g));
     cr_assert_eq(partition_leave(&g), 0);
     rig_close(&r);
@@ -105,7 +105,7 @@ Test(outbox, each_topic_partition_has_a_lane_that_is_found_while_something_is_le
     partition_enter_background(partitions_get(r.ps, 0), 0, &g);
     add(&g, lane, 3);
     add(&g, (struct outbox_lane){.id = lane.id, .index = lane.index + 1}, 2);
-    cr_assert_eq(outbox_parcel_done(&g, lane, read_parcel(&g, 1 << 20, 3) + 1), 1);
+    cr_assert_eq(outbox_message_batch_done(&g, lane, read_message_batch(&g, 1 << 20, 3) + 1), 1);
     cr_assert_eq(outbox_scan(&g, 0, count_lane, &lanes), 0);
     cr_assert_eq(lanes, 2);
     cr_assert_eq(partition_leave(&g), 0);
@@ -127,7 +127,7 @@ Test(outbox, a_short_intent_does_not_overtake_one_that_the_parcel_has_no_room_fo
     outbox_draft_stop(&d, lane, 0, 0);
     outbox_add(&g, &d);
     outbox_draft_fini(&d);
-    (void)read_parcel(&g, 1500, 1);
+    (void)read_message_batch(&g, 1500, 1);
     cr_assert_eq(partition_leave(&g), 0);
     rig_close(&r);
     rig_fini(&r);

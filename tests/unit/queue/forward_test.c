@@ -445,7 +445,7 @@ Test(forward, a_queue_that_is_spared_ends_later_unless_a_consumer_came)
     }
 }
 
-static void note_bequest(void *arg, uint32_t partition, int32_t epoch, struct slice ids)
+static void note_handoff(void *arg, uint32_t partition, int32_t epoch, struct slice ids)
 {
     (void)partition, (void)epoch;
     buf_put_slice(arg, ids);
@@ -465,7 +465,7 @@ Test(forward, a_leader_that_steps_down_names_the_auto_delete_queues_that_had_a_c
     static struct taster t;
     struct buf ids = {0};
 
-    queue_table_on_bequest(f.table, note_bequest, &ids);
+    queue_table_on_handoff(f.table, note_handoff, &ids);
     taster_init(&t, &f);
     (void)open_auto_delete(7);
     cr_assert_eq(queue_consumer_add(open_auto_delete(8), &t.c, f.now_ms), 0);
@@ -488,7 +488,7 @@ Test(forward, a_queue_that_was_bequeathed_ends_unless_it_is_in_use)
 
         if (use == DECLARED_BEFORE)
             queue_touch(q, f.now_ms);
-        queue_take_bequest(q, 0);
+        queue_take_handoff(q, 0);
         if (use == DECLARED_AFTER)
             queue_touch(q, f.now_ms);
         queue_table_end_sparing(f.table, QUEUE_SPARED_MS);

@@ -79,35 +79,36 @@ static bool all_gone(const void *arg, uint64_t id)
 static int take(uint64_t target, uint64_t from, struct slice letters, int64_t *ret_end)
 {
     struct queue_receipt r = {.source = from, .letters = letters, .gone = all_gone};
-    int err = queue_parcel_take(fixture_queue(&f, target, true), &r, f.now_ms);
+    int err = queue_message_batch_take(fixture_queue(&f, target, true), &r, f.now_ms);
 
     *ret_end = r.end;
     return err;
 }
 
-static int read_parcel(struct queue *q, uint64_t target, size_t max_bytes, struct buf *out)
+static int read_message_batch(struct queue *q, uint64_t target, size_t max_bytes, struct buf *out)
 {
     while (queue_lane_adopt(q) != 0)
         ;
     for (uint32_t i = 0; i < q->extra->lane_count; i++) {
         if (q->extra->lanes[i].target == target)
-            return queue_parcel_read(
-                q, target, &(struct queue_parcel){.max_bytes = max_bytes, .read_cold = true, .out = out});
+            return queue_message_batch_read(
+                q, target,
+                &(struct queue_message_batch){.max_bytes = max_bytes, .read_cold = true, .out = out});
     }
     return ERR_NOT_FOUND;
 }
 
-/* One parcel; the source hears of it when it is `answered`. */
+/* One message batch; the source hears of it when it is `answered`. */
 static int carry(struct queue *q, uint64_t target, size_t max_bytes, bool answered)
 {
     struct buf letters = {0};
     int64_t end = 0;
-    int err = read_parcel(q, target, max_bytes, &letters);
+    int err = read_message_batch(q, target, max_bytes, &letters);
 
     if (err == 0)
         err = take(target, SOURCE, buf_slice(&letters), &end);
     if (err == 0 && answered)
-        queue_parcel_done(q, target, end);
+        queue_message_batch_done(q, target, end);
     queue_table_flush(q->table, NULL);
     buf_fini(&letters);
     return err;
@@ -405,7 +406,7 @@ Test(letters, a_target_that_is_down_costs_little_and_holds_up_nobody)
     for (uint64_t i = 0; i < 100; i++) {
         publish_n(&f, q, i * 500, 500);
         route(q);
-        queue_parcel_done(q, FIRST, INT64_MAX);
+        queue_message_batch_done(q, FIRST, INT64_MAX);
         queue_table_flush(f.table, NULL);
     }
     queue_info(q, &info);
@@ -533,7 +534,7 @@ Test(letters, deleted_sources_are_forgotten_and_nonsense_is_refused)
 
     reject_n(source(), 0, 1);
     route(source());
-    cr_assert_eq(read_parcel(source(), FIRST, 1, &letters), 0);
+    cr_assert_eq(read_message_batch(source(), FIRST, 1, &letters), 0);
     for (size_t n = 0; n < letters.len; n++)
         cr_assert_eq(take(FIRST, SOURCE, slice_of(letters.data, n), &end), ERR_MALFORMED);
     for (uint64_t from = 99; from < 300; from++)
@@ -549,16 +550,16 @@ Test(letters, deleted_sources_are_forgotten_and_nonsense_is_refused)
 Test(letters, a_parcel_waits_for_its_last_intent_and_stays_while_its_target_is_down)
 {
     struct buf letters = {0};
-    struct queue_parcel p = {.max_bytes = 1 << 16, .read_cold = true, .out = &letters};
+    struct queue_message_batch p = {.max_bytes = 1 << 16, .read_cold = true, .out = &letters};
     struct queue_letter l;
 
     reject_n(source(), 0, 3);
     route(source());
     cr_assert_eq(queue_lane_adopt(source()), FIRST);
-    cr_assert_eq(queue_parcel_read(source(), FIRST, &p), 0);
+    cr_assert_eq(queue_message_batch_read(source(), FIRST, &p), 0);
     for (struct reader in = reader_of(buf_slice(&letters)); queue_letter_next(&in, &l);)
         cr_assert_lt(l.offset, p.end);
-    queue_parcel_failed(source(), FIRST);
+    queue_message_batch_failed(source(), FIRST);
     cr_assert(queue_has_letters(source()) && !queue_letters_move(source()));
     buf_fini(&letters);
 }
@@ -613,7 +614,7 @@ Test(letters, a_deleted_source_is_remembered_while_it_sends)
 
     reject_n(source(), 0, 1);
     route(source());
-    cr_assert_eq(read_parcel(source(), FIRST, 1, &letters), 0);
+    cr_assert_eq(read_message_batch(source(), FIRST, 1, &letters), 0);
     for (uint64_t i = 0; i < 2 * SOURCES; i++)
         cr_assert_eq(take(FIRST, 100 + i / 2, buf_slice(&letters), &end), 0);
     cr_assert_eq(queue_ready(fixture_queue(&f, FIRST, true)), SOURCES);

@@ -1,4 +1,4 @@
-/* Gleaning: what a replica takes from the others when it is elected after its start, and what it must not.
+/* Tail recovery: what a replica takes from the others when it is elected after its start, and what it must not.
  * Node 1 leads first, then node 2. */
 #include <criterion/criterion.h>
 #include <string.h>

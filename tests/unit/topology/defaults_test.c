@@ -93,7 +93,7 @@ Test(defaults, a_new_or_restored_node_keeps_what_all_others_kept)
     cr_assert_null(topo_defaults(&s.v, 1).data);
     set(&s, 1, "retention.bytes", "7");
     set(&s, 2, "retention.bytes", "7");
-    topo_refound(&s, &restored);
+    topo_from_backup(&s, &restored);
     cr_assert_eq(number_on(&s, restored.node_id, "retention.bytes"), 7);
     topo_state_free(&s);
 }
@@ -113,7 +113,7 @@ Test(defaults, of_retentions_that_differ_a_new_or_restored_node_gets_the_longest
     set(&s, TOPO_ALL_NODES, "retention.ms", "60");
     set(&s, 1, "retention.ms", "70");
     set(&s, 3, "retention.ms", "80");
-    topo_refound(&s, &restored);
+    topo_from_backup(&s, &restored);
     cr_assert_eq(number_on(&s, restored.node_id, "retention.ms"), 90);
     topo_state_free(&s);
 }
@@ -133,7 +133,7 @@ Test(defaults, a_longer_retention_of_the_cluster_outlasts_the_values_of_its_node
     cr_assert_eq(number_on(&s, 2, "retention.ms"), -1);
     cr_assert_eq(number_on(&s, 2, "retention.bytes"), 7);
     set(&s, 2, "retention.ms", "10");
-    topo_refound(&s, &restored);
+    topo_from_backup(&s, &restored);
     cr_assert_eq(number_on(&s, restored.node_id, "retention.ms"), -1);
     topo_state_free(&s);
 }
@@ -147,7 +147,7 @@ Test(defaults, below_their_level_none_is_inherited_or_shared)
     s.v.level = 6;
     set(&s, 1, "retention.ms", "1");
     cr_assert_eq(number_on(&s, 1, "retention.ms"), 0);
-    topo_refound(&s, &restored);
+    topo_from_backup(&s, &restored);
     cr_assert_null(topo_config(&s.v, "kafka_broker.0").data);
     topo_state_free(&s);
 }

@@ -113,7 +113,8 @@ struct scan {
 static void add_record(void *arg, size_t which, const struct record *r)
 {
     struct scan *c = arg;
-    int64_t offset = c->of_source ? trail_translate(&c->topic->lanes[which]->trail, r->offset) : r->offset;
+    int64_t offset =
+        c->of_source ? offset_map_translate(&c->topic->lanes[which]->offset_map, r->offset) : r->offset;
     uint64_t key = move_hash(which, r->key),
              hash = move_hash_number(move_hash_number(key, offset), r->timestamp);
 
@@ -162,7 +163,7 @@ static bool sum_up(struct scan *c, bool of_source, struct move_sum *ret)
 
     for (int32_t i = 0; i < t->count; i++) {
         const struct lane *lane = t->lanes[i];
-        int64_t start = trail_translate(&lane->trail, c->source_starts[i]);
+        int64_t start = offset_map_translate(&lane->offset_map, c->source_starts[i]);
 
         c->each[i] = &c->cursors[i];
         c->cursors[i] = of_source ? (struct cursor){.part = lane->from.part,
@@ -224,7 +225,7 @@ static bool compare_topic(struct scan *c, const struct move_topic *t, json_t *ro
     c->target_starts = mem_calloc(n, sizeof(int64_t));
     fine = sum_up_both(c, &source, &target);
     for (size_t i = 0; i < n; i++)
-        same &= trail_keeps_offsets(&t->lanes[i]->trail);
+        same &= offset_map_keeps_offsets(&t->lanes[i]->offset_map);
     if (fine && c->expired != 0)
         side_warn(&c->m->target, "topic %s: retention has deleted %llu records that %s still has",
                   t->from->name, (unsigned long long)c->expired, c->m->source.options.server);
@@ -272,7 +273,8 @@ bool move_compare(struct move *m, json_t *rows)
     bool fine = true;
 
     for (size_t i = 0; i < m->count; i++)
-        total += 2 * (uint64_t)(m->lanes[i]->trail.target - trail_translate(&m->lanes[i]->trail, 0));
+        total += 2 * (uint64_t)(m->lanes[i]->offset_map.target -
+                                offset_map_translate(&m->lanes[i]->offset_map, 0));
     progress_begin(&c.progress, "compare", total);
     for (size_t i = 0; fine && i < m->topic_count; i++)
         fine = m->topics[i] == NULL || compare_topic(&c, m->topics[i], rows);

@@ -15,40 +15,41 @@ static bool refuse(struct move *m, const struct lane *lane, int64_t end)
 {
     const char *topic = lane->to->topic->name;
 
-    if (end < lane->trail.target)
+    if (end < lane->offset_map.target)
         return side_fail(&m->target,
                          "topic %s, partition %d: it ends at offset %lld, but %lld were copied to it; delete "
                          "the target topic to start over",
-                         topic, lane->to->index, (long long)end, (long long)lane->trail.target);
+                         topic, lane->to->index, (long long)end, (long long)lane->offset_map.target);
     if (lane->returns)
         return side_fail(
             &m->target,
             "topic %s, partition %d received records after it was copied to %s (it ends at offset %lld, not "
             "%lld); finish that migration first, or exclude the topic with --topics",
-            topic, lane->to->index, m->source.options.server, (long long)end, (long long)lane->trail.target);
+            topic, lane->to->index, m->source.options.server, (long long)end,
+            (long long)lane->offset_map.target);
     return side_fail(&m->target,
                      "topic %s, partition %d holds records that are not from %s (it ends at offset %lld, not "
                      "%lld); exclude it with --topics, or delete the target topic if the records are not "
                      "needed and no other migration is running",
                      topic, lane->to->index, m->source.options.server, (long long)end,
-                     (long long)lane->trail.target);
+                     (long long)lane->offset_map.target);
 }
 
 static bool settle(struct move *m, struct lane *lane)
 {
-    int64_t end = lane->to->offset, before = lane->trail.target;
+    int64_t end = lane->to->offset, before = lane->offset_map.target;
 
-    if (!lane->trail.begun && end != 0) { /* it may be empty all the same */
+    if (!lane->offset_map.begun && end != 0) { /* it may be empty all the same */
         if (!side_offsets(&m->target, &lane->to, 1, SIDE_START))
             return false;
         if (lane->to->offset == end)
-            lane->trail.target = end;
+            lane->offset_map.target = end;
     }
-    if (!trail_settle(&lane->trail, end))
+    if (!offset_map_settle(&lane->offset_map, end))
         return refuse(m, lane, end);
     m->copied += lane->fresh ? 0 : (uint64_t)(end - before);
     if (lane->unsure || end != before)
-        cursor_seek(&lane->from, lane->trail.source);
+        cursor_seek(&lane->from, lane->offset_map.source);
     lane->unsure = false;
     return true;
 }
@@ -104,7 +105,7 @@ static bool pack(struct move *m, struct lane *lane, enum batch_codec codec)
     struct slice plain;
     struct batch_header h;
 
-    batch_set_producer(&m->builder, lane->producer, 0, (int32_t)(lane->trail.target & INT32_MAX));
+    batch_set_producer(&m->builder, lane->producer, 0, (int32_t)(lane->offset_map.target & INT32_MAX));
     plain = batch_finish(&m->builder);
     lane->batch_records = m->builder.count;
     if (codec == BATCH_NONE) {
@@ -133,7 +134,7 @@ static bool make_batch(struct move *m, struct lane *lane, size_t room)
 {
     const struct record *r = look(m, lane);
     uint16_t codec = lane->from.header.attributes & BATCH_ATTR_CODEC;
-    struct trail_draft draft = {0};
+    struct offset_map_draft draft = {0};
     struct buf body = {0};
 
     if (r == NULL)
@@ -145,7 +146,7 @@ static bool make_batch(struct move *m, struct lane *lane, size_t room)
     batch_begin(&m->builder, r->timestamp);
     do {
         add_record(&m->builder, r, &body);
-        trail_draft_add(&draft, r->offset);
+        offset_map_draft_add(&draft, r->offset);
         cursor_pass(&lane->from);
         r = look(m, lane);
     } while (r != NULL && draft.runs.len < RUNS_BYTES &&
@@ -192,7 +193,7 @@ static bool take_outcome(struct move *m, struct lane *lane)
         return true;
     }
     m->copied += (uint64_t)lane->batch_records;
-    return (lane->to->offset == lane->trail.target && trail_settle(&lane->trail, end)) ||
+    return (lane->to->offset == lane->offset_map.target && offset_map_settle(&lane->offset_map, end)) ||
            refuse(m, lane, end);
 }
 

@@ -1,4 +1,4 @@
-/* The committed offsets of consumer groups, translated by the trails. An offset that is further at the target
+/* The committed offsets of consumer groups, translated by the offset maps. An offset that is further at the target
  * stays: its consumers have gone on there. */
 #include "base/check.h"
 #include "base/mem.h"
@@ -59,7 +59,7 @@ static void take_offset(struct group *g, struct lane *lane, struct kin *in, bool
         known->theirs = committed;
     if (!of_source || known != NULL || committed < 0)
         return;
-    added.wanted = trail_translate(&lane->trail, committed);
+    added.wanted = offset_map_translate(&lane->offset_map, committed);
     /* In front of the log's start a consumer would be reset, by default to its end. */
     added.wanted = MAX_OF(added.wanted, lane->to->offset);
     buf_put_slice(&added.metadata, metadata);

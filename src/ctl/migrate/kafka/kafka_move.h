@@ -20,8 +20,8 @@ struct lane {
     struct move_topic *topic; /* borrowed */
     struct cursor from;
     struct side_part *to; /* borrowed */
-    struct trail trail;
-    struct trail reverse; /* while the journals are read */
+    struct offset_map offset_map;
+    struct offset_map reverse; /* while the journals are read */
     int64_t producer;
     struct buf batch; /* that is under way */
     int32_t batch_records;
@@ -71,9 +71,9 @@ struct lane *move_lane(const struct move_topic *t, int64_t index);            /*
 int64_t move_setting(const struct move_topic *t, const char *name, int64_t otherwise);
 
 /* offset_map_topic.c */
-bool move_read_journals(struct move *m); /* into the trails of the fresh lanes */
-/* Adds the lane's entry to its trail and to m->entries; frees the draft. */
-void move_add_entry(struct move *m, struct lane *lane, struct trail_draft *draft);
+bool move_read_journals(struct move *m); /* into the offset maps of the fresh lanes */
+/* Adds the lane's entry to its offset map and to m->entries; frees the draft. */
+void move_add_entry(struct move *m, struct lane *lane, struct offset_map_draft *draft);
 bool move_entries_are_full(const struct move *m);
 bool move_write_entries(struct move *m);
 bool move_write_positions(struct move *m, bool only_fresh); /* of lanes that are sure */

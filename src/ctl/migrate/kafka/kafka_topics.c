@@ -354,7 +354,7 @@ static bool start_lanes(struct move *m)
         !side_offsets(&m->source, m->source_parts, m->count, SIDE_START))
         return false;
     for (size_t i = 0; i < m->count; i++)
-        if (m->lanes[i]->fresh && !m->lanes[i]->trail.begun)
+        if (m->lanes[i]->fresh && !m->lanes[i]->offset_map.begun)
             cursor_seek(m->cursors[i], m->source_parts[i]->offset);
     if (!create_journal(&m->target) || !move_write_positions(m, true))
         return false;
@@ -465,8 +465,8 @@ void move_free_topics(struct move *m)
             continue;
         for (int32_t k = 0; k < t->count; k++) {
             cursor_seek(&t->lanes[k]->from, 0);
-            trail_fini(&t->lanes[k]->trail);
-            trail_fini(&t->lanes[k]->reverse);
+            offset_map_fini(&t->lanes[k]->offset_map);
+            offset_map_fini(&t->lanes[k]->reverse);
             buf_fini(&t->lanes[k]->batch);
             mem_free(t->lanes[k]);
         }

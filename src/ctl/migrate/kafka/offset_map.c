@@ -16,13 +16,13 @@ struct entry {
     struct reader runs;
 };
 
-static struct run *runs_of(const struct trail *l, size_t *ret_count)
+static struct run *runs_of(const struct offset_map *l, size_t *ret_count)
 {
     *ret_count = l->runs.len / sizeof(struct run);
     return (struct run *)(void *)l->runs.data;
 }
 
-void trail_fini(struct trail *l)
+void offset_map_fini(struct offset_map *l)
 {
     buf_fini(&l->runs);
     buf_fini(&l->doubts);
@@ -30,7 +30,7 @@ void trail_fini(struct trail *l)
 
 /* ---- entries ---- */
 
-static void end_run(struct trail_draft *d)
+static void end_run(struct offset_map_draft *d)
 {
     if (d->count == 0)
         return;
@@ -39,7 +39,7 @@ static void end_run(struct trail_draft *d)
     d->count = 0;
 }
 
-void trail_draft_add(struct trail_draft *d, int64_t source_offset)
+void offset_map_draft_add(struct offset_map_draft *d, int64_t source_offset)
 {
     if (source_offset != d->first + d->count)
         end_run(d);
@@ -47,7 +47,8 @@ void trail_draft_add(struct trail_draft *d, int64_t source_offset)
         d->first = source_offset;
 }
 
-void trail_draft_finish(struct trail_draft *d, const struct trail *l, int64_t source_next, struct buf *out)
+void offset_map_draft_finish(struct offset_map_draft *d, const struct offset_map *l, int64_t source_next,
+                             struct buf *out)
 {
     end_run(d);
     buf_put_u8(out, FORMAT);
@@ -80,7 +81,7 @@ static bool read_entry(struct slice bytes, struct entry *ret)
     return !r.bad;
 }
 
-static void adopt(struct trail *l, struct entry *e)
+static void adopt(struct offset_map *l, struct entry *e)
 {
     while (reader_left(&e->runs) != 0) {
         struct run next = {.source = (int64_t)reader_uvarint(&e->runs), .target = l->target};
@@ -98,7 +99,7 @@ static void adopt(struct trail *l, struct entry *e)
     l->source = e->source_next;
 }
 
-bool trail_settle(struct trail *l, int64_t end)
+bool offset_map_settle(struct offset_map *l, int64_t end)
 {
     struct reader doubts = reader_of(buf_slice(&l->doubts));
     struct entry e, arrived = {.target_next = -1};
@@ -116,7 +117,7 @@ bool trail_settle(struct trail *l, int64_t end)
     return true;
 }
 
-bool trail_note(struct trail *l, struct slice entry)
+bool offset_map_note(struct offset_map *l, struct slice entry)
 {
     struct entry e;
 
@@ -124,7 +125,7 @@ bool trail_note(struct trail *l, struct slice entry)
         return false;
     if (e.target < l->target) /* it was sent again, or by a run that had been killed */
         return true;
-    if (!trail_settle(l, e.target)) {
+    if (!offset_map_settle(l, e.target)) {
         /* Only an entry without runs may jump: at the beginning, and behind what went the other way. */
         if (e.target_next != e.target)
             return false;
@@ -148,7 +149,7 @@ static int by_source(const void *a, const void *b)
     return x->source < y->source ? -1 : x->source > y->source;
 }
 
-void trail_add_reverse(struct trail *l, const struct trail *reverse)
+void offset_map_add_reverse(struct offset_map *l, const struct offset_map *reverse)
 {
     size_t n;
     struct run *runs = runs_of(reverse, &n);
@@ -166,7 +167,7 @@ void trail_add_reverse(struct trail *l, const struct trail *reverse)
     }
 }
 
-int64_t trail_translate(const struct trail *l, int64_t source_offset)
+int64_t offset_map_translate(const struct offset_map *l, int64_t source_offset)
 {
     size_t n, low = 0, high;
     const struct run *runs = runs_of(l, &n);
@@ -182,7 +183,7 @@ int64_t trail_translate(const struct trail *l, int64_t source_offset)
     return low == n ? l->target : runs[low].target + MAX_OF(source_offset - runs[low].source, (int64_t)0);
 }
 
-bool trail_keeps_offsets(const struct trail *l)
+bool offset_map_keeps_offsets(const struct offset_map *l)
 {
     size_t n;
     const struct run *runs = runs_of(l, &n);

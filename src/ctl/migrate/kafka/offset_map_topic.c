@@ -1,4 +1,4 @@
-/* The topic at the target that holds the entries of all trails. A record's key names what is copied:
+/* The topic at the target that holds the entries of all offset maps. A record's key names what is copied:
  *
  *   lslice topic, uvarint partition, lslice the source's cluster id, the topic's ids at source and target
  *
@@ -51,7 +51,7 @@ static void replay_entry(void *arg, size_t which, const struct record *r)
     buf_clear(&p->key);
     put_key(&p->key, p->m, lane, reverse);
     if (slice_eq(r->key, buf_slice(&p->key)) &&
-        !trail_note(reverse ? &lane->reverse : &lane->trail, r->value))
+        !offset_map_note(reverse ? &lane->reverse : &lane->offset_map, r->value))
         (void)side_fail(p->side, "topic " MOVE_JOURNAL " is corrupt at offset %lld", (long long)r->offset);
 }
 
@@ -87,21 +87,21 @@ bool move_read_journals(struct move *m)
         /* Others have written in between if it went the other way, so the sequence begins again. */
         lane->producer = producers + (lane->reverse.source & UINT32_MAX);
         lane->returns = lane->reverse.begun;
-        trail_add_reverse(&lane->trail, &lane->reverse);
-        trail_fini(&lane->reverse);
+        offset_map_add_reverse(&lane->offset_map, &lane->reverse);
+        offset_map_fini(&lane->reverse);
     }
     return true;
 }
 
 /* ---- writing ---- */
 
-void move_add_entry(struct move *m, struct lane *lane, struct trail_draft *draft)
+void move_add_entry(struct move *m, struct lane *lane, struct offset_map_draft *draft)
 {
     struct buf key = {0}, entry = {0};
 
     put_key(&key, m, lane, false);
-    trail_draft_finish(draft, &lane->trail, lane->from.next, &entry);
-    CHECK(trail_note(&lane->trail, buf_slice(&entry)));
+    offset_map_draft_finish(draft, &lane->offset_map, lane->from.next, &entry);
+    CHECK(offset_map_note(&lane->offset_map, buf_slice(&entry)));
     if (batch_is_empty(&m->entries))
         batch_begin(&m->entries, clock_wall_ms());
     batch_add(&m->entries, m->entries.base_timestamp, buf_slice(&key), buf_slice(&entry));
@@ -135,7 +135,7 @@ bool move_write_positions(struct move *m, bool only_fresh)
 {
     for (size_t i = 0; i < m->count; i++) {
         if (m->lanes[i]->fresh || !only_fresh)
-            move_add_entry(m, m->lanes[i], &(struct trail_draft){0});
+            move_add_entry(m, m->lanes[i], &(struct offset_map_draft){0});
         if (move_entries_are_full(m) && !move_write_entries(m))
             return false;
     }

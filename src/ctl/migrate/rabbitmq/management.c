@@ -183,7 +183,7 @@ static bool stays(const struct kind *k, const json_t *item, const char *user)
     if (strcmp(k->list, "parameters") == 0)
         return begins(item, "component", "shovel") || begins(item, "component", "federation");
     return !json_is_object(item) || strcmp(management_name(item, "user"), user) == 0 ||
-           begins(item, "name", HAUL_PREFIX) || begins(item, "source", HAUL_PREFIX) ||
+           begins(item, "name", SHOVEL_PREFIX) || begins(item, "source", SHOVEL_PREFIX) ||
            (strcmp(k->list, "queues") == 0 && begins(item, "name", "amq.")) ||
            (strcmp(management_name(item, "destination_type"), "queue") == 0 &&
             begins(item, "destination", "amq."));

@@ -7,23 +7,23 @@
 #include "base/hash.h"
 #include "base/mem.h"
 
-#define ID_FORM PARCEL_ID_PREFIX "%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64
+#define ID_FORM MESSAGE_BATCH_ID_PREFIX "%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64
 #define EXCHANGE_HEADER "x-moved-from-exchange"
 #define CONSUMER "gomsgctl"
 
 enum {
     CHANNEL = AMQP_LINK_CHANNEL,
-    ID_TEXT = sizeof(PARCEL_ID_PREFIX) + 50,
+    ID_TEXT = sizeof(MESSAGE_BATCH_ID_PREFIX) + 50,
     HELD_MAX = 1 << 30,
     SURPLUS_MAX = 1 << 17
 };
 
-static uint64_t parcel_bytes(const struct parcel *m)
+static uint64_t message_batch_bytes(const struct message_batch *m)
 {
     return m->key.len + m->properties.len + m->body.len;
 }
 
-static void parcel_fini(struct parcel *m)
+static void message_batch_fini(struct message_batch *m)
 {
     buf_fini(&m->key);
     buf_fini(&m->exchange);
@@ -31,23 +31,24 @@ static void parcel_fini(struct parcel *m)
     buf_fini(&m->body);
 }
 
-void parcels_fini(struct parcels *p)
+void message_batches_fini(struct message_batches *p)
 {
     for (size_t i = 0; i < p->n; i++)
-        parcel_fini(&p->all[i]);
+        message_batch_fini(&p->all[i]);
     mem_free(p->all);
-    *p = (struct parcels){0};
+    *p = (struct message_batches){0};
 }
 
 /* ---- headers ---- */
 
-static bool read_id(const struct amqp_value *v, struct parcel_id *ret)
+static bool read_id(const struct amqp_value *v, struct message_batch_id *ret)
 {
-    const size_t prefix = sizeof(PARCEL_ID_PREFIX) - 1;
+    const size_t prefix = sizeof(MESSAGE_BATCH_ID_PREFIX) - 1;
     uint64_t *parts[] = {&ret->way, &ret->mark, &ret->serial};
     char text[ID_TEXT] = {0}, *at = text + prefix - 1;
 
-    if (v->type != 'S' || v->bytes.len != ID_TEXT - 1 || memcmp(v->bytes.data, PARCEL_ID_PREFIX, prefix) != 0)
+    if (v->type != 'S' || v->bytes.len != ID_TEXT - 1 ||
+        memcmp(v->bytes.data, MESSAGE_BATCH_ID_PREFIX, prefix) != 0)
         return false;
     memcpy(text, v->bytes.data, v->bytes.len);
     for (size_t i = 0; i < ARRAY_LEN(parts) && *at == '-'; i++)
@@ -71,7 +72,7 @@ static bool take_header(struct slice *headers, struct buf *room, const char *nam
 }
 
 /* What is left is the same at each delivery and on both sides, so that the hash is. */
-static void read_headers(struct parcel *m, struct amqp_properties *p, bool of_stream, struct buf *room)
+static void read_headers(struct message_batch *m, struct amqp_properties *p, bool of_stream, struct buf *room)
 {
     struct amqp_value v;
 
@@ -81,7 +82,7 @@ static void read_headers(struct parcel *m, struct amqp_properties *p, bool of_st
     m->copies = amqp_table_find(p->headers, "CC", &v) || amqp_table_find(p->headers, "BCC", &v);
     m->task = !m->copies && !of_stream && amqp_table_find(p->headers, "task", &v) &&
               amqp_table_find(p->headers, "id", &v) && amqp_table_find(p->headers, "lang", &v);
-    if (amqp_table_find(p->headers, PARCEL_ID_HEADER, &v))
+    if (amqp_table_find(p->headers, MESSAGE_BATCH_ID_HEADER, &v))
         m->own_id = !read_id(&v, &m->id);
     if (amqp_table_find(p->headers, EXCHANGE_HEADER, &v) && v.type == 'S' && v.bytes.len <= UINT8_MAX) {
         buf_clear(&m->exchange);
@@ -89,7 +90,7 @@ static void read_headers(struct parcel *m, struct amqp_properties *p, bool of_st
         (void)take_header(&p->headers, room, EXCHANGE_HEADER);
     }
     if (!m->own_id)
-        (void)take_header(&p->headers, room, PARCEL_ID_HEADER);
+        (void)take_header(&p->headers, room, MESSAGE_BATCH_ID_HEADER);
     if (of_stream)
         (void)take_header(&p->headers, room, "x-stream-offset");
     (void)take_header(&p->headers, room, "x-delivery-count");
@@ -103,8 +104,8 @@ static uint64_t with_bytes(uint64_t hash, const struct buf *b)
     return siphash13(b->len == 0 ? (const uint8_t *)"" : b->data, b->len, hash, 0);
 }
 
-void parcel_put(const struct parcel *m, struct amqp_link *l, const char *exchange, struct slice key,
-                const struct parcel_id *id)
+void message_batch_put(const struct message_batch *m, struct amqp_link *l, const char *exchange,
+                       struct slice key, const struct message_batch_id *id)
 {
     struct buf headers = {0}, raw = {0};
     struct amqp_properties p;
@@ -114,7 +115,7 @@ void parcel_put(const struct parcel *m, struct amqp_link *l, const char *exchang
     buf_put_slice(&headers, p.headers);
     if (id != NULL) {
         snprintf(text, sizeof(text), ID_FORM, id->way, id->mark, id->serial);
-        amqp_table_put_str(&headers, PARCEL_ID_HEADER, slice_str(text));
+        amqp_table_put_str(&headers, MESSAGE_BATCH_ID_HEADER, slice_str(text));
     }
     if (!slice_eq(slice_str(exchange), buf_slice(&m->exchange)))
         amqp_table_put_str(&headers, EXCHANGE_HEADER, buf_slice(&m->exchange));
@@ -131,7 +132,7 @@ void parcel_put(const struct parcel *m, struct amqp_link *l, const char *exchang
 
 /* ---- taking ---- */
 
-static bool read_content(struct parcel *m, struct amqp_link *l, bool of_stream)
+static bool read_content(struct message_batch *m, struct amqp_link *l, bool of_stream)
 {
     struct buf raw = {0}, room = {0};
     struct amqp_properties p;
@@ -150,7 +151,7 @@ static bool read_content(struct parcel *m, struct amqp_link *l, bool of_stream)
 }
 
 /* basic.deliver and basic.get-ok. They are read here, since the codec wants a routing key to be UTF-8. */
-static bool read_one(struct parcel *m, struct amqp_link *l, const struct amqp_heard *h, bool of_stream)
+static bool read_one(struct message_batch *m, struct amqp_link *l, const struct amqp_heard *h, bool of_stream)
 {
     struct reader r = reader_of(h->fields);
 
@@ -170,20 +171,20 @@ static bool read_one(struct parcel *m, struct amqp_link *l, const struct amqp_he
 }
 
 /* RabbitMQ sends a stream in whole chunks, whatever the prefetch. What is dropped here is read again. */
-static bool take_one(struct parcels *p, struct amqp_link *l, const struct amqp_heard *h,
-                     const struct parcels_wish *wish)
+static bool take_one(struct message_batches *p, struct amqp_link *l, const struct amqp_heard *h,
+                     const struct message_batches_wish *wish)
 {
-    struct parcel surplus = {0}, *m = p->n == p->cap ? &surplus : &p->all[p->n++];
+    struct message_batch surplus = {0}, *m = p->n == p->cap ? &surplus : &p->all[p->n++];
     bool ok;
 
     if (m == &surplus && (wish->offset < 0 || p->dropped++ == SURPLUS_MAX))
         return amqp_link_fail(l, "received more messages than requested");
     ok = read_one(m, l, h, wish->offset >= 0);
     p->last_tag = m->tag;
-    parcel_fini(&surplus);
+    message_batch_fini(&surplus);
     if (!ok || m == &surplus)
         return ok;
-    p->bytes += parcel_bytes(m);
+    p->bytes += message_batch_bytes(m);
     if (p->bytes <= HELD_MAX)
         return true;
     snprintf(l->wire.why, sizeof(l->wire.why),
@@ -196,7 +197,8 @@ static bool unexpected(struct amqp_link *l, const struct amqp_heard *h)
     return amqp_link_fail(l, "received method %u.%u, expected a message", h->id >> 16, h->id & 0xffff);
 }
 
-static bool take_by_get(struct parcels *p, struct amqp_link *l, const struct parcels_wish *wish)
+static bool take_by_get(struct message_batches *p, struct amqp_link *l,
+                        const struct message_batches_wish *wish)
 {
     struct amqp_heard h;
 
@@ -212,7 +214,7 @@ static bool take_by_get(struct parcels *p, struct amqp_link *l, const struct par
     return true;
 }
 
-static bool subscribe(struct amqp_link *l, const struct parcels_wish *wish)
+static bool subscribe(struct amqp_link *l, const struct message_batches_wish *wish)
 {
     struct buf arguments = {0};
 
@@ -229,7 +231,8 @@ static bool subscribe(struct amqp_link *l, const struct parcels_wish *wish)
            amqp_link_expect(l, AMQP_ID_basic_consume_ok, NULL);
 }
 
-static bool take_by_consumer(struct parcels *p, struct amqp_link *l, const struct parcels_wish *wish)
+static bool take_by_consumer(struct message_batches *p, struct amqp_link *l,
+                             const struct message_batches_wish *wish)
 {
     struct amqp_heard h = {.id = AMQP_ID_basic_deliver};
     uint64_t until_us = UINT64_MAX;
@@ -257,7 +260,8 @@ static bool take_by_consumer(struct parcels *p, struct amqp_link *l, const struc
     return false;
 }
 
-bool parcels_take(struct parcels *p, struct amqp_link *l, const struct parcels_wish *wish)
+bool message_batches_take(struct message_batches *p, struct amqp_link *l,
+                          const struct message_batches_wish *wish)
 {
     CHECK(p->all == NULL && wish->most != 0);
     p->cap = wish->most;

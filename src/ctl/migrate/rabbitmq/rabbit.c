@@ -24,7 +24,7 @@
 enum { NAP_MS = 100, IDLE_SHARE = 4, DEFINE_US = 5000000, DEFINE_SHARE = 10 };
 
 struct row {
-    struct haul_queue queue;
+    struct shovel_queue queue;
     bool defined; /* by the source, when it was last asked */
     bool noted;   /* its note was said */
     uint64_t quota;
@@ -34,14 +34,14 @@ struct rabbit {
     const struct ctl_options *options;
     const struct verb *verb;
     struct transfer transfer;
-    struct haul haul;
-    struct amqp_door apis[HAUL_SIDES];
+    struct shovel shovel;
+    struct amqp_door apis[SHOVEL_SIDES];
     const char *journal, *management, *address;
     bool importing, verify;
     char *own_address, *peer_host, *cluster_id; /* owned */
     json_t *places;                             /* owned object: by key, the index of a row or a vhost */
     struct row **rows;                          /* owned, and each */
-    struct haul_vhost **vhosts;                 /* owned, and each */
+    struct shovel_vhost **vhosts;               /* owned, and each */
     size_t row_count, vhost_count;
     uint64_t define_us; /* when the definitions are next looked at */
     int code;
@@ -56,7 +56,7 @@ static void *with_room(void *array, size_t count)
                                       : mem_realloc(array, MAX_OF(2 * count, (size_t)1) * sizeof(void *));
 }
 
-static struct haul_vhost *vhost_of(struct rabbit *r, const char *name)
+static struct shovel_vhost *vhost_of(struct rabbit *r, const char *name)
 {
     char *key = mem_printf("vhost %s", name);
     const json_t *place = json_object_get(r->places, key);
@@ -65,7 +65,7 @@ static struct haul_vhost *vhost_of(struct rabbit *r, const char *name)
     if (place == NULL) {
         json_object_set_new(r->places, key, json_integer((json_int_t)i));
         r->vhosts = with_room(r->vhosts, r->vhost_count++);
-        r->vhosts[i] = mem_zalloc(sizeof(struct haul_vhost));
+        r->vhosts[i] = mem_zalloc(sizeof(struct shovel_vhost));
         r->vhosts[i]->name = mem_strdup(name);
     }
     mem_free(key);
@@ -84,7 +84,7 @@ static struct row *row_of(struct rabbit *r, const json_t *item, bool make)
         return place == NULL ? NULL : r->rows[json_integer_value(place)];
     }
     row = mem_zalloc(sizeof(*row));
-    row->queue = (struct haul_queue){.vhost = vhost_of(r, vhost), .name = mem_strdup(name), .key = key};
+    row->queue = (struct shovel_queue){.vhost = vhost_of(r, vhost), .name = mem_strdup(name), .key = key};
     json_object_set_new(r->places, key, json_integer((json_int_t)r->row_count));
     r->rows = with_room(r->rows, r->row_count);
     return r->rows[r->row_count++] = row;
@@ -111,8 +111,8 @@ static bool may_expire_queues(const json_t *definitions)
     return false;
 }
 
-static void take_limits(struct haul_queue *q, const json_t *item, const struct management_policies *policies,
-                        bool by_policy, bool to_gomsg)
+static void take_limits(struct shovel_queue *q, const json_t *item,
+                        const struct management_policies *policies, bool by_policy, bool to_gomsg)
 {
     const json_t *arguments = json_object_get(item, "arguments");
 
@@ -138,14 +138,14 @@ static void take_queues(struct rabbit *r, const json_t *source, const json_t *ta
         row->queue.stream = is_of_type(item, "stream");
         row->queue.quorum = is_of_type(item, "quorum");
         row->queue.auto_delete = json_is_true(json_object_get(item, "auto_delete"));
-        take_limits(&row->queue, item, policies, by_policy, r->haul.target_deduplicates);
+        take_limits(&row->queue, item, policies, by_policy, r->shovel.target_deduplicates);
     }
     json_array_foreach (json_object_get(target, "queues"), i, item) {
         if ((row = row_of(r, item, false)) == NULL)
             continue;
-        take_limits(&row->queue, item, policies, by_policy, r->haul.target_deduplicates);
+        take_limits(&row->queue, item, policies, by_policy, r->shovel.target_deduplicates);
         if (is_of_type(item, "stream") != row->queue.stream) {
-            haul_set_note(&row->queue, "it is a stream on one side only");
+            shovel_set_note(&row->queue, "it is a stream on one side only");
             row->queue.stuck = true;
         }
     }
@@ -169,22 +169,22 @@ static void say_added(const json_t *missing)
 static bool define(struct rabbit *r)
 {
     uint64_t began_us = clock_mono_us();
-    json_t *source = management_get(&r->apis[HAUL_SOURCE], &r->code);
-    json_t *target = source == NULL ? NULL : management_get(&r->apis[HAUL_TARGET], &r->code);
+    json_t *source = management_get(&r->apis[SHOVEL_SOURCE], &r->code);
+    json_t *target = source == NULL ? NULL : management_get(&r->apis[SHOVEL_TARGET], &r->code);
     json_t *missing =
-        target == NULL ? NULL : management_missing(source, target, r->haul.doors[HAUL_TARGET].user);
+        target == NULL ? NULL : management_missing(source, target, r->shovel.doors[SHOVEL_TARGET].user);
     bool ok = missing != NULL &&
-              (json_object_size(missing) == 0 || management_add(&r->apis[HAUL_TARGET], missing, &r->code));
+              (json_object_size(missing) == 0 || management_add(&r->apis[SHOVEL_TARGET], missing, &r->code));
 
     if (ok && json_object_size(missing) != 0) { /* new policies concern old queues, too */
         say_added(missing);
         json_decref(target);
-        target = management_get(&r->apis[HAUL_TARGET], &r->code);
+        target = management_get(&r->apis[SHOVEL_TARGET], &r->code);
         ok = target != NULL;
     }
     if (ok) {
-        r->haul.target_deduplicates = strcmp(management_name(target, "product_name"), "GoMsg") == 0;
-        r->haul.source_keeps_seals = strcmp(management_name(source, "product_name"), "GoMsg") == 0;
+        r->shovel.target_deduplicates = strcmp(management_name(target, "product_name"), "GoMsg") == 0;
+        r->shovel.source_keeps_seals = strcmp(management_name(source, "product_name"), "GoMsg") == 0;
         take_queues(r, source, target);
     }
     json_decref(source);
@@ -196,7 +196,7 @@ static bool define(struct rabbit *r)
 
 /* ---- rounds ---- */
 
-static void say_of(const struct haul_queue *q, const char *what)
+static void say_of(const struct shovel_queue *q, const char *what)
 {
     char *name = render_name(slice_str(q->name)), *vhost = render_name(slice_str(q->vhost->name));
 
@@ -206,11 +206,11 @@ static void say_of(const struct haul_queue *q, const char *what)
 }
 
 /* Of the last look. */
-static uint64_t waiting_in(struct rabbit *r, const struct haul_queue *q)
+static uint64_t waiting_in(struct rabbit *r, const struct shovel_queue *q)
 {
-    uint64_t done = q->stream ? journal_page(r->haul.journal, q->key)->next_offset : 0;
+    uint64_t done = q->stream ? journal_page(r->shovel.journal, q->key)->next_offset : 0;
 
-    return q->depth[HAUL_SOURCE] - MIN_OF(done, q->depth[HAUL_SOURCE]);
+    return q->depth[SHOVEL_SOURCE] - MIN_OF(done, q->depth[SHOVEL_SOURCE]);
 }
 
 /* Gives each queue its quota, and returns how many messages that is. A stream's depth may be too low. */
@@ -220,7 +220,7 @@ static uint64_t survey(struct rabbit *r, bool last)
 
     for (size_t i = 0; i < r->row_count; i++) {
         struct row *row = r->rows[i];
-        bool seen = row->defined && !row->queue.stuck && haul_look(&r->haul, &row->queue, HAUL_SOURCE);
+        bool seen = row->defined && !row->queue.stuck && shovel_look(&r->shovel, &row->queue, SHOVEL_SOURCE);
         uint64_t waiting = seen ? waiting_in(r, &row->queue) : 0;
 
         row->quota = last && !row->queue.stream ? waiting : UINT64_MAX;
@@ -232,13 +232,13 @@ static uint64_t survey(struct rabbit *r, bool last)
 /* Returns whether anything moved. */
 static bool take_turn(struct rabbit *r, struct row *row, bool last)
 {
-    struct haul_queue *q = &row->queue;
+    struct shovel_queue *q = &row->queue;
     uint64_t began_us = clock_mono_us();
     size_t n;
 
     if (!row->defined || (last && row->quota == 0))
         return false;
-    n = haul_turn(&r->haul, q, last ? row->quota : UINT64_MAX, last);
+    n = shovel_turn(&r->shovel, q, last ? row->quota : UINT64_MAX, last);
     if (last)
         row->quota = n == 0 || (q->stream && q->read_us >= began_us) ? 0 : row->quota - MIN_OF(n, row->quota);
     if (q->note != NULL && !row->noted && !last)
@@ -252,27 +252,28 @@ static bool take_round(struct rabbit *r, bool last, struct progress *bar, uint64
 {
     bool moved = false;
 
-    for (size_t i = 0; i < r->row_count && !r->haul.given_up; i++) {
+    for (size_t i = 0; i < r->row_count && !r->shovel.given_up; i++) {
         moved |= take_turn(r, r->rows[i], last);
         if (bar != NULL)
-            progress_look(bar, r->haul.moved - before, 0);
+            progress_look(bar, r->shovel.moved - before, 0);
     }
     return moved;
 }
 
 static bool goes_on(const struct rabbit *r, bool last)
 {
-    return !r->haul.given_up && (last || !transfer_is_stopping());
+    return !r->shovel.given_up && (last || !transfer_is_stopping());
 }
 
 /* Until nothing moves any more, or as much as was there at first. */
 static void catch_up(struct rabbit *r, bool last)
 {
-    uint64_t before = r->haul.moved, total = survey(r, last);
+    uint64_t before = r->shovel.moved, total = survey(r, last);
     struct progress bar;
 
     progress_begin(&bar, "moving", total);
-    while (goes_on(r, last) && take_round(r, last, &bar, before) && (last || r->haul.moved - before < total))
+    while (goes_on(r, last) && take_round(r, last, &bar, before) &&
+           (last || r->shovel.moved - before < total))
         ;
     progress_end(&bar);
 }
@@ -311,30 +312,30 @@ static json_t *sum_text(uint64_t sum)
 /* Returns the queue's line of the table, and clears *well if something is not. */
 static json_t *examine(struct rabbit *r, struct row *row, bool *well)
 {
-    struct haul_queue *q = &row->queue;
-    const struct journal_page *page = journal_page(r->haul.journal, q->key);
-    bool seen = !row->defined || haul_look_closely(&r->haul, q), read = false;
+    struct shovel_queue *q = &row->queue;
+    const struct journal_page *page = journal_page(r->shovel.journal, q->key);
+    bool seen = !row->defined || shovel_look_closely(&r->shovel, q), read = false;
     uint64_t left = !row->defined || (q->stream && q->note == NULL) ? 0 : waiting_in(r, q), sum = 0;
     /* What consumers hold is not in the depth, and returns to the source when they go. */
-    bool in_use = row->defined && !q->stream && q->consumers[HAUL_SOURCE] != 0;
+    bool in_use = row->defined && !q->stream && q->consumers[SHOVEL_SOURCE] != 0;
     json_t *line;
 
     if (!q->stuck && seen && (in_use || left == 0))
-        haul_set_note(q, in_use ? HAUL_IN_USE : NULL);
-    if (page->moved != 0 && !haul_look(&r->haul, q, HAUL_TARGET)) {
+        shovel_set_note(q, in_use ? SHOVEL_IN_USE : NULL);
+    if (page->moved != 0 && !shovel_look(&r->shovel, q, SHOVEL_TARGET)) {
         seen &= q->moved == 0; /* else it took them with it */
-    } else if (!q->stream && !q->stuck && !q->consumed && q->depth[HAUL_TARGET] < q->moved) {
-        haul_set_note(q, "the target has fewer messages than were migrated, and no consumer was seen: they "
-                         "expired, were dropped or fetched, or were lost in a restart");
+    } else if (!q->stream && !q->stuck && !q->consumed && q->depth[SHOVEL_TARGET] < q->moved) {
+        shovel_set_note(q, "the target has fewer messages than were migrated, and no consumer was seen: they "
+                           "expired, were dropped or fetched, or were lost in a restart");
         seen = false;
     } else if (page->moved != 0 && (q->stream || (r->verify && !q->scrambles))) {
-        read = haul_read_back(&r->haul, q, &sum);
+        read = shovel_read_back(&r->shovel, q, &sum);
         seen &= read;
     }
     if (read && sum != page->sum)
-        haul_set_note(q, "the messages at the target differ from those migrated");
+        shovel_set_note(q, "the messages at the target differ from those migrated");
     else if (left != 0 && q->note == NULL)
-        haul_set_note(q, "messages are still arriving at the source, or it did not report all of them");
+        shovel_set_note(q, "messages are still arriving at the source, or it did not report all of them");
     if (!seen || q->stuck || in_use || left != 0 || (read && sum != page->sum)) {
         say_of(q, q->note != NULL ? q->note : "it cannot be read");
         *well = false;
@@ -343,7 +344,7 @@ static json_t *examine(struct rabbit *r, struct row *row, bool *well)
         return NULL;
     line = json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:I, s:o}", "vhost", q->vhost->name, "queue", q->name,
                      "moved", (json_int_t)page->moved, "bytes", (json_int_t)page->bytes, "left",
-                     (json_int_t)left, "at_target", (json_int_t)q->depth[HAUL_TARGET], "maybe_twice",
+                     (json_int_t)left, "at_target", (json_int_t)q->depth[SHOVEL_TARGET], "maybe_twice",
                      (json_int_t)page->maybe_twice, "source_checksum", sum_text(page->sum));
     if (read)
         json_object_set_new(line, "target_checksum", sum_text(sum));
@@ -370,16 +371,16 @@ static bool report(struct rabbit *r)
 }
 
 /* Also those of runs that were killed. With them go the ids that their queues remember. */
-static void delete_exchanges(struct rabbit *r, enum haul_side side)
+static void delete_exchanges(struct rabbit *r, enum shovel_side side)
 {
     int code;
     json_t *definitions = management_get(&r->apis[side], &code), *item;
     size_t i;
 
     json_array_foreach (json_object_get(definitions, "exchanges"), i, item)
-        if (strncmp(management_name(item, "name"), HAUL_PREFIX, sizeof(HAUL_PREFIX) - 1) == 0)
-            haul_delete_exchange(&r->haul, vhost_of(r, management_name(item, "vhost")), side,
-                                 management_name(item, "name"));
+        if (strncmp(management_name(item, "name"), SHOVEL_PREFIX, sizeof(SHOVEL_PREFIX) - 1) == 0)
+            shovel_delete_exchange(&r->shovel, vhost_of(r, management_name(item, "vhost")), side,
+                                   management_name(item, "name"));
     json_decref(definitions);
 }
 
@@ -391,11 +392,11 @@ static bool move(struct rabbit *r)
     transfer_catch_stop();
     if (!r->transfer.once) {
         follow(r);
-        defined = !r->haul.given_up && define(r);
+        defined = !r->shovel.given_up && define(r);
     }
     catch_up(r, true);
     transfer_release_stop();
-    if (r->haul.given_up) {
+    if (r->shovel.given_up) {
         fprintf(stderr, "gomsgctl: nothing is lost: run the same command again to resume\n");
         r->code = EXIT_UNREACHABLE;
         return false;
@@ -404,8 +405,8 @@ static bool move(struct rabbit *r)
         r->code = EXIT_REFUSED;
         return false;
     }
-    delete_exchanges(r, HAUL_TARGET);
-    delete_exchanges(r, HAUL_SOURCE);
+    delete_exchanges(r, SHOVEL_TARGET);
+    delete_exchanges(r, SHOVEL_SOURCE);
     return true;
 }
 
@@ -432,9 +433,9 @@ static bool ask_node(struct rabbit *r)
 static void set_sides(struct rabbit *r)
 {
     const struct ctl_options *o = r->options, *peer = &r->transfer.peer;
-    enum haul_side here = r->importing ? HAUL_TARGET : HAUL_SOURCE;
-    enum haul_side there = r->importing ? HAUL_SOURCE : HAUL_TARGET;
-    struct haul *h = &r->haul;
+    enum shovel_side here = r->importing ? SHOVEL_TARGET : SHOVEL_SOURCE;
+    enum shovel_side there = r->importing ? SHOVEL_SOURCE : SHOVEL_TARGET;
+    struct shovel *h = &r->shovel;
     struct address a;
 
     r->peer_host = address_parse(peer->server, &a) != 0 ? mem_printf("%s:%d", peer->server, 15672 - peer->tls)
@@ -459,12 +460,12 @@ static bool open_journal(struct rabbit *r)
     char *usual = mem_printf("gomsg-%s-%08" PRIx32 ".journal", r->importing ? "import" : "export",
                              fnv1a32(whose, strlen(whose)));
 
-    r->haul.journal = journal_open(r->journal != NULL ? r->journal : usual, whose);
+    r->shovel.journal = journal_open(r->journal != NULL ? r->journal : usual, whose);
     mem_free(whose);
     mem_free(usual);
-    if (r->haul.journal == NULL)
+    if (r->shovel.journal == NULL)
         r->code = EXIT_REFUSED;
-    return r->haul.journal != NULL;
+    return r->shovel.journal != NULL;
 }
 
 static void rabbit_fini(struct rabbit *r)
@@ -476,8 +477,8 @@ static void rabbit_fini(struct rabbit *r)
         mem_free(r->rows[i]);
     }
     for (size_t i = 0; i < r->vhost_count; i++) {
-        amqp_link_close(&r->vhosts[i]->links[HAUL_SOURCE]);
-        amqp_link_close(&r->vhosts[i]->links[HAUL_TARGET]);
+        amqp_link_close(&r->vhosts[i]->links[SHOVEL_SOURCE]);
+        amqp_link_close(&r->vhosts[i]->links[SHOVEL_TARGET]);
         mem_free(r->vhosts[i]->name);
         mem_free(r->vhosts[i]->refusal);
         mem_free(r->vhosts[i]);
@@ -505,7 +506,7 @@ int rabbit_main(const struct ctl_line *l, const struct verb *v)
     if (ask_node(&r)) {
         set_sides(&r);
         if (define(&r) && open_journal(&r))
-            journal_close(r.haul.journal, move(&r));
+            journal_close(r.shovel.journal, move(&r));
     }
     rabbit_fini(&r);
     return r.code;

@@ -44,20 +44,20 @@ enum {
     EXCHANGE_TEXT = 48
 };
 
-static struct amqp_link *link_of(struct haul_queue *q, enum haul_side side)
+static struct amqp_link *link_of(struct shovel_queue *q, enum shovel_side side)
 {
     return &q->vhost->links[side];
 }
 
-void haul_set_note(struct haul_queue *q, const char *text)
+void shovel_set_note(struct shovel_queue *q, const char *text)
 {
     mem_free(q->note);
     q->note = text == NULL ? NULL : render_name(slice_str(text));
 }
 
-static void stick(struct haul_queue *q, const char *why)
+static void stick(struct shovel_queue *q, const char *why)
 {
-    haul_set_note(q, why);
+    shovel_set_note(q, why);
     q->stuck = true;
 }
 
@@ -65,7 +65,7 @@ static void stick(struct haul_queue *q, const char *why)
 
 /* An exclusive queue stands for the connection. So no two moves run at once, no server is moved into
  * itself, and a new connection waits until the server has taken back what the old one held. */
-static bool enter(struct haul *h, struct haul_vhost *v, enum haul_side side)
+static bool enter(struct shovel *h, struct shovel_vhost *v, enum shovel_side side)
 {
     struct amqp_link *l = &v->links[side];
     struct buf arguments = {0};
@@ -74,23 +74,23 @@ static bool enter(struct haul *h, struct haul_vhost *v, enum haul_side side)
         return false;
     amqp_table_put_str(&arguments, "x-queue-type", SLICE_LIT("classic"));
     amqp_put_queue_declare(&l->wire.out, CHANNEL,
-                           &(struct amqp_queue_declare){.queue = SLICE_LIT(HAUL_PREFIX "lock"),
+                           &(struct amqp_queue_declare){.queue = SLICE_LIT(SHOVEL_PREFIX "lock"),
                                                         .exclusive = true,
                                                         .arguments = buf_slice(&arguments)});
     buf_fini(&arguments);
     if (!amqp_link_expect(l, AMQP_ID_queue_declare_ok, NULL))
         return false;
-    if (side == HAUL_SOURCE)
+    if (side == SHOVEL_SOURCE)
         return true;
     v->published = 0;
     amqp_put_confirm_select(&l->wire.out, CHANNEL, &(struct amqp_confirm_select){0});
     return amqp_link_expect(l, AMQP_ID_confirm_select_ok, NULL);
 }
 
-static char *reason_of(const struct haul *h, const struct haul_vhost *v, enum haul_side side)
+static char *reason_of(const struct shovel *h, const struct shovel_vhost *v, enum shovel_side side)
 {
     const struct amqp_link *l = &v->links[side];
-    const char *hint = l->code == AMQP_RESOURCE_LOCKED && strstr(l->wire.why, HAUL_PREFIX) != NULL
+    const char *hint = l->code == AMQP_RESOURCE_LOCKED && strstr(l->wire.why, SHOVEL_PREFIX) != NULL
                            ? "; another migration is running, or source and target are the same server"
                        : strstr(l->wire.why, "user_id property") != NULL
                            ? "; the user at the target needs the tag impersonator"
@@ -105,7 +105,7 @@ struct patience {
 };
 
 /* Closes a link that has failed. True: the work may be tried again. Else *ret_why (owned) says why not. */
-static bool recover(struct haul *h, struct haul_vhost *v, enum haul_side side, struct patience *p,
+static bool recover(struct shovel *h, struct shovel_vhost *v, enum shovel_side side, struct patience *p,
                     char **ret_why)
 {
     int ms = h->doors[side].options->timeout_ms != 0 ? h->doors[side].options->timeout_ms : ANSWER_MS;
@@ -128,7 +128,7 @@ static bool recover(struct haul *h, struct haul_vhost *v, enum haul_side side, s
     return true;
 }
 
-static bool reach(struct haul *h, struct haul_vhost *v, enum haul_side side)
+static bool reach(struct shovel *h, struct shovel_vhost *v, enum shovel_side side)
 {
     struct patience patience = {0};
 
@@ -140,7 +140,7 @@ static bool reach(struct haul *h, struct haul_vhost *v, enum haul_side side)
     return false;
 }
 
-static bool reach_for(struct haul *h, struct haul_queue *q, enum haul_side side)
+static bool reach_for(struct shovel *h, struct shovel_queue *q, enum shovel_side side)
 {
     if (reach(h, q->vhost, side))
         return true;
@@ -149,16 +149,16 @@ static bool reach_for(struct haul *h, struct haul_queue *q, enum haul_side side)
 }
 
 /* A queue that is not found may be so only for a while: the definitions tell whether it is gone. */
-static bool try_again(struct haul *h, struct haul_queue *q, enum haul_side side, struct patience *p)
+static bool try_again(struct shovel *h, struct shovel_queue *q, enum shovel_side side, struct patience *p)
 {
     bool missing = link_of(q, side)->code == AMQP_NOT_FOUND;
     char *why = NULL;
 
-    if (side == HAUL_TARGET)
+    if (side == SHOVEL_TARGET)
         q->exchanges = 0; /* a restart may have taken the bindings of a transient queue */
     if (recover(h, q->vhost, side, p, &why))
         return true;
-    haul_set_note(q, why);
+    shovel_set_note(q, why);
     q->stuck |= !missing;
     mem_free(why);
     return false;
@@ -166,7 +166,7 @@ static bool try_again(struct haul *h, struct haul_queue *q, enum haul_side side,
 
 /* ---- looking ---- */
 
-static bool ask_depth(struct haul_queue *q, enum haul_side side)
+static bool ask_depth(struct shovel_queue *q, enum shovel_side side)
 {
     struct amqp_link *l = link_of(q, side);
     struct amqp_queue_declare_ok ok;
@@ -180,18 +180,18 @@ static bool ask_depth(struct haul_queue *q, enum haul_side side)
         return amqp_link_fail(l, "queue.declare-ok is malformed");
     q->depth[side] = ok.message_count;
     q->consumers[side] = ok.consumer_count;
-    q->consumed |= side == HAUL_TARGET && ok.consumer_count != 0;
+    q->consumed |= side == SHOVEL_TARGET && ok.consumer_count != 0;
     return true;
 }
 
 /* A quorum queue of RabbitMQ counts our own consumer until it has committed the acknowledgement. */
-static bool may_count_us(const struct haul_queue *q)
+static bool may_count_us(const struct shovel_queue *q)
 {
-    return q->quorum && q->consumers[HAUL_SOURCE] != 0 && q->flown_us != 0 &&
+    return q->quorum && q->consumers[SHOVEL_SOURCE] != 0 && q->flown_us != 0 &&
            clock_mono_us() - q->flown_us < (uint64_t)EXPECTED_MS * 1000;
 }
 
-bool haul_look(struct haul *h, struct haul_queue *q, enum haul_side side)
+bool shovel_look(struct shovel *h, struct shovel_queue *q, enum shovel_side side)
 {
     struct patience patience = {0};
 
@@ -199,7 +199,7 @@ bool haul_look(struct haul *h, struct haul_queue *q, enum haul_side side)
         if (!ask_depth(q, side)) {
             if (!try_again(h, q, side, &patience))
                 break;
-        } else if (side == HAUL_SOURCE && may_count_us(q)) {
+        } else if (side == SHOVEL_SOURCE && may_count_us(q)) {
             (void)poll(NULL, 0, 1);
         } else {
             return true;
@@ -209,62 +209,63 @@ bool haul_look(struct haul *h, struct haul_queue *q, enum haul_side side)
 }
 
 /* A quorum queue of RabbitMQ tells a depth of 0 while it recovers or is slow to answer. */
-bool haul_look_closely(struct haul *h, struct haul_queue *q)
+bool shovel_look_closely(struct shovel *h, struct shovel_queue *q)
 {
-    const struct parcels_wish wish = {.queue = slice_str(q->name), .most = 1, .offset = -1, .by_get = true};
+    const struct message_batches_wish wish = {
+        .queue = slice_str(q->name), .most = 1, .offset = -1, .by_get = true};
     struct patience patience = {0};
 
-    while (haul_look(h, q, HAUL_SOURCE)) {
-        struct parcels p = {0};
+    while (shovel_look(h, q, SHOVEL_SOURCE)) {
+        struct message_batches p = {0};
         bool ok;
 
-        if (!q->quorum || q->depth[HAUL_SOURCE] != 0 || q->consumers[HAUL_SOURCE] != 0)
+        if (!q->quorum || q->depth[SHOVEL_SOURCE] != 0 || q->consumers[SHOVEL_SOURCE] != 0)
             return true;
-        ok = parcels_take(&p, link_of(q, HAUL_SOURCE), &wish);
-        q->depth[HAUL_SOURCE] = p.n;
+        ok = message_batches_take(&p, link_of(q, SHOVEL_SOURCE), &wish);
+        q->depth[SHOVEL_SOURCE] = p.n;
         if (ok && p.n != 0)
-            amqp_link_close(link_of(q, HAUL_SOURCE));
-        parcels_fini(&p);
+            amqp_link_close(link_of(q, SHOVEL_SOURCE));
+        message_batches_fini(&p);
         if (ok)
             return true;
-        if (!try_again(h, q, HAUL_SOURCE, &patience))
+        if (!try_again(h, q, SHOVEL_SOURCE, &patience))
             break;
     }
     return false;
 }
 
 /* Streams of RabbitMQ keep messages in another form, in which only the body is sure to stay the same. */
-static uint64_t summand(const struct haul_queue *q, const struct parcel *m)
+static uint64_t summand(const struct shovel_queue *q, const struct message_batch *m)
 {
     if (m->own_id) /* nothing tells it from others at the target */
         return 0;
     return !q->stream ? m->hash : m->body.len == 0 ? 1 : siphash13(m->body.data, m->body.len, 0, 0);
 }
 
-static void put_ack(struct amqp_link *l, const struct parcels *p)
+static void put_ack(struct amqp_link *l, const struct message_batches *p)
 {
     if (p->n != 0)
         amqp_put_basic_ack(&l->wire.out, CHANNEL, &(struct amqp_basic_ack){p->last_tag, true});
 }
 
 /* Reads the target from `offset`, or a queue's head, to the end, and shows fn the messages of this move. */
-static bool read_target(struct haul *h, struct haul_queue *q, uint64_t offset,
-                        void (*fn)(void *arg, const struct parcel *m), void *arg)
+static bool read_target(struct shovel *h, struct shovel_queue *q, uint64_t offset,
+                        void (*fn)(void *arg, const struct message_batch *m), void *arg)
 {
-    struct parcels_wish wish = {slice_str(q->name), WINDOW_FIRST, 0, q->stream ? (int64_t)offset : -1,
-                                !q->stream};
+    struct message_batches_wish wish = {slice_str(q->name), WINDOW_FIRST, 0, q->stream ? (int64_t)offset : -1,
+                                        !q->stream};
     const struct journal_page *page = journal_page(h->journal, q->key);
-    struct amqp_link *l = link_of(q, HAUL_TARGET);
-    bool ok = ask_depth(q, HAUL_TARGET), more = true;
+    struct amqp_link *l = link_of(q, SHOVEL_TARGET);
+    bool ok = ask_depth(q, SHOVEL_TARGET), more = true;
 
     while (ok && more) {
-        struct parcels p = {0};
-        int64_t promised = (int64_t)q->depth[HAUL_TARGET] - wish.offset;
+        struct message_batches p = {0};
+        int64_t promised = (int64_t)q->depth[SHOVEL_TARGET] - wish.offset;
 
         if (q->stream && promised > 0)
             wish.most = MIN_OF(wish.most, (size_t)promised);
         wish.quiet_ms = promised > 0 ? EXPECTED_MS : STREAM_END_MS;
-        ok = parcels_take(&p, l, &wish);
+        ok = message_batches_take(&p, l, &wish);
         for (size_t i = 0; ok && i < p.n; i++)
             if (p.all[i].id.mark == page->mark)
                 fn(arg, &p.all[i]);
@@ -276,37 +277,37 @@ static bool read_target(struct haul *h, struct haul_queue *q, uint64_t offset,
         if (ok && q->stream)
             put_ack(l, &p);
         wish.most = MAX_OF((size_t)1, MIN_OF((size_t)JOURNAL_FLIGHT_MAX, FLIGHT_BYTES * p.n / (p.bytes + 1)));
-        parcels_fini(&p);
+        message_batches_fini(&p);
     }
     return ok;
 }
 
 struct summing {
-    const struct haul_queue *queue;
+    const struct shovel_queue *queue;
     uint64_t sum;
 };
 
-static void add_up(void *arg, const struct parcel *m)
+static void add_up(void *arg, const struct message_batch *m)
 {
     struct summing *s = arg;
 
     s->sum += summand(s->queue, m);
 }
 
-bool haul_read_back(struct haul *h, struct haul_queue *q, uint64_t *ret_sum)
+bool shovel_read_back(struct shovel *h, struct shovel_queue *q, uint64_t *ret_sum)
 {
     struct patience patience = {0};
 
-    while (reach_for(h, q, HAUL_TARGET)) {
+    while (reach_for(h, q, SHOVEL_TARGET)) {
         struct summing s = {q, 0};
 
         if (read_target(h, q, 0, add_up, &s)) {
             if (!q->stream) /* gives them back, in their order */
-                amqp_link_close(link_of(q, HAUL_TARGET));
+                amqp_link_close(link_of(q, SHOVEL_TARGET));
             *ret_sum = s.sum;
             return true;
         }
-        if (!try_again(h, q, HAUL_TARGET, &patience))
+        if (!try_again(h, q, SHOVEL_TARGET, &patience))
             break;
     }
     return false;
@@ -335,11 +336,11 @@ static void forget_confirmed(struct journal_page *page)
 
 static void name_seal(const struct journal_page *page, char ret[EXCHANGE_TEXT])
 {
-    snprintf(ret, EXCHANGE_TEXT, HAUL_PREFIX "%016" PRIx64 ".seal", page->mark);
+    snprintf(ret, EXCHANGE_TEXT, SHOVEL_PREFIX "%016" PRIx64 ".seal", page->mark);
 }
 
 /* Durable only in GoMsg: a RabbitMQ that crashes may forget the deletion and keep the acknowledgement. */
-static bool ask_for_seal(const struct haul *h, struct amqp_link *l, const struct journal_page *page,
+static bool ask_for_seal(const struct shovel *h, struct amqp_link *l, const struct journal_page *page,
                          bool passive)
 {
     char name[EXCHANGE_TEXT];
@@ -365,12 +366,12 @@ static void put_seal_deletion(struct amqp_link *l, const struct journal_page *pa
 }
 
 /* After a break from phase 4 on. False: the source cannot be asked, and the note says why. */
-static bool inspect_seal(struct haul *h, struct haul_queue *q, struct journal_page *page)
+static bool inspect_seal(struct shovel *h, struct shovel_queue *q, struct journal_page *page)
 {
-    struct amqp_link *l = link_of(q, HAUL_SOURCE);
+    struct amqp_link *l = link_of(q, SHOVEL_SOURCE);
     struct patience patience = {0};
 
-    while (page->acking && reach_for(h, q, HAUL_SOURCE)) {
+    while (page->acking && reach_for(h, q, SHOVEL_SOURCE)) {
         if (ask_for_seal(h, l, page, true)) {
             page->acking = false;
         } else if (l->code == AMQP_NOT_FOUND) {
@@ -378,20 +379,20 @@ static bool inspect_seal(struct haul *h, struct haul_queue *q, struct journal_pa
             page->maybe_twice += count_confirmed(page);
             forget_confirmed(page);
             page->acking = false;
-        } else if (!try_again(h, q, HAUL_SOURCE, &patience)) {
+        } else if (!try_again(h, q, SHOVEL_SOURCE, &patience)) {
             break;
         }
     }
-    return !page->acking && reach_for(h, q, HAUL_SOURCE);
+    return !page->acking && reach_for(h, q, SHOVEL_SOURCE);
 }
 
 /* ---- a flight ---- */
 
 struct flight {
-    struct haul *haul;
-    struct haul_queue *queue;
-    struct journal_page *page; /* entry i is of parcel i */
-    struct parcels parcels;
+    struct shovel *shovel;
+    struct shovel_queue *queue;
+    struct journal_page *page; /* entry i is of message batch i */
+    struct message_batches message_batches;
     bool given_back;                 /* before it began */
     bool unsure[JOURNAL_FLIGHT_MAX]; /* it was published, and nobody knows whether it arrived */
 };
@@ -402,14 +403,14 @@ static void confirm(struct flight *f, size_t i)
         return;
     f->page->flight[i].confirmed = true;
     f->page->moved++;
-    f->page->bytes += f->parcels.all[i].body.len;
-    f->page->sum += summand(f->queue, &f->parcels.all[i]);
+    f->page->bytes += f->message_batches.all[i].body.len;
+    f->page->sum += summand(f->queue, &f->message_batches.all[i]);
     f->queue->moved++;
-    f->haul->moved++;
+    f->shovel->moved++;
 }
 
 /* The entry that a message had in the flight that broke off, which it uses up; NULL: it is new. */
-static struct journal_entry *known_as(struct flight *f, const struct parcel *m, bool *used)
+static struct journal_entry *known_as(struct flight *f, const struct message_batch *m, bool *used)
 {
     struct journal_page *page = f->page;
 
@@ -425,17 +426,17 @@ static struct journal_entry *known_as(struct flight *f, const struct parcel *m, 
 /* A quorum queue of RabbitMQ 3 delivers what came back to it in any order. The journal knows the first. */
 static void restore_order(struct flight *f)
 {
-    struct parcel *all = f->parcels.all;
+    struct message_batch *all = f->message_batches.all;
     size_t placed = 0;
 
     for (size_t e = 0; e < f->page->n && !f->queue->stream; e++) {
         size_t i = placed;
 
-        while (i < f->parcels.n && !(all[i].redelivered && all[i].hash == f->page->flight[e].hash))
+        while (i < f->message_batches.n && !(all[i].redelivered && all[i].hash == f->page->flight[e].hash))
             i++;
-        if (i == f->parcels.n)
+        if (i == f->message_batches.n)
             continue;
-        struct parcel m = all[i];
+        struct message_batch m = all[i];
 
         memmove(all + placed + 1, all + placed, (i - placed) * sizeof(m));
         all[placed++] = m;
@@ -445,29 +446,30 @@ static void restore_order(struct flight *f)
 /* RabbitMQ counts the messages of a stream only every few seconds. */
 static bool target_has_any(const struct flight *f)
 {
-    struct parcels_wish wish = {.queue = slice_str(f->queue->name), .most = 1, .quiet_ms = STREAM_END_MS};
-    struct amqp_link *l = link_of(f->queue, HAUL_TARGET);
-    struct parcels p = {0};
+    struct message_batches_wish wish = {
+        .queue = slice_str(f->queue->name), .most = 1, .quiet_ms = STREAM_END_MS};
+    struct amqp_link *l = link_of(f->queue, SHOVEL_TARGET);
+    struct message_batches p = {0};
     bool any;
 
-    if (f->queue->depth[HAUL_TARGET] != 0 || f->haul->target_deduplicates)
-        return f->queue->depth[HAUL_TARGET] != 0;
-    if (parcels_take(&p, l, &wish))
+    if (f->queue->depth[SHOVEL_TARGET] != 0 || f->shovel->target_deduplicates)
+        return f->queue->depth[SHOVEL_TARGET] != 0;
+    if (message_batches_take(&p, l, &wish))
         put_ack(l, &p);
     else
         amqp_link_close(l);
     any = p.n != 0;
-    parcels_fini(&p);
+    message_batches_fini(&p);
     return any;
 }
 
 /* Phase 2. */
 static bool enlist(struct flight *f)
 {
-    struct journal_entry *entries = mem_calloc(f->parcels.n, sizeof(entries[0]));
+    struct journal_entry *entries = mem_calloc(f->message_batches.n, sizeof(entries[0]));
     bool used[JOURNAL_FLIGHT_MAX] = {false};
     struct journal_page *page = f->page;
-    struct haul_queue *q = f->queue;
+    struct shovel_queue *q = f->queue;
 
     if (page->mark == 0) {
         rand_secure(&page->mark, sizeof(page->mark));
@@ -475,15 +477,15 @@ static bool enlist(struct flight *f)
         page->target_had = q->stream && target_has_any(f);
     }
     if (page->n == 0)
-        page->target_depth = q->depth[HAUL_TARGET];
-    for (size_t i = 0; i < f->parcels.n; i++) {
-        const struct parcel *m = &f->parcels.all[i];
+        page->target_depth = q->depth[SHOVEL_TARGET];
+    for (size_t i = 0; i < f->message_batches.n; i++) {
+        const struct message_batch *m = &f->message_batches.all[i];
         const struct journal_entry *known = known_as(f, m, used);
         /* Reading took nothing from the stream that it once came from. */
-        bool came_from_there = q->stream && page->target_had && m->id.way == f->haul->way_back;
+        bool came_from_there = q->stream && page->target_had && m->id.way == f->shovel->way_back;
 
         entries[i] =
-            known != NULL ? *known : (struct journal_entry){m->hash, f->haul->serial++, came_from_there};
+            known != NULL ? *known : (struct journal_entry){m->hash, f->shovel->serial++, came_from_there};
         f->unsure[i] = known != NULL && !known->confirmed;
     }
     /* Higher priorities may have overtaken them: they come later, and nothing knows them then. */
@@ -492,31 +494,31 @@ static bool enlist(struct flight *f)
     page->acking = false;
     mem_free(page->flight);
     page->flight = entries;
-    page->n = f->parcels.n;
-    return journal_write(f->haul->journal, q->key, true);
+    page->n = f->message_batches.n;
+    return journal_write(f->shovel->journal, q->key, true);
 }
 
-static bool is_deduplicated(const struct flight *f, const struct parcel *m)
+static bool is_deduplicated(const struct flight *f, const struct message_batch *m)
 {
-    return f->haul->target_deduplicates && !f->queue->stream && !m->own_id && !m->task;
+    return f->shovel->target_deduplicates && !f->queue->stream && !m->own_id && !m->task;
 }
 
 /* Consumers see the name of the exchange, and some publish to it again. The default one outlasts the move. */
-static bool goes_directly(const struct flight *f, const struct parcel *m)
+static bool goes_directly(const struct flight *f, const struct message_batch *m)
 {
     return m->task || (!is_deduplicated(f, m) && !m->copies && m->exchange.len == 0 &&
                        slice_eq(buf_slice(&m->key), slice_str(f->queue->name)));
 }
 
-static void name_exchange(const struct haul_queue *q, bool deduplicating, char ret[EXCHANGE_TEXT])
+static void name_exchange(const struct shovel_queue *q, bool deduplicating, char ret[EXCHANGE_TEXT])
 {
-    snprintf(ret, EXCHANGE_TEXT, HAUL_PREFIX "%016" PRIx64 "%s", siphash13(q->name, strlen(q->name), 0, 0),
+    snprintf(ret, EXCHANGE_TEXT, SHOVEL_PREFIX "%016" PRIx64 "%s", siphash13(q->name, strlen(q->name), 0, 0),
              deduplicating ? ".once" : "");
 }
 
-static bool declare_exchange(struct haul_queue *q, bool deduplicating)
+static bool declare_exchange(struct shovel_queue *q, bool deduplicating)
 {
-    struct amqp_link *l = link_of(q, HAUL_TARGET);
+    struct amqp_link *l = link_of(q, SHOVEL_TARGET);
     struct buf arguments = {0};
     char name[EXCHANGE_TEXT];
 
@@ -541,7 +543,7 @@ static bool declare_exchange(struct haul_queue *q, bool deduplicating)
     return true;
 }
 
-void haul_delete_exchange(struct haul *h, struct haul_vhost *v, enum haul_side side, const char *name)
+void shovel_delete_exchange(struct shovel *h, struct shovel_vhost *v, enum shovel_side side, const char *name)
 {
     struct amqp_link *l = &v->links[side];
 
@@ -553,7 +555,7 @@ void haul_delete_exchange(struct haul *h, struct haul_vhost *v, enum haul_side s
         amqp_link_close(l);
 }
 
-static void note_arrived(void *arg, const struct parcel *m)
+static void note_arrived(void *arg, const struct message_batch *m)
 {
     struct flight *f = arg;
 
@@ -567,14 +569,14 @@ static bool find_unsure(struct flight *f)
 {
     for (size_t i = 0; f->queue->stream && i < f->page->n; i++)
         if (f->unsure[i] && !f->page->flight[i].confirmed)
-            return read_target(f->haul, f->queue, f->page->target_depth, note_arrived, f);
+            return read_target(f->shovel, f->queue, f->page->target_depth, note_arrived, f);
     return true;
 }
 
 /* `sent` holds the indexes of the `n` publishes that end at vhost->published. */
 static bool hear_confirms(struct flight *f, const size_t *sent, size_t n)
 {
-    struct amqp_link *l = link_of(f->queue, HAUL_TARGET);
+    struct amqp_link *l = link_of(f->queue, SHOVEL_TARGET);
     uint64_t first = f->queue->vhost->published - n + 1;
     bool answered[JOURNAL_FLIGHT_MAX] = {false};
     struct amqp_heard m;
@@ -602,7 +604,7 @@ static bool hear_confirms(struct flight *f, const size_t *sent, size_t n)
             if (m.id == AMQP_ID_basic_ack)
                 confirm(f, sent[k]);
             else /* RabbitMQ refuses what it has not taken; GoMsg also what a dying leader may have */
-                f->unsure[sent[k]] = f->haul->target_deduplicates;
+                f->unsure[sent[k]] = f->shovel->target_deduplicates;
         }
     }
     return true;
@@ -611,7 +613,7 @@ static bool hear_confirms(struct flight *f, const size_t *sent, size_t n)
 /* Publishes what is not confirmed, and waits for the answers. */
 static bool publish(struct flight *f)
 {
-    struct haul_queue *q = f->queue;
+    struct shovel_queue *q = f->queue;
     size_t sent[JOURNAL_FLIGHT_MAX], n = 0;
     char exchanges[2][EXCHANGE_TEXT];
 
@@ -620,22 +622,22 @@ static bool publish(struct flight *f)
     for (size_t i = 0; i < f->page->n; i++) {
         if (f->page->flight[i].confirmed)
             continue;
-        if (!goes_directly(f, &f->parcels.all[i]) &&
-            !declare_exchange(q, is_deduplicated(f, &f->parcels.all[i])))
+        if (!goes_directly(f, &f->message_batches.all[i]) &&
+            !declare_exchange(q, is_deduplicated(f, &f->message_batches.all[i])))
             return false;
         sent[n++] = i;
     }
     name_exchange(q, false, exchanges[false]);
     name_exchange(q, true, exchanges[true]);
     for (size_t k = 0; k < n; k++) {
-        const struct parcel *m = &f->parcels.all[sent[k]];
-        struct parcel_id id = {f->haul->way, f->page->mark, f->page->flight[sent[k]].id};
+        const struct message_batch *m = &f->message_batches.all[sent[k]];
+        struct message_batch_id id = {f->shovel->way, f->page->mark, f->page->flight[sent[k]].id};
         bool directly = goes_directly(f, m);
 
         f->page->maybe_twice += f->unsure[sent[k]] && (q->stream ? m->own_id : !is_deduplicated(f, m));
         f->unsure[sent[k]] = true;
-        parcel_put(m, link_of(q, HAUL_TARGET), directly ? "" : exchanges[is_deduplicated(f, m)],
-                   directly ? slice_str(q->name) : buf_slice(&m->key), m->own_id ? NULL : &id);
+        message_batch_put(m, link_of(q, SHOVEL_TARGET), directly ? "" : exchanges[is_deduplicated(f, m)],
+                          directly ? slice_str(q->name) : buf_slice(&m->key), m->own_id ? NULL : &id);
     }
     q->vhost->published += n;
     return hear_confirms(f, sent, n);
@@ -644,13 +646,13 @@ static bool publish(struct flight *f)
 /* Phase 3. The source is not troubled meanwhile: giving a message back counts against its delivery limit. */
 static void deliver(struct flight *f)
 {
-    struct haul_queue *q = f->queue;
+    struct shovel_queue *q = f->queue;
     struct patience patience = {0};
     unsigned refusals = 0;
 
-    while (count_confirmed(f->page) < f->page->n && reach_for(f->haul, q, HAUL_TARGET)) {
+    while (count_confirmed(f->page) < f->page->n && reach_for(f->shovel, q, SHOVEL_TARGET)) {
         if (!publish(f)) {
-            q->stuck = !try_again(f->haul, q, HAUL_TARGET, &patience);
+            q->stuck = !try_again(f->shovel, q, SHOVEL_TARGET, &patience);
         } else if (count_confirmed(f->page) < f->page->n) {
             if (++refusals == REFUSALS_MAX)
                 stick(q, "the target refuses messages: its queue may be full");
@@ -664,19 +666,19 @@ static void deliver(struct flight *f)
 /* Phase 5. A stream is only given credit. */
 static bool tell_source(struct flight *f)
 {
-    struct amqp_link *l = link_of(f->queue, HAUL_SOURCE);
+    struct amqp_link *l = link_of(f->queue, SHOVEL_SOURCE);
 
     if (!f->queue->stream)
         put_seal_deletion(l, f->page);
     if (f->queue->stream || count_confirmed(f->page) == f->page->n) {
-        put_ack(l, &f->parcels);
+        put_ack(l, &f->message_batches);
     } else {
         for (size_t i = 0; i < f->page->n; i++)
             if (f->page->flight[i].confirmed)
                 amqp_put_basic_ack(&l->wire.out, CHANNEL,
-                                   &(struct amqp_basic_ack){f->parcels.all[i].tag, false});
+                                   &(struct amqp_basic_ack){f->message_batches.all[i].tag, false});
     }
-    return ask_depth(f->queue, HAUL_SOURCE);
+    return ask_depth(f->queue, SHOVEL_SOURCE);
 }
 
 /* Leaves in the page what a later run has to know again. */
@@ -688,18 +690,18 @@ static void end_flight(struct flight *f)
     if (f->queue->stream && count_confirmed(page) < page->n)
         return;
     if (f->queue->stream)
-        page->next_offset = (uint64_t)f->parcels.all[page->n - 1].offset + 1;
+        page->next_offset = (uint64_t)f->message_batches.all[page->n - 1].offset + 1;
     forget_confirmed(page);
 }
 
 /* The bytes at the target are only estimated. If it has made room, it must not be made to again. */
 static void watch_for_drops(struct flight *f, uint64_t expected)
 {
-    struct haul_queue *q = f->queue;
+    struct shovel_queue *q = f->queue;
 
-    if (q->limits.bytes >= 0 && !q->stuck && q->consumers[HAUL_TARGET] == 0 &&
-        haul_look(f->haul, q, HAUL_TARGET) && q->consumers[HAUL_TARGET] == 0 &&
-        q->depth[HAUL_TARGET] < expected)
+    if (q->limits.bytes >= 0 && !q->stuck && q->consumers[SHOVEL_TARGET] == 0 &&
+        shovel_look(f->shovel, q, SHOVEL_TARGET) && q->consumers[SHOVEL_TARGET] == 0 &&
+        q->depth[SHOVEL_TARGET] < expected)
         stick(q, "messages disappeared from the target queue, which has no consumer: its length limit may be "
                  "dropping them");
 }
@@ -707,19 +709,19 @@ static void watch_for_drops(struct flight *f, uint64_t expected)
 /* Phases 2 to 5. False: the source's link has failed. */
 static bool fly(struct flight *f)
 {
-    struct haul *h = f->haul;
-    struct haul_queue *q = f->queue;
+    struct shovel *h = f->shovel;
+    struct shovel_queue *q = f->queue;
     bool told = true, fresh = f->page->n == 0;
 
     restore_order(f);
     h->given_up |= !enlist(f);
     /* Only now: the journal no longer speaks of the former flight's acknowledgement. */
-    if (!h->given_up && !q->stream && !ask_for_seal(h, link_of(q, HAUL_SOURCE), f->page, false))
+    if (!h->given_up && !q->stream && !ask_for_seal(h, link_of(q, SHOVEL_SOURCE), f->page, false))
         return false;
     if (!h->given_up)
         deliver(f);
     if (!h->given_up && fresh)
-        watch_for_drops(f, q->depth[HAUL_TARGET] + count_confirmed(f->page));
+        watch_for_drops(f, q->depth[SHOVEL_TARGET] + count_confirmed(f->page));
     f->page->acking = true;
     if (journal_write(h->journal, q->key, !q->stream)) {
         told = tell_source(f);
@@ -730,28 +732,28 @@ static bool fly(struct flight *f)
         h->given_up = true;
     }
     if (told && f->page->n != 0) /* the rest goes back, to its place */
-        amqp_link_close(link_of(q, HAUL_SOURCE));
+        amqp_link_close(link_of(q, SHOVEL_SOURCE));
     return told;
 }
 
 /* ---- a turn ---- */
 
 /* The bytes that the target still takes, if its messages are as large as those that were moved. */
-static uint64_t bytes_free(const struct haul_queue *q, const struct journal_page *page, uint64_t first_size)
+static uint64_t bytes_free(const struct shovel_queue *q, const struct journal_page *page, uint64_t first_size)
 {
     double each = page->moved == 0 ? (double)first_size : (double)page->bytes / (double)page->moved;
-    double held = each * (double)q->depth[HAUL_TARGET] + 0.5;
+    double held = each * (double)q->depth[SHOVEL_TARGET] + 0.5;
 
     return held >= (double)q->limits.bytes ? 0 : (uint64_t)q->limits.bytes - (uint64_t)held;
 }
 
 /* How many more the target takes before it drops its oldest. */
-static uint64_t room_of(const struct haul_queue *q, const struct journal_page *page)
+static uint64_t room_of(const struct shovel_queue *q, const struct journal_page *page)
 {
     uint64_t room = UINT64_MAX, bytes;
 
     if (q->limits.length >= 0)
-        room = (uint64_t)q->limits.length - MIN_OF((uint64_t)q->limits.length, q->depth[HAUL_TARGET]);
+        room = (uint64_t)q->limits.length - MIN_OF((uint64_t)q->limits.length, q->depth[SHOVEL_TARGET]);
     if (q->limits.bytes < 0)
         return room;
     bytes = bytes_free(q, page, q->too_large);
@@ -765,41 +767,43 @@ static uint64_t room_of(const struct haul_queue *q, const struct journal_page *p
 /* Whether the flight is within the target's limit of bytes. Else the next one will be. */
 static bool fits(struct flight *f)
 {
-    struct haul_queue *q = f->queue;
-    uint64_t bytes = q->limits.bytes < 0 ? UINT64_MAX : bytes_free(q, f->page, f->parcels.all[0].body.len);
+    struct shovel_queue *q = f->queue;
+    uint64_t bytes =
+        q->limits.bytes < 0 ? UINT64_MAX : bytes_free(q, f->page, f->message_batches.all[0].body.len);
 
-    for (size_t i = 0; i < f->parcels.n; i++) {
-        if (f->parcels.all[i].body.len > bytes) {
+    for (size_t i = 0; i < f->message_batches.n; i++) {
+        if (f->message_batches.all[i].body.len > bytes) {
             q->window = MAX_OF(i, (size_t)1);
-            q->too_large = i == 0 ? f->parcels.all[0].body.len : 0;
+            q->too_large = i == 0 ? f->message_batches.all[0].body.len : 0;
             return false;
         }
-        bytes -= f->parcels.all[i].body.len;
+        bytes -= f->message_batches.all[i].body.len;
     }
     q->too_large = 0;
     return true;
 }
 
 /* How many to take now; 0: none, and the note may say why. */
-static size_t plan(struct haul *h, struct haul_queue *q, struct journal_page *page, uint64_t most, bool last)
+static size_t plan(struct shovel *h, struct shovel_queue *q, struct journal_page *page, uint64_t most,
+                   bool last)
 {
     uint64_t ready, room;
 
-    if (!haul_look(h, q, HAUL_SOURCE))
+    if (!shovel_look(h, q, SHOVEL_SOURCE))
         return 0;
-    haul_set_note(q, q->consumers[HAUL_SOURCE] != 0 && !q->stream ? HAUL_IN_USE : NULL);
-    ready = q->note != NULL ? 0 : q->depth[HAUL_SOURCE];
+    shovel_set_note(q, q->consumers[SHOVEL_SOURCE] != 0 && !q->stream ? SHOVEL_IN_USE : NULL);
+    ready = q->note != NULL ? 0 : q->depth[SHOVEL_SOURCE];
     if (q->stream && ready > page->next_offset && ready != q->read_depth)
         ready -= page->next_offset;
     else if (q->stream) /* retention lowers the depth, and RabbitMQ's is late */
         ready = last || ready != q->read_depth || clock_mono_us() - q->read_us > STREAM_IDLE_US ? most : 0;
-    if ((ready == 0 && !q->expires) || !haul_look(h, q, HAUL_TARGET) || ready == 0)
+    if ((ready == 0 && !q->expires) || !shovel_look(h, q, SHOVEL_TARGET) || ready == 0)
         return 0;
     if (!q->stream && !inspect_seal(h, q, page))
         return 0;
     room = room_of(q, page);
     if (room == 0) {
-        haul_set_note(q, "the target queue is full");
+        shovel_set_note(q, "the target queue is full");
         return 0;
     }
     ready = MIN_OF(ready, room);
@@ -810,7 +814,7 @@ static size_t plan(struct haul *h, struct haul_queue *q, struct journal_page *pa
     return (size_t)MIN_OF(MIN_OF(ready, most), (uint64_t)(q->window != 0 ? q->window : WINDOW_FIRST));
 }
 
-static void fit_window(const struct haul *h, struct haul_queue *q, const struct parcels *p)
+static void fit_window(const struct shovel *h, struct shovel_queue *q, const struct message_batches *p)
 {
     uint64_t rate = (uint64_t)h->transfer->rate;
     uint64_t bytes = rate == 0 ? FLIGHT_BYTES : MIN_OF((uint64_t)FLIGHT_BYTES, rate / FLIGHTS_A_SECOND);
@@ -823,11 +827,11 @@ static bool is_in_order(const struct flight *f)
 {
     int64_t least = (int64_t)f->page->next_offset;
 
-    for (size_t i = 0; f->queue->stream && i < f->parcels.n; i++) {
-        const struct parcel *m = &f->parcels.all[i];
+    for (size_t i = 0; f->queue->stream && i < f->message_batches.n; i++) {
+        const struct message_batch *m = &f->message_batches.all[i];
 
         if (m->partitioned || m->offset < least)
-            return amqp_link_fail(link_of(f->queue, HAUL_SOURCE),
+            return amqp_link_fail(link_of(f->queue, SHOVEL_SOURCE),
                                   m->partitioned ? "its topic has several partitions: see export kafka"
                                                  : "the stream's offsets went backwards");
         least = m->offset + 1;
@@ -838,38 +842,39 @@ static bool is_in_order(const struct flight *f)
 /* False: the source's link has failed. */
 static bool take_and_fly(struct flight *f, size_t count, bool last)
 {
-    struct haul_queue *q = f->queue;
-    uint64_t depth = q->depth[HAUL_SOURCE];
+    struct shovel_queue *q = f->queue;
+    uint64_t depth = q->depth[SHOVEL_SOURCE];
     bool promised = !q->stream || f->page->n != 0 || (depth > f->page->next_offset && depth != q->read_depth);
-    struct parcels_wish wish = {slice_str(q->name), count,
-                                promised ? EXPECTED_MS
-                                : last   ? STREAM_END_MS
-                                         : STREAM_PEEK_MS,
-                                q->stream ? (int64_t)f->page->next_offset : -1, q->auto_delete};
+    struct message_batches_wish wish = {slice_str(q->name), count,
+                                        promised ? EXPECTED_MS
+                                        : last   ? STREAM_END_MS
+                                                 : STREAM_PEEK_MS,
+                                        q->stream ? (int64_t)f->page->next_offset : -1, q->auto_delete};
 
-    if (!parcels_take(&f->parcels, link_of(q, HAUL_SOURCE), &wish) || !is_in_order(f)) {
+    if (!message_batches_take(&f->message_batches, link_of(q, SHOVEL_SOURCE), &wish) || !is_in_order(f)) {
         q->window = 1;
         return false;
     }
     /* A short flight of a stream means that its publishers are slower than the move. */
-    q->trickles += q->stream && last && !f->parcels.ended && f->parcels.n < MAX_OF(q->window, count) &&
-                   f->parcels.bytes < TRICKLE_BYTES;
-    if (f->parcels.ended) {
-        q->read_depth = q->depth[HAUL_SOURCE];
+    q->trickles += q->stream && last && !f->message_batches.ended &&
+                   f->message_batches.n < MAX_OF(q->window, count) &&
+                   f->message_batches.bytes < TRICKLE_BYTES;
+    if (f->message_batches.ended) {
+        q->read_depth = q->depth[SHOVEL_SOURCE];
         q->read_us = clock_mono_us();
     }
-    if (f->parcels.n == 0)
+    if (f->message_batches.n == 0)
         return true;
     if (!fits(f)) {
         f->given_back = true;
-        amqp_link_close(link_of(q, HAUL_SOURCE));
+        amqp_link_close(link_of(q, SHOVEL_SOURCE));
         return true;
     }
-    fit_window(f->haul, q, &f->parcels);
+    fit_window(f->shovel, q, &f->message_batches);
     return fly(f);
 }
 
-size_t haul_turn(struct haul *h, struct haul_queue *q, uint64_t most, bool last)
+size_t shovel_turn(struct shovel *h, struct shovel_queue *q, uint64_t most, bool last)
 {
     struct journal_page *page = journal_page(h->journal, q->key);
     struct patience patience = {0};
@@ -878,16 +883,16 @@ size_t haul_turn(struct haul *h, struct haul_queue *q, uint64_t most, bool last)
     if (q->trickles >= TRICKLES_MAX)
         stick(q, "messages are still arriving at the source");
     while (!q->stuck && !h->given_up && (count = plan(h, q, page, most, last)) != 0) {
-        struct flight f = {.haul = h, .queue = q, .page = page};
+        struct flight f = {.shovel = h, .queue = q, .page = page};
         bool ok = take_and_fly(&f, count, last);
 
         q->flown_us = clock_mono_us();
-        count = f.parcels.n;
-        transfer_count(h->transfer, f.parcels.bytes);
-        parcels_fini(&f.parcels);
+        count = f.message_batches.n;
+        transfer_count(h->transfer, f.message_batches.bytes);
+        message_batches_fini(&f.message_batches);
         if (ok && !f.given_back)
             return count;
-        if (!ok && !try_again(h, q, HAUL_SOURCE, &patience))
+        if (!ok && !try_again(h, q, SHOVEL_SOURCE, &patience))
             break;
     }
     return 0;

@@ -8,13 +8,13 @@
 #include "ctl/migrate/transfer.h"
 
 /* What a move declares on the servers begins so. */
-#define HAUL_PREFIX "gomsg.moving."
-#define HAUL_IN_USE "it has consumers at the source"
+#define SHOVEL_PREFIX "gomsg.moving."
+#define SHOVEL_IN_USE "it has consumers at the source"
 
-enum haul_side { HAUL_SOURCE, HAUL_TARGET, HAUL_SIDES };
+enum shovel_side { SHOVEL_SOURCE, SHOVEL_TARGET, SHOVEL_SIDES };
 
-struct haul {
-    struct amqp_door doors[HAUL_SIDES];
+struct shovel {
+    struct amqp_door doors[SHOVEL_SIDES];
     struct transfer *transfer; /* borrowed */
     struct journal *journal;   /* borrowed */
     bool target_deduplicates;  /* it is GoMsg */
@@ -25,24 +25,24 @@ struct haul {
     bool given_up;             /* which was said */
 };
 
-struct haul_vhost { /* zero-initialised but for the name */
-    char *name;     /* owned */
-    struct amqp_link links[HAUL_SIDES];
+struct shovel_vhost { /* zero-initialised but for the name */
+    char *name;       /* owned */
+    struct amqp_link links[SHOVEL_SIDES];
     uint64_t published; /* on the target's channel */
     char *refusal;      /* owned: why a server does not let us in; NULL: it does */
 };
 
-struct haul_queue {
+struct shovel_queue {
     /* from the definitions */
-    struct haul_vhost *vhost; /* borrowed */
-    char *name, *key;         /* owned; the key names its page in the journal */
+    struct shovel_vhost *vhost; /* borrowed */
+    char *name, *key;           /* owned; the key names its page in the journal */
     bool stream, quorum, auto_delete;
     bool scrambles;                  /* the target, the order of messages that are given back to it */
     bool expires;                    /* at the target, unless it is used */
     struct management_limits limits; /* at the target */
     /* what shovel.c finds */
-    uint64_t depth[HAUL_SIDES]; /* messages that were ready at the last look */
-    uint32_t consumers[HAUL_SIDES];
+    uint64_t depth[SHOVEL_SIDES]; /* messages that were ready at the last look */
+    uint32_t consumers[SHOVEL_SIDES];
     bool consumed;  /* the target had a consumer at some look */
     uint64_t moved; /* in this run */
     char *note;     /* owned: why messages stay at the source; NULL: no reason */
@@ -57,16 +57,17 @@ struct haul_queue {
 };
 
 /* Sets the depth at one side. False: it is not known, and the note says why. */
-bool haul_look(struct haul *h, struct haul_queue *q, enum haul_side side);
+bool shovel_look(struct shovel *h, struct shovel_queue *q, enum shovel_side side);
 /* The same for the source, but an empty quorum queue is put to the proof, which may use up one delivery. */
-bool haul_look_closely(struct haul *h, struct haul_queue *q);
+bool shovel_look_closely(struct shovel *h, struct shovel_queue *q);
 /* Moves one flight of at most `most` messages. Returns how many left the source, or were read of a stream.
  * `last`: the cut-over, at which a stream is read whatever its depth says. */
-size_t haul_turn(struct haul *h, struct haul_queue *q, uint64_t most, bool last);
+size_t shovel_turn(struct shovel *h, struct shovel_queue *q, uint64_t most, bool last);
 /* The sum of this move's messages at the target. Those of a queue become redelivered. False: see the note. */
-bool haul_read_back(struct haul *h, struct haul_queue *q, uint64_t *ret_sum);
-/* Deletes an exchange of HAUL_PREFIX, if it can. */
-void haul_delete_exchange(struct haul *h, struct haul_vhost *v, enum haul_side side, const char *name);
-void haul_set_note(struct haul_queue *q, const char *text); /* NULL: none */
+bool shovel_read_back(struct shovel *h, struct shovel_queue *q, uint64_t *ret_sum);
+/* Deletes an exchange of SHOVEL_PREFIX, if it can. */
+void shovel_delete_exchange(struct shovel *h, struct shovel_vhost *v, enum shovel_side side,
+                            const char *name);
+void shovel_set_note(struct shovel_queue *q, const char *text); /* NULL: none */
 
 #endif

@@ -38,7 +38,7 @@ struct link {
 };
 
 struct checksum {
-    struct intake *intake; /* borrowed */
+    struct loader *loader; /* borrowed */
     const char *address;   /* borrowed */
     const char *target;    /* borrowed */
     struct link *links;    /* owned */
@@ -235,7 +235,7 @@ static void drop_links(struct checksum *s)
 
 static bool link_up(struct checksum *s, struct reading *g, uint32_t db)
 {
-    const struct ctl_options *leader = nodes_leader_of(s->intake->nodes, g->key);
+    const struct ctl_options *leader = nodes_leader_of(s->loader->nodes, g->key);
     struct link *l;
     redisReply *r;
     size_t i = 0;
@@ -317,7 +317,7 @@ static bool read_keys(struct checksum *s, redisContext *redis, uint32_t db, cons
         if (s->failed->c == redis || failures == FAILURES_MAX)
             break;
         drop_links(s);
-        if (!intake_find(s->intake, db, s->failed->key))
+        if (!loader_find(s->loader, db, s->failed->key))
             break;
     }
     fprintf(stderr, "gomsgctl: cannot read the values of %s to compute checksums: %s\n",
@@ -360,11 +360,11 @@ bool checksum_keys(struct checksum *s, redisContext *redis, uint32_t db, struct 
     return true;
 }
 
-struct checksum *checksum_new(struct intake *m, const char *address, const char *target)
+struct checksum *checksum_new(struct loader *m, const char *address, const char *target)
 {
     struct checksum *s = mem_calloc(1, sizeof(*s));
 
-    s->intake = m;
+    s->loader = m;
     s->address = address;
     s->target = target;
     return s;

@@ -14,7 +14,7 @@ struct checksum_key {
 };
 
 /* The arguments are borrowed; the last two name the sides in messages. */
-struct checksum *checksum_new(struct intake *m, const char *address, const char *target);
+struct checksum *checksum_new(struct loader *m, const char *address, const char *target);
 void checksum_free(struct checksum *s);
 /* Sets the sums of up to CHECKSUM_KEYS_MAX keys, which it may reorder. `redis` has `db` selected. False: they
  * could not be read, which was said. */

@@ -59,7 +59,7 @@ struct follow {
     struct nodes *leaders; /* owned: the sources of an export */
     struct source sources[SOURCES_MAX];
     size_t count;
-    struct intake intake;
+    struct loader loader;
     /* The keys that the target was given are in these files of the last beginning, or in `sent`. */
     struct slice files[SOURCES_MAX];
     size_t file_count;
@@ -110,9 +110,9 @@ static bool place(struct source *s, uint32_t db, struct slice key, int64_t time,
         if (time >= 0)
             item.expire_at_ms = s->absolute ? time : time + clock_wall_ms();
         if (rdb_value_skip(&ahead, item.type, &item.value_bytes) == 0)
-            return intake_key(&s->follow->intake, &item);
+            return loader_key(&s->follow->loader, &item);
     }
-    intake_leave_out(&s->follow->intake, db, key, "unknown value encoding");
+    loader_leave_out(&s->follow->loader, db, key, "unknown value encoding");
     return true;
 }
 
@@ -138,7 +138,7 @@ static bool take_answer(struct source *s, uint32_t db, struct slice key)
         ok = said(s, value);
     else
         ok = value->type == REDIS_REPLY_NIL
-                 ? intake_delete(&s->follow->intake, db, key)
+                 ? loader_delete(&s->follow->loader, db, key)
                  : place(s, db, key, time->integer, slice_of(value->str, value->len));
     freeReplyObject(time);
     freeReplyObject(value);
@@ -178,7 +178,7 @@ static bool copy(struct source *s, const struct names *changed)
                 return false;
         }
     }
-    return nodes_finish(s->follow->intake.nodes) && s->follow->intake.fatal == NULL;
+    return nodes_finish(s->follow->loader.nodes) && s->follow->loader.fatal == NULL;
 }
 
 static bool mark(struct source *s)
@@ -430,14 +430,14 @@ static json_t *rows_of(const struct families *s, bool *ret_missing)
  * its keys on both sides: others may be here rightly, as those of another master. */
 static bool compare(struct follow *f, const struct ctl_options *o)
 {
-    bool cluster = nodes_are_cluster(f->intake.nodes) || (f->exporting && nodes_are_cluster(f->leaders));
+    bool cluster = nodes_are_cluster(f->loader.nodes) || (f->exporting && nodes_are_cluster(f->leaders));
     struct families s = {
         .counts = json_object(), .side = HERE, .databases = cluster ? 1 : KV_DATABASES, .follow = f};
-    bool ok = nodes_each_leader(f->intake.nodes, count_here, &s), missing = false;
+    bool ok = nodes_each_leader(f->loader.nodes, count_here, &s), missing = false;
     json_t *rows;
 
     s.side = THERE;
-    s.checksum = f->no_checksum ? NULL : checksum_new(&f->intake, source_name(f), target_name(f));
+    s.checksum = f->no_checksum ? NULL : checksum_new(&f->loader, source_name(f), target_name(f));
     progress_begin(&s.bar, "comparing", s.counted[HERE]);
     for (struct source *from = f->sources; ok && from < f->sources + f->count; from++)
         ok = renew(from) && count_keys(&s, from->redis, replica_name(from->options));
@@ -546,10 +546,10 @@ static bool delete_gone(struct follow *f)
     }
     for (before = reader_of(buf_slice(&f->sent.all)); ok && reader_left(&before) > 0;) {
         names_split_key(reader_lslice(&before), &db, &key);
-        ok = !names_add_key(&now, db, key) || intake_delete(&f->intake, db, key);
+        ok = !names_add_key(&now, db, key) || loader_delete(&f->loader, db, key);
     }
     names_fini(&now);
-    return ok && nodes_finish(f->intake.nodes);
+    return ok && nodes_finish(f->loader.nodes);
 }
 
 static void forget_sent(struct follow *f)
@@ -566,7 +566,7 @@ static bool send_files(struct follow *f)
 
     forget_sent(f);
     for (struct source *s = f->sources; ok && s < f->sources + f->count; s++) {
-        ok = import_send(&f->intake, &s->file);
+        ok = import_send(&f->loader, &s->file);
         f->files[f->file_count++] = s->file.bytes;
         s->file.bytes = SLICE_NONE;
     }
@@ -580,9 +580,9 @@ static bool begin_again(struct follow *f)
     uint64_t until_us =
         clock_mono_us() + (uint64_t)(f->options->timeout_ms != 0 ? f->options->timeout_ms : ANSWER_MS) * 1000;
 
-    if (f->intake.fatal != NULL)
-        fprintf(stderr, "gomsgctl: %s refuses further writes: %s\n", target_name(f), f->intake.fatal);
-    if (f->hopeless || f->intake.fatal != NULL || !nodes_finish(f->intake.nodes))
+    if (f->loader.fatal != NULL)
+        fprintf(stderr, "gomsgctl: %s refuses further writes: %s\n", target_name(f), f->loader.fatal);
+    if (f->hopeless || f->loader.fatal != NULL || !nodes_finish(f->loader.nodes))
         return false;
     fprintf(stderr, "gomsgctl: starting a full resync from %s\n", source_name(f));
     for (int ms = AGAIN_MS; clock_mono_us() < until_us; ms += ms / 2) {
@@ -664,12 +664,12 @@ int follow_main(const struct ctl_line *l, const struct verb *v)
     redisFree(c);
     if (f.exporting && here.server == NULL && (here.server = port = find_port(&l->options, &code)) == NULL)
         return code;
-    if (intake_open(&f.intake, f.exporting ? &f.transfer.peer : f.options, true, &code)) {
-        f.intake.pace = &f.transfer;
-        f.intake.times = f.exporting ? INTAKE_TIMES_TRIED : INTAKE_TIMES_SENT;
-        code = move(&f) && f.intake.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
-        intake_tell_left_out(&f.intake);
-        intake_close(&f.intake);
+    if (loader_open(&f.loader, f.exporting ? &f.transfer.peer : f.options, true, &code)) {
+        f.loader.pace = &f.transfer;
+        f.loader.times = f.exporting ? LOADER_TIMES_TRIED : LOADER_TIMES_SENT;
+        code = move(&f) && f.loader.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
+        loader_tell_left_out(&f.loader);
+        loader_close(&f.loader);
     }
     close_sources(&f);
     forget_sent(&f);

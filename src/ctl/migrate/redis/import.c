@@ -96,7 +96,7 @@ static void say_unknown(const struct import_file *s, const struct rdb_item *item
     mem_free(name);
 }
 
-bool import_send(struct intake *m, const struct import_file *s)
+bool import_send(struct loader *m, const struct import_file *s)
 {
     struct progress progress;
     struct rdb_file f;
@@ -108,11 +108,11 @@ bool import_send(struct intake *m, const struct import_file *s)
     while (err == 0 && ok && m->fatal == NULL && (err = rdb_file_next(&f, &item)) == 1) {
         err = 0;
         if (item.what == RDB_KEY)
-            ok = intake_key(m, &item);
+            ok = loader_key(m, &item);
         else if (item.what == RDB_FUNCTION)
-            ok = intake_library(m, item.value);
+            ok = loader_library(m, item.value);
         else
-            intake_leave_out(m, 0, SLICE_NONE, "module data");
+            loader_leave_out(m, 0, SLICE_NONE, "module data");
         progress_look(&progress, (uint64_t)(f.r.p - s->bytes.data), tally_keys(&m->taken));
     }
     ok = ok && nodes_finish(m->nodes);
@@ -131,15 +131,15 @@ int import_rdb_main(const struct ctl_options *o, int argc, char *const *argv)
 {
     const char *name = argv[argc - 1];
     struct import_file file;
-    struct intake m;
+    struct loader m;
     int code;
 
     if (!import_map(open(name, O_RDONLY | O_CLOEXEC), name, &file) || !import_check(&file))
         return EXIT_REFUSED;
-    if (!intake_open(&m, o, strcmp(argv[0], "--replace") == 0, &code))
+    if (!loader_open(&m, o, strcmp(argv[0], "--replace") == 0, &code))
         return code;
     code = import_send(&m, &file) && m.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
-    intake_tell(&m, o);
-    intake_close(&m);
+    loader_tell(&m, o);
+    loader_close(&m);
     return code;
 }

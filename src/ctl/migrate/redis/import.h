@@ -12,7 +12,7 @@ struct import_file {
 bool import_map(int fd, const char *name,
                 struct import_file *ret);       /* takes fd, which may be -1 with errno set */
 bool import_check(const struct import_file *f); /* that it is whole, and of a known version */
-bool import_send(struct intake *m, const struct import_file *f); /* and was all of it read */
+bool import_send(struct loader *m, const struct import_file *f); /* and was all of it read */
 
 /* argv behind "import rdb": a file, and --replace. Returns the exit code. */
 int import_rdb_main(const struct ctl_options *o, int argc, char *const *argv);

@@ -15,25 +15,25 @@ enum { NAMES_MAX = 10 /* keys that are named for each reason */, NAME_MAX_BYTES 
 
 /* ---- what became of keys ---- */
 
-static struct intake_reason *reason_of(struct intake *m, const char *text)
+static struct loader_reason *reason_of(struct loader *m, const char *text)
 {
-    struct intake_reason *r;
+    struct loader_reason *r;
 
     for (unsigned i = 0; i < m->reasons_count; i++)
         if (strcmp(m->reasons[i].text, text) == 0)
             return &m->reasons[i];
-    if (m->reasons_count == INTAKE_REASONS - 1)
+    if (m->reasons_count == LOADER_REASONS - 1)
         text = "other reasons";
-    if (m->reasons_count == INTAKE_REASONS)
-        return &m->reasons[INTAKE_REASONS - 1];
+    if (m->reasons_count == LOADER_REASONS)
+        return &m->reasons[LOADER_REASONS - 1];
     r = &m->reasons[m->reasons_count++];
-    *r = (struct intake_reason){.text = mem_strdup(text), .names = json_array()};
+    *r = (struct loader_reason){.text = mem_strdup(text), .names = json_array()};
     return r;
 }
 
-void intake_leave_out(struct intake *m, uint32_t db, struct slice key, const char *why)
+void loader_leave_out(struct loader *m, uint32_t db, struct slice key, const char *why)
 {
-    struct intake_reason *r;
+    struct loader_reason *r;
     char *name;
 
     if (key.data != NULL && !names_add_key(&m->left_out, db, key)) /* it changed since, and came again */
@@ -67,24 +67,24 @@ static const char *words_of(const char *error)
 /* Tags beside the kinds: of collections in parts, of DEL, FUNCTION and EXISTS; of a hash on trial. */
 enum { PARTS = RDB_KINDS, DELETED, LIBRARY, FOUND, TRIAL };
 
-static void judge_trial(struct intake *m, const struct nodes_answer *a)
+static void judge_trial(struct loader *m, const struct nodes_answer *a)
 {
     if (a->error == NULL) {
-        m->times = INTAKE_TIMES_SENT;
+        m->times = LOADER_TIMES_SENT;
         m->taken.kinds[RDB_HASH]++;
     } else if (strstr(a->error, "DUMP payload version") != NULL ||
                strstr(a->error, "Bad data format") != NULL) {
-        m->times = INTAKE_TIMES_DROPPED;
+        m->times = LOADER_TIMES_DROPPED;
         fprintf(stderr, "\ngomsgctl: the target refuses hash field TTLs, which need Redis 7.4: copying "
                         "hashes without them\n");
     } else {
-        intake_leave_out(m, a->db, a->key, words_of(a->error));
+        loader_leave_out(m, a->db, a->key, words_of(a->error));
     }
 }
 
 static void take_answer(void *arg, const struct nodes_answer *a)
 {
-    struct intake *m = arg;
+    struct loader *m = arg;
     bool there = a->error != NULL && strncmp(a->error, "BUSYKEY ", 8) == 0;
 
     if (a->error != NULL && !a->lost && ends_all(a->error) && m->fatal == NULL)
@@ -98,18 +98,18 @@ static void take_answer(void *arg, const struct nodes_answer *a)
     else if (a->tag == LIBRARY && a->error == NULL)
         m->taken.libraries++;
     else if (a->tag == LIBRARY)
-        intake_leave_out(m, 0, SLICE_NONE, words_of(a->error));
+        loader_leave_out(m, 0, SLICE_NONE, words_of(a->error));
     else if (a->error == NULL || (there && a->repeated))
         m->taken.kinds[a->tag]++;
     else if (there)
         m->existing++;
     else
-        intake_leave_out(m, a->db, a->key, words_of(a->error));
+        loader_leave_out(m, a->db, a->key, words_of(a->error));
 }
 
 /* ---- sending ---- */
 
-static bool send_whole(struct intake *m, const struct rdb_item *item, unsigned tag)
+static bool send_whole(struct loader *m, const struct rdb_item *item, unsigned tag)
 {
     char at[24];
     int len = snprintf(at, sizeof(at), "%lld", (long long)item->expire_at_ms);
@@ -124,7 +124,7 @@ static bool send_whole(struct intake *m, const struct rdb_item *item, unsigned t
     return nodes_send(m->nodes, item->db, tag, argv, m->replace ? 6 : 5);
 }
 
-static bool send_in_parts(struct intake *m, const struct rdb_item *item, enum rdb_kind kind)
+static bool send_in_parts(struct loader *m, const struct rdb_item *item, enum rdb_kind kind)
 {
     char *why = NULL;
 
@@ -136,7 +136,7 @@ static bool send_in_parts(struct intake *m, const struct rdb_item *item, enum rd
         m->existing++;
         break;
     case PARTS_LEFT_OUT:
-        intake_leave_out(m, item->db, item->key, words_of(why));
+        loader_leave_out(m, item->db, item->key, words_of(why));
         mem_free(why);
         break;
     case PARTS_GIVEN_UP:
@@ -145,7 +145,7 @@ static bool send_in_parts(struct intake *m, const struct rdb_item *item, enum rd
     return true;
 }
 
-static bool send_value(struct intake *m, const struct rdb_item *item, enum rdb_kind kind)
+static bool send_value(struct loader *m, const struct rdb_item *item, enum rdb_kind kind)
 {
     return parts_are_for(item) ? send_in_parts(m, item, kind) : send_whole(m, item, kind);
 }
@@ -164,7 +164,7 @@ static int put_field(const struct rdb_element *e, void *out)
     return 0;
 }
 
-static bool send_untimed(struct intake *m, const struct rdb_item *item)
+static bool send_untimed(struct loader *m, const struct rdb_item *item)
 {
     struct reader r = reader_of(item->value), ahead = r;
     struct rdb_item plain = *item;
@@ -173,7 +173,7 @@ static bool send_untimed(struct intake *m, const struct rdb_item *item)
     bool ok;
 
     if (rdb_value_each(&ahead, item->type, count_field, &count) != 0) {
-        intake_leave_out(m, item->db, item->key, "Bad data format");
+        loader_leave_out(m, item->db, item->key, "Bad data format");
         return true;
     }
     rdb_put_count(&value, count);
@@ -186,12 +186,12 @@ static bool send_untimed(struct intake *m, const struct rdb_item *item)
     return ok;
 }
 
-static bool has_database(const struct intake *m, uint32_t db)
+static bool has_database(const struct loader *m, uint32_t db)
 {
     return db == 0 || (db < KV_DATABASES && !nodes_are_cluster(m->nodes));
 }
 
-bool intake_key(struct intake *m, const struct rdb_item *item)
+bool loader_key(struct loader *m, const struct rdb_item *item)
 {
     enum rdb_kind kind;
 
@@ -200,38 +200,38 @@ bool intake_key(struct intake *m, const struct rdb_item *item)
         return true;
     }
     if (!has_database(m, item->db)) {
-        intake_leave_out(m, item->db, item->key,
+        loader_leave_out(m, item->db, item->key,
                          item->db < KV_DATABASES ? "a cluster has database 0 only"
                                                  : "the databases are 0 to 15");
         return true;
     }
     CHECK(rdb_kind_of(item->type, &kind) == 0);
     if (item->annotated)
-        intake_leave_out(m, 0, SLICE_NONE, "module data");
+        loader_leave_out(m, 0, SLICE_NONE, "module data");
     if (m->pace != NULL)
         transfer_pace(m->pace, item->key.len + item->value.len);
-    if (m->times == INTAKE_TIMES_SENT || !rdb_has_field_times(item->type))
+    if (m->times == LOADER_TIMES_SENT || !rdb_has_field_times(item->type))
         return send_value(m, item, kind);
-    if (m->times == INTAKE_TIMES_TRIED && !(send_whole(m, item, TRIAL) && nodes_finish(m->nodes)))
+    if (m->times == LOADER_TIMES_TRIED && !(send_whole(m, item, TRIAL) && nodes_finish(m->nodes)))
         return false;
-    return m->times != INTAKE_TIMES_DROPPED || send_untimed(m, item);
+    return m->times != LOADER_TIMES_DROPPED || send_untimed(m, item);
 }
 
-bool intake_delete(struct intake *m, uint32_t db, struct slice key)
+bool loader_delete(struct loader *m, uint32_t db, struct slice key)
 {
     struct slice argv[] = {SLICE_LIT("DEL"), key};
 
     return !has_database(m, db) || nodes_send(m->nodes, db, DELETED, argv, 2);
 }
 
-bool intake_find(struct intake *m, uint32_t db, struct slice key)
+bool loader_find(struct loader *m, uint32_t db, struct slice key)
 {
     struct slice argv[] = {SLICE_LIT("EXISTS"), key};
 
     return nodes_send(m->nodes, db, FOUND, argv, 2) && nodes_finish(m->nodes);
 }
 
-bool intake_library(struct intake *m, struct slice code)
+bool loader_library(struct loader *m, struct slice code)
 {
     struct slice argv[] = {SLICE_LIT("FUNCTION"), SLICE_LIT("LOAD"), code, code};
 
@@ -260,12 +260,12 @@ static void tell_untimed(const struct names *hashes)
     fprintf(stderr, reader_left(&r) > 0 ? " ...\n" : "\n");
 }
 
-void intake_tell_left_out(const struct intake *m)
+void loader_tell_left_out(const struct loader *m)
 {
     if (m->untimed.n != 0)
         tell_untimed(&m->untimed);
     for (unsigned i = 0; i < m->reasons_count; i++) {
-        const struct intake_reason *r = &m->reasons[i];
+        const struct loader_reason *r = &m->reasons[i];
         const json_t *name;
         size_t k;
 
@@ -276,7 +276,7 @@ void intake_tell_left_out(const struct intake *m)
     }
 }
 
-void intake_tell(const struct intake *m, const struct ctl_options *o)
+void loader_tell(const struct loader *m, const struct ctl_options *o)
 {
     json_t *end = tally_facts(&m->taken), *left_out = json_array();
 
@@ -292,20 +292,20 @@ void intake_tell(const struct intake *m, const struct ctl_options *o)
     } else {
         render_object(end);
     }
-    intake_tell_left_out(m);
+    loader_tell_left_out(m);
     json_decref(left_out);
     json_decref(end);
 }
 
-bool intake_open(struct intake *m, const struct ctl_options *o, bool replace, int *ret_code)
+bool loader_open(struct loader *m, const struct ctl_options *o, bool replace, int *ret_code)
 {
-    *m = (struct intake){.replace = replace};
+    *m = (struct loader){.replace = replace};
     m->nodes = nodes_open(o, take_answer, m, ret_code);
     m->parts = (struct parts){.nodes = m->nodes, .tag = PARTS};
     return m->nodes != NULL;
 }
 
-void intake_close(struct intake *m)
+void loader_close(struct loader *m)
 {
     nodes_free(m->nodes);
     parts_fini(&m->parts);

@@ -12,47 +12,47 @@
 #include "ctl/migrate/redis/large_keys.h"
 #include "ctl/migrate/redis/key_counts.h"
 
-enum { INTAKE_REASONS = 32 };
+enum { LOADER_REASONS = 32 };
 
 /* What becomes of the times to live of hash fields. */
-enum intake_times {
-    INTAKE_TIMES_SENT,
-    INTAKE_TIMES_TRIED,   /* the first hash that has some shows whether the target reads them */
-    INTAKE_TIMES_DROPPED, /* it does not */
+enum loader_times {
+    LOADER_TIMES_SENT,
+    LOADER_TIMES_TRIED,   /* the first hash that has some shows whether the target reads them */
+    LOADER_TIMES_DROPPED, /* it does not */
 };
 
-struct intake {
+struct loader {
     struct nodes *nodes;   /* owned */
     bool replace;          /* keys that are here already, too */
     struct transfer *pace; /* borrowed: its rate holds; NULL: none */
     struct tally taken;
     uint64_t expired, existing;
     struct names left_out; /* of keys */
-    struct intake_reason { /* why they were */
+    struct loader_reason { /* why they were */
         char *text;        /* owned */
         uint64_t keys;
         json_t *names; /* owned array: the first of them */
-    } reasons[INTAKE_REASONS];
+    } reasons[LOADER_REASONS];
     unsigned reasons_count;
     char *fatal; /* owned: no further key can be taken */
-    enum intake_times times;
+    enum loader_times times;
     struct names untimed; /* of hashes that went without them */
     struct parts parts;
     struct buf payload;
 };
 
 /* False: it was said why, and *ret_code is the exit code. */
-bool intake_open(struct intake *m, const struct ctl_options *o, bool replace, int *ret_code);
-void intake_close(struct intake *m);
+bool loader_open(struct loader *m, const struct ctl_options *o, bool replace, int *ret_code);
+void loader_close(struct loader *m);
 /* False, of these three: no further key can be sent, which was said. Answers may come later: nodes_finish. */
-bool intake_key(struct intake *m, const struct rdb_item *item);
-bool intake_delete(struct intake *m, uint32_t db, struct slice key);
-bool intake_library(struct intake *m, struct slice code); /* of functions */
+bool loader_key(struct loader *m, const struct rdb_item *item);
+bool loader_delete(struct loader *m, uint32_t db, struct slice key);
+bool loader_library(struct loader *m, struct slice code); /* of functions */
 /* Waits until a leader answers for the key, which nodes_leader_of knows then. False: given up, as was said. */
-bool intake_find(struct intake *m, uint32_t db, struct slice key);
-void intake_leave_out(struct intake *m, uint32_t db, struct slice key, const char *why);
+bool loader_find(struct loader *m, uint32_t db, struct slice key);
+void loader_leave_out(struct loader *m, uint32_t db, struct slice key, const char *why);
 /* Facts on standard output, and what was left out on standard error. */
-void intake_tell(const struct intake *m, const struct ctl_options *o);
-void intake_tell_left_out(const struct intake *m); /* the latter only */
+void loader_tell(const struct loader *m, const struct ctl_options *o);
+void loader_tell_left_out(const struct loader *m); /* the latter only */
 
 #endif

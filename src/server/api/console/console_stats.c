@@ -1,4 +1,4 @@
-/* The vitals of each node and its counts of messages, from which the console draws its charts. They cost
+/* The statistics of each node and its counts of messages, from which the console draws its charts. They cost
  * the same however many keys and queues there are. CONSOLE_PULSE has no fields. */
 #include "metrics/metrics.h"
 #include "server/api/console/console.h"
@@ -11,14 +11,14 @@ static void put(json_t *pulse, const char *name, uint64_t number)
 
 json_t *console_report_pulse(struct server *s, struct reader *question)
 {
-    json_t *pulse = server_own_vitals(s), *amqp = api_notes_of_node(api_notes_of(s), s);
+    json_t *pulse = server_own_node_stats(s), *amqp = api_notes_of_node(api_notes_of(s), s);
 
     (void)question;
     put(pulse, "records_in", metrics_read(METRIC_STREAM_MESSAGES_IN));
     put(pulse, "bytes_in", metrics_read(METRIC_STREAM_BYTES_IN));
     put(pulse, "bytes_out", metrics_read(METRIC_STREAM_BYTES_OUT));
-    put(pulse, "published", (uint64_t)vitals_number(amqp, "publish"));
-    put(pulse, "delivered", (uint64_t)vitals_number(amqp, "deliver_get"));
+    put(pulse, "published", (uint64_t)node_stats_number(amqp, "publish"));
+    put(pulse, "delivered", (uint64_t)node_stats_number(amqp, "deliver_get"));
     json_decref(amqp);
     return pulse;
 }
