@@ -173,6 +173,6 @@ libresp_a_SOURCES = \
 	%D%/tracking.h \
 	%D%/transaction.c \
 	%D%/transaction.h \
-	%D%/wait.c \
+	%D%/replication/write_throttle.c %D%/replication/write_throttle.h %D%/wait.c \
 	%D%/wait.h
 libresp_a_CFLAGS = $(AM_CFLAGS) $(HIREDIS_CFLAGS) $(LUA_CFLAGS)

@@ -22,6 +22,7 @@
 #include "protocols/resp/admin/parameters.h"
 #include "protocols/resp/admin/pause.h"
 #include "protocols/resp/pubsub.h"
+#include "protocols/resp/replication/write_throttle.h"
 #include "protocols/resp/run.h"
 #include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/tracking.h"
@@ -117,6 +118,7 @@ static void session_closed(struct conn *c, int reason)
     count_traffic(s);
     partition_park_cancel(&s->park);
     pause_forget(s);
+    write_throttle_cancel(s);
     monitor_end(s);
     tracking_end(s);
     log_holds_drop(&s->holds);

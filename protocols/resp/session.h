@@ -87,6 +87,7 @@ struct session {
     struct track *track;         /* owned: CLIENT TRACKING; NULL: off */
     struct list monitoring;      /* linked in the worker's: MONITOR */
     struct list paused;          /* the same: CLIENT PAUSE holds it back */
+    struct write_throttle *throttle; /* owned; NULL unless its input waits for replicas */
     struct list holds;           /* log_hold.node: replies that wait for the log */
     uint32_t channels, patterns, shard_channels;
     char *name, *lib_name, *lib_ver, *user; /* owned, NULL when unset; user NULL: "default" */

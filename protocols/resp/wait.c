@@ -7,6 +7,7 @@
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/replication/write_throttle.h"
 
 enum { LOOK_MS = 100 }; /* nothing tells a wait of a partition that is led elsewhere by now */
 
@@ -101,6 +102,7 @@ static struct write_end *end_in(struct session *s, uint32_t partition)
 void wait_note_write(struct session *s, uint32_t partition, int64_t end)
 {
     move_end(s, end_in(s, partition), end);
+    write_throttle_check(s, partitions_get(s->w->front->o.partitions, partition));
 }
 
 /* Room grows by doubling, and only when no deleted topic gives its place. */

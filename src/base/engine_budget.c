@@ -55,5 +55,8 @@ bool engine_budget_exhausted(enum engine e, enum engine_resource r)
 
 bool engine_memory_is_short(enum engine e)
 {
-    return engine_budget_exhausted(e, ENGINE_MEMORY) || budget_is_short();
+    if (engine_budget(e, ENGINE_MEMORY) == ENGINE_UNLIMITED)
+        return budget_is_short();
+    /* Replication can take another engine past its budget. This one keeps its own up to the hard limit. */
+    return engine_budget_exhausted(e, ENGINE_MEMORY) || budget_is_exceeded();
 }

@@ -34,6 +34,16 @@ struct partition_memory {
     uint64_t reported_keys, reported_internal, reported_led; /* its part of the node's totals */
 };
 
+#define FLOW_WINDOW_BYTES (512u << 10)
+
+/* flow_control.c */
+struct partition_flow {
+    uint64_t bytes;       /* under the lock: appended in the current window */
+    int64_t window_start; /* under the lock */
+    int64_t target;       /* atomic: where the last complete window starts */
+    int64_t stalled_at;   /* atomic: the high watermark at the last stall */
+};
+
 struct partition {
     /* the fast path's: one cache line */
     _Alignas(64) struct futex_lock lock;
@@ -83,6 +93,7 @@ struct partition {
     uint64_t expires;           /* atomic: maintenance looks only where there are some */
     uint64_t timed;             /* the same of hashes with fields that expire */
     struct partition_memory memory;
+    struct partition_flow flow;
     uint32_t expiry_owed;       /* under the lock: keys that writers have to remove */
     bool rebuilding;            /* atomic */
     int64_t applied;            /* atomic: a follower's memory is the main log up to here (apply.c); the leader's is its end */
@@ -145,6 +156,7 @@ struct partitions {
     bool snapshot_running;
     uint32_t expiry_off; /* atomic: EXPIRY_… */
     uint32_t snapshot_delay_us; /* atomic */
+    const struct partition *flow_stalled; /* atomic, borrowed: the last one that stalled; NULL: none */
     uint64_t snapshot_written;  /* atomic: bytes of snapshots that are not published yet */
     uint64_t log_bytes_seen; /* of all main logs at the last look of snapshot_triggers.c; the maintenance thread only */
     bool disk_short; /* atomic: no log is kept for who lags */
@@ -295,6 +307,9 @@ void partition_wake_outbox(struct partition *p, const struct outbox_lane *lane);
 void partition_note_memory(struct partition *p); /* under the lock */
 void partition_release_memory(struct partition *p);
 
+/* flow_control.c */
+void partition_flow_next_window(struct partition *p); /* under the lock */
+
 /* evict.c */
 /* So many bytes are too many. Any thread, also under a partition's lock. */
 void partitions_start_eviction(struct partitions *ps, uint64_t over);
@@ -340,6 +355,9 @@ static inline int partition_append(struct partition *p, struct batch_builder *b,
 {
     int64_t base;
 
+    if (GM_UNLIKELY(p->flow.bytes >= FLOW_WINDOW_BYTES))
+        partition_flow_next_window(p);
+    p->flow.bytes += b->bytes.len;
     if (GM_UNLIKELY(ALOADX(&p->cache.on) || ALOADX(&p->cache.lost)))
         return cache_append(p, b, keep_offset);
     return log_append(p->main, b, &base);

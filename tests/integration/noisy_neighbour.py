@@ -22,7 +22,7 @@ from routed_clients import RoutedKafka, RoutedRedis
 from wire import Amqp, Notified, Resp, RespError, batch
 
 MIB = 1 << 20
-DISK_MIB, MEMORY_MIB, EXPLICIT_MIB = 384, 128, 16
+DISK_MIB, MEMORY_MIB, EXPLICIT_MIB = 384, 160, 16
 BLOCK = os.urandom(60_000)
 BLOCKS_MAX = 2 * DISK_MIB * MIB // len(BLOCK)
 SPREAD = 6  # keys, queues and topic partitions of a light load: enough to be led by every node

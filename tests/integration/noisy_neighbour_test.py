@@ -1,7 +1,10 @@
 """A protocol past its share of CPU, disk or memory costs the other two no data and gives them no error."""
 
+import signal
+
 from node import SHORT, eventually, report_skip, run_tests
 from noisy_neighbour import BLOCK, NOISES, deployment, enter_mount_namespace, has_small_disks, light_loads, run
+from routed_clients import RoutedRedis
 from wire import Resp
 
 
@@ -20,6 +23,22 @@ def snapshots_of_one_large_partition_leave_disk_space_to_the_others():
             eventually(lambda i=i: redis.pipeline([("SET", f"{{one}}{i % 2000}", BLOCK)]) == [b"OK"], 30)
 
 
+def redis_writers_wait_for_lagging_replicas_but_not_for_stopped_ones():
+    with deployment(3) as nodes:
+        redis = RoutedRedis(nodes)
+        redis.call("SET", "k", BLOCK)
+        assert redis.call("WAIT", 2, 0) == 2
+        leader = next(n for n in nodes if redis.by_port[n.ports["resp"]] is redis.current)
+        follower = next(n for n in nodes if n is not leader and not n.metric("gomsg_cluster_controller"))
+        assert leader.metric("gomsg_resp_writers_throttled_total") == 0
+        follower.signal(signal.SIGSTOP)
+        try:
+            assert redis.current.pipeline([("SET", "k", BLOCK)] * 100) == [b"OK"] * 100
+        finally:
+            follower.signal(signal.SIGCONT)
+        assert leader.metric("gomsg_resp_writers_throttled_total") > 0
+
+
 if __name__ == "__main__":
     enter_mount_namespace()
     if SHORT:
@@ -28,5 +47,8 @@ if __name__ == "__main__":
         report_skip("default disk budgets", "no mount namespace is available")
     run_tests(
         [test_of(count, noisy) for count in (1, 3) for noisy in NOISES]
-        + [snapshots_of_one_large_partition_leave_disk_space_to_the_others]
+        + [
+            redis_writers_wait_for_lagging_replicas_but_not_for_stopped_ones,
+            snapshots_of_one_large_partition_leave_disk_space_to_the_others,
+        ]
     )

@@ -245,6 +245,13 @@ static unsigned count_blocked(struct server *s)
     return blocked;
 }
 
+static bool has_memory_alarm(const json_t *node)
+{
+    bool has_budgets = json_object_get(node, "engines") != NULL; /* older releases have none */
+
+    return node_stats_flag(node, has_budgets ? "queue_memory_alarm" : "memory_short");
+}
+
 static void look_at_publishers(struct inquiry *q)
 {
     unsigned blocked = count_blocked(q->server);
@@ -257,7 +264,7 @@ static void look_at_publishers(struct inquiry *q)
              memory = !disk;
 
         /* A full node that leads nothing passes on what is published (amqp/alarm.c). */
-        if (!disk && !node_stats_flag(n, "memory_short") && !is_exhausted(n, ENGINE_QUEUES, ENGINE_MEMORY))
+        if (!disk && !has_memory_alarm(n))
             continue;
         tell(q, "bad",
              "they resume automatically when that node has free space; consumers are served meanwhile",

@@ -60,7 +60,7 @@ static void put_node(struct server *s, const struct log_store_stats *logs, struc
         {"rabbitmq_disk_space_available_limit_bytes", "Free space at which publishers are blocked",
          (double)s->config->log_disk_reserve},
         {"rabbitmq_alarms_memory_used_watermark", "1 while memory is low",
-         engine_memory_is_short(ENGINE_QUEUES)},
+         budget_is_short() || engine_memory_is_short(ENGINE_QUEUES)},
         {"rabbitmq_alarms_free_disk_space_watermark", "1 while the disk is full",
          !log_store_engine_may_grow(s->logs, ENGINE_QUEUES)},
     };

@@ -119,6 +119,7 @@ json_t *server_own_node_stats(struct server *s)
     add_partitions(s, row);
     json_object_set_new(row, "outbox", server_outbox_summary(s));
     json_object_set_new(row, "engines", budgets_json(s));
+    json_object_set_new(row, "queue_memory_alarm", json_boolean(engine_memory_is_short(ENGINE_QUEUES)));
     return row;
 }
 
