@@ -215,9 +215,7 @@ def publish_together(node: Node, bodies: list[bytes], transaction: bool) -> list
 
 
 def publishers_that_together_exceed_the_memory_do_not_deadlock() -> None:
-    if SHORT:
-        print("not tried: a sanitizer keeps what is freed")
-        return
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     with Node("--node.memory_limit=96MiB").start() as node:
         c, stalled = Amqp(node.ports["amqp"]), Amqp(node.ports["amqp"])
         c.declare("q", durable=False)

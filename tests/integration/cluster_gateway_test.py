@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import itertools
+import os
 import struct
 from concurrent.futures import ThreadPoolExecutor
 
@@ -28,7 +29,7 @@ def through_each_node(test):
 
 @contextlib.contextmanager
 def partition_held(node, queue):
-    """Whoever needs the partition of this queue waits meanwhile: a script within EXEC keeps it."""
+    """Whoever needs the partition of this queue waits meanwhile: by a failpoint, a script keeps its lock."""
     holder, killer = node.resp(), node.resp()
     key = next(k for k in map(str, itertools.count()) if partition_of_key(k) == partition_of_queue(queue))
     holder.call("MULTI")
@@ -289,6 +290,7 @@ def counts_and_refusals_do_not_wait_for_missing_replicas():
 
 
 if __name__ == "__main__":
+    os.environ["GOMSG_FAILPOINT_SCRIPT_LOCKS"] = "1"
     cluster = formed(resp_busy_reply_threshold="100ms")  # it ends with the process
     run_tests(
         [
