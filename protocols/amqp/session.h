@@ -20,7 +20,7 @@
  *     session    alarm exchange_counters session_wait block_publisher name exceptions access limits consumer_timeout queue_type channels exclusive content tx hint trace
  *     delivery   publish_backpressure reply confirm_burst confirm_round consumer delivery_source remote_queue attach remote auto_delete_handoff unacked_claims offload
  *     streams    stream_record stream_scan stream_leader outbox_draft stream_call stream_write stream_dead_letters stream_read stream_retention
- *     batches    batch deliver trace_send recent_history event_exchange
+ *     batches    body_room batch deliver trace_send recent_history event_exchange
  *     methods    channel_close queues queue_args stream_methods publish ack queue exchange consume get tx_commit channel connection
  *     letters    letter_route letter_receive relay
  *     node       session loop_flush served serve front internal_session client_list */

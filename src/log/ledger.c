@@ -427,7 +427,7 @@ static int add_log(struct loading *ld, struct reader *r, uint64_t number, struct
     struct log *l;
     char *name;
 
-    if (r->bad || dir.len == 0 || dir.len > 300 || number == 0 || number == UINT64_MAX || by_number(ld, number) != NULL)
+    if (r->bad || kind > LOG_TOPIC || dir.len == 0 || dir.len > 300 || number == 0 || number == UINT64_MAX || by_number(ld, number) != NULL)
         return ERR_CORRUPT;
     name = mem_strdup_slice(dir);
     l = log_table_find(ld->s, name);

@@ -321,6 +321,7 @@ void maintenance_stop(struct partitions *ps);
 
 /* snapshot_triggers.c. True: there is little space left or the logs grow fast, look again soon. */
 bool snapshots_start_due(struct partitions *ps, uint64_t now_us);
+bool partition_snapshot_fits(const struct partition *p); /* on the disk, beside the other engines */
 /* What a snapshot would write, about. */
 uint64_t partition_data_bytes(struct partition *p);
 /* How much of the main log from before the snapshot stays for replicas that lag. */

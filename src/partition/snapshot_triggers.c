@@ -20,6 +20,7 @@
 #include "partition/private.h"
 
 #define LEFT_SHARE 4
+#define OTHERS_SHARE 20
 #define WORTH_SHARE 4
 #define WORTH_SHARE_FULL 32
 #define SMALL_DISK (UINT64_C(1) << 30)
@@ -73,15 +74,6 @@ partition_data_bytes(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partition
     return s.entry_bytes;
 }
 
-/* With budgets, a snapshot must not take the free space below log.disk_reserve: that would stop all engines. */
-static bool fits_beside_others(const struct partition *p)
-{
-    const struct log_store *store = p->ps->o.store;
-
-    return engine_budget(ENGINE_KEYS, ENGINE_DISK) == ENGINE_UNLIMITED || !log_store_may_grow(store) ||
-           ALOADX(&p->memory.now.keys) < log_store_disk_left(store);
-}
-
 static bool is_worth_it(struct partition *p, uint64_t log, uint64_t left)
 {
     uint64_t data = log < LEAST_BYTES ? 0 : partition_data_bytes(p);
@@ -96,6 +88,22 @@ static bool is_halved(struct partition *p, uint64_t log)
              data = stands < LEAST_BYTES ? 0 : partition_data_bytes(p);
 
     return stands >= LEAST_BYTES && data <= stands / 2 && data <= log_store_disk_free(p->ps->o.store);
+}
+
+/* With budgets, a snapshot must leave some space above log.disk_reserve, where all engines stop. After deletions
+ * it may use all: nothing else returns their space. */
+bool partition_snapshot_fits(const struct partition *p)
+{
+    struct log_store *store = p->ps->o.store;
+    uint64_t data = ALOADX(&p->memory.now.keys), stored = ALOADX(&p->snapshot_data) + grown(p), for_others;
+
+    if (engine_budget(ENGINE_KEYS, ENGINE_DISK) == ENGINE_UNLIMITED || !log_store_may_grow(store) ||
+        data <= stored / 2)
+        return true;
+    for_others = MAX_OF(engine_budget_left(ENGINE_QUEUES, ENGINE_DISK),
+                        engine_budget_left(ENGINE_TOPICS, ENGINE_DISK));
+    return data + MIN_OF(for_others, log_store_disk_capacity(store) / OTHERS_SHARE) <
+           log_store_disk_left(store);
 }
 
 void partition_count_snapshot_files(struct partition *p)
@@ -207,7 +215,7 @@ bool snapshots_start_due(struct partitions *ps, uint64_t now_us)
                                                   : log >= limit) ||
                  (is_short && log >= each && is_worth_it(p, log, left)) ||
                  ((is_much || for_replica) && is_halved(p, log));
-        if (is_due && fits_beside_others(p)) {
+        if (is_due && partition_snapshot_fits(p)) {
             ASTOREX(&p->snapshot_retry_us, now_us + (is_short || for_replica ? SHORT_RETRY_US : RETRY_US));
             partition_snapshot_due(p);
         } else if (partition_keep_bytes(p) == 0 && has_segment_to_trim(p)) {

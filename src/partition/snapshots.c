@@ -350,6 +350,12 @@ static int serve(struct partitions *ps, const struct snapshot_request *r)
 
     if (r->index == NO_PARTITION)
         return 0;
+    /* The logs that earlier snapshots replace may still be on the disk. Maintenance asks again. */
+    if (r->automatic && r->written == NULL && partition_state(&ps->all[r->index]) == PARTITION_OPEN &&
+        !partition_snapshot_fits(&ps->all[r->index])) {
+        ASTOREX(&ps->all[r->index].snapshot_retry_us, 0);
+        return ERR_NOSPACE;
+    }
     if (r->index != UINT32_MAX)
         return take(&ps->all[r->index], r->written);
     for (uint32_t i = 0; i < ps->o.count && !ALOAD(&ps->stopping); i++) {

@@ -32,7 +32,7 @@ def an_export_follows_until_the_cut_over() -> None:
         where = "export", "redis", f"127.0.0.1:{port_of(redis)}"
         assert Move(node, *where, "--once").end(3) is None
         with Move(node, *where, "--rate", "100m", REDISCLI_AUTH="word") as moving:
-            moving.wait_for("replicating changes")
+            moving.wait_for("changes are replicated from now on")
             ours.call("DEL", "text", "words")
             ours.call("RENAME", "list", "renamed")
             ours.call("SELECT", 5)
@@ -42,7 +42,7 @@ def an_export_follows_until_the_cut_over() -> None:
         assert total["there"] == total["here"] > 500 and total["there_checksum"] == total["here_checksum"], total
         assert all_databases(redis) == all_databases(ours) and redis.call("FCALL", "seven", 0) == 7
         with Move(node, *where, REDISCLI_AUTH="word") as moving:
-            moving.wait_for("replicating changes")
+            moving.wait_for("changes are replicated from now on")
             redis.call("DEL", "stays")
             total = moving.cut_over(1)[-1]
         assert total["there"] == total["here"] - 1 and total["differing"] == 1, total
@@ -55,7 +55,7 @@ def times_of_fields_are_exported() -> None:
         ours.pipeline([("HSET", key, "f", 1, "g", 2) for key in keys])
         ours.pipeline([("HPEXPIREAT", key, at, "FIELDS", 1, "f") for key in keys[:-1]])
         with Move(node, "export", "redis", f"127.0.0.1:{port_of(theirs)}") as moving:
-            moving.wait_for("replicating changes")
+            moving.wait_for("changes are replicated from now on")
             ours.call("HSET", "written", "g", 3)
             ours.call("HPERSIST", "persisted", "FIELDS", 1, "f")
             ours.pipeline([("HPEXPIREAT", key, at + 1, "FIELDS", 2, "f", "g") for key in keys[-2:]])
@@ -71,7 +71,7 @@ def an_older_redis_gets_fields_without_their_times() -> None:
             ours.call("HSET", key, "f", value, "g", 2)
             ours.call("HEXPIRE", key, 9999, "FIELDS", 1, "f")
         with Move(node, "export", "redis", f"127.0.0.1:{port_of(redis)}") as moving:
-            moving.wait_for("replicating changes")
+            moving.wait_for("changes are replicated from now on")
             ours.call("HSET", "written", "g", 3)
             assert moving.cut_over()[-1]["there"] == 3
             older = redis.call("COMMAND", "INFO", "HEXPIRE") == [None]
@@ -96,12 +96,12 @@ def an_import_goes_on_after_a_broken_connection() -> None:
             relay.closed = False
 
         with Move(node, "import", "redis", relay.address) as moving:
-            moving.wait_for("replicating changes")
+            moving.wait_for("changes are replicated from now on")
             unheard(("DEL", "a"), ("SET", "d", 4))
             eventually(lambda: ours.call("MGET", "a", "d") == [None, b"4"])
             assert "full resync" not in moving.said()
             unheard(("DEL", "b", "d"), *[("SET", "large", "x" * 50000)] * 30)  # beyond the backlog
-            moving.wait_for("replicating changes", 2)
+            moving.wait_for("changes are replicated from now on", 2)
             assert sorted(ours.call("KEYS", "*")) == [b"c", b"large", b"ours"]
             unheard(*[("SET", "large", "x" * 50000)] * 30, ("FLUSHALL",))
             assert moving.end(1) is None and "is empty after reconnecting" in moving.said()
@@ -149,7 +149,7 @@ def a_cluster_is_exported_through_a_handover_and_a_kill() -> None:
         door = cluster.nodes[1]
         write(range(60), "SET", "old")
         with Move(door, "export", "redis", f"127.0.0.1:{port_of(redis)}") as moving:
-            moving.wait_for("replicating changes")
+            moving.wait_for("changes are replicated from now on")
             partition = next(x for x in door.ctl("cluster", "partitions") if x["leader"] != node_id(cluster, door))
             door.ctl("cluster", "transfer-leader", partition["partition"], node_id(cluster, door))
             write(range(20), "DEL")

@@ -297,7 +297,7 @@ def a_running_redis_is_followed_until_it_is_left() -> None:
         moving = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         assert moving.stderr is not None
         said = ""
-        while "replicating changes" not in said:
+        while "changes are replicated from now on" not in said:
             line = moving.stderr.readline()
             assert line, said
             said += line
@@ -325,7 +325,7 @@ def import_after(node: Node, redis: Resp, changes: list[tuple[Any, ...]], *flags
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as moving:
         assert moving.stderr is not None
         try:
-            assert any("replicating changes" in line for line in moving.stderr)
+            assert any("changes are replicated from now on" in line for line in moving.stderr)
             ours = Resp(node.ports["resp"])
             for change in changes:
                 ours.call(*change)

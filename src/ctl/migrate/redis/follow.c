@@ -600,7 +600,9 @@ static void say_following(const struct follow *f)
 {
     if (!f->transfer.once && !transfer_is_stopping())
         fprintf(stderr,
-                "gomsgctl: initial sync done, the keys of %s are %s; replicating changes. When the "
+                /* Scripts wait for the words "from now on". */
+                "gomsgctl: initial sync done, the keys of %s are %s; changes are replicated from now on. "
+                "When the "
                 "applications have stopped writing %s, press Ctrl-C or run kill -INT %d\n",
                 source_name(f), f->exporting ? "there" : "here", f->exporting ? "here" : "there",
                 (int)getpid());
