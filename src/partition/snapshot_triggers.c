@@ -78,6 +78,9 @@ static bool is_worth_it(struct partition *p, uint64_t log, uint64_t left)
 {
     uint64_t data = log < LEAST_BYTES ? 0 : partition_data_bytes(p);
 
+    /* The part of the log that added keys would only move into the snapshot. Without space, even that is tried. */
+    if (left != 0)
+        log -= MIN_OF(log, data - MIN_OF(data, ALOADX(&p->snapshot_data)));
     return log >= LEAST_BYTES && log >= data / (left == 0 ? WORTH_SHARE_FULL : WORTH_SHARE) &&
            data / 2 <= log_store_disk_free(p->ps->o.store); /* it takes less in a file than in memory */
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The p99 latency of two protocols while the third exceeds its share, as a ratio to their quiet p99.
 
-    ../tests/bench/isolation.py [--nodes 1 3] [--noisy redis kafka amqp] [--seconds 4]
+    ../tests/bench/isolation.py [--nodes 1 3] [--noisy redis kafka amqp] [--seconds 4] [--separate]
 
 Run it in the build directory. The loads are those of tests/integration/noisy_neighbour_test.py.
 """
@@ -26,12 +26,13 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3])
     parser.add_argument("--noisy", nargs="+", choices=list(NOISES), default=list(NOISES))
     parser.add_argument("--seconds", type=float, default=4)
+    parser.add_argument("--separate", action="store_true", help="a control: the noise goes to other processes")
     options = parser.parse_args()
     enter_mount_namespace()
     print("| nodes | noisy | measured | quiet p99, ms |", " | ".join(RESOURCES), "|")
     for count in options.nodes:
         for noisy in options.noisy:
-            results = run(count, noisy, options.seconds)
+            results = run(count, noisy, options.seconds, options.separate)
             for protocol, latencies in results["quiet"].items():
                 quiet = p99_ms(latencies)
                 ratios = " | ".join(f"{p99_ms(results[r][protocol]) / quiet:.1f}" for r in RESOURCES)

@@ -300,23 +300,26 @@ LOADS = {"redis": RedisLoad, "kafka": KafkaLoad, "amqp": AmqpLoad}
 NOISES = {"redis": RedisNoise, "kafka": KafkaNoise, "amqp": AmqpNoise}
 
 
-def run(count, noisy, seconds):
-    """{"quiet" or a resource: {protocol: latencies}}. Each state is held for `seconds`."""
+def run(count, noisy, seconds, separate=False):
+    """{"quiet" or a resource: {protocol: latencies}}. Each state is held for `seconds`.
+
+    With `separate` the light loads get nodes of their own, which share only the machine with the noise.
+    """
     others, results = [p for p in LOADS if p != noisy], {}
-    with deployment(count) as nodes:
+    with deployment(count) as nodes, deployment(count) if separate else contextlib.nullcontext(nodes) as measured:
         noise = NOISES[noisy](nodes)
 
         def released(resource):
             return all(engine_metric(n, "used_bytes", noise.engine, resource) < DISK_MIB * MIB // 4 for n in nodes)
 
-        with light_loads(nodes, others, "quiet") as results["quiet"]:
+        with light_loads(measured, others, "quiet") as results["quiet"]:
             time.sleep(seconds)
-        with light_loads(nodes, others, "cpu") as results["cpu"]:
+        with light_loads(measured, others, "cpu") as results["cpu"]:
             noise.cpu(seconds)
 
         if not has_small_disks():
             configure(nodes, f"{noise.section}.disk_budget", 3 * EXPLICIT_MIB * MIB)
-        with light_loads(nodes, others, "disk") as results["disk"]:
+        with light_loads(measured, others, "disk") as results["disk"]:
             noise.disk()
             time.sleep(seconds)
             noise.release_disk()
@@ -328,7 +331,7 @@ def run(count, noisy, seconds):
         else:
             configure(nodes, "node.memory_limit", MEMORY_MIB * MIB)
             eventually(lambda: all(n.metric("rabbitmq_alarms_memory_used_watermark") == 0 for n in nodes))
-        with light_loads(nodes, others, "memory") as results["memory"]:
+        with light_loads(measured, others, "memory") as results["memory"]:
             noise.memory()
             time.sleep(seconds)
     return results
