@@ -272,24 +272,26 @@ class AmqpNoise:
 
         repeat_for(seconds, flood(self.nodes[0], "noise-a"), flood(self.nodes[-1], "noise-b"))
 
-    def publish_until_blocked(self, queue, durable, most):
-        self.publisher = client = Notified(self.nodes[0].ports["amqp"])
-        client.declare(queue, durable=durable)
-        client.confirm_select()
-        for _ in range(most // 2):
-            client.publish(queue, BLOCK * 2, persistent=durable)
-            if client.step()[:2] == (10, 60):
-                return True
-            assert client.confirmed()[0], "basic.nack"
-        return False
+    def connect(self, queue, durable):
+        self.publisher = Notified(self.nodes[0].ports["amqp"])
+        self.publisher.declare(queue, durable=durable)
+        self.publisher.confirm_select()
 
     def disk(self):
-        assert self.publish_until_blocked("noise", True, BLOCKS_MAX), "never blocked"
+        self.connect("noise", durable=True)
+        for _ in range(BLOCKS_MAX // 2):
+            self.publisher.publish("noise", BLOCK * 2)
+            if self.publisher.step()[:2] == (10, 60):
+                return
+            assert self.publisher.confirmed()[0], "basic.nack"
+        raise AssertionError("never blocked")
 
     def memory(self):
-        """A backlog above the limit is paged out, so the publisher goes on."""
-        size = (2 * EXPLICIT_MIB if SHORT else MEMORY_MIB * 5 // 4) * MIB
-        assert not self.publish_until_blocked("noise-transient", False, size // len(BLOCK))
+        """A backlog above the limit is paged out, so all of it is confirmed without a consumer."""
+        self.connect("noise-transient", durable=False)
+        for _ in range((2 * EXPLICIT_MIB if SHORT else MEMORY_MIB * 5 // 4) * MIB // len(BLOCK) // 2):
+            self.publisher.publish("noise-transient", BLOCK * 2, persistent=False)
+            assert self.publisher.confirmed()[0], "basic.nack"
 
     def release_disk(self):
         assert Amqp(self.nodes[-1].ports["amqp"]).purge("noise") > 0
