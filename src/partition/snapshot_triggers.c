@@ -10,6 +10,7 @@
  *                for replicas that were away for a moment. While writes are refused, a 32nd is enough.
  *   by deletions what stands on the disk for the keys, a snapshot and the log behind it, would be halved, and
  *                is much next to what the disk has left.
+ *   by budget    the keys' disk budget is exhausted, and a 32nd of a snapshot's data has been deleted.
  *   by replicas  one that lags has a full disk: the same, since it has to copy that, and no log stays.
  *
  * What the disk has left is limited by the disk budget of the keys.
@@ -91,6 +92,18 @@ static bool is_halved(struct partition *p, uint64_t log)
              data = stands < LEAST_BYTES ? 0 : partition_data_bytes(p);
 
     return stands >= LEAST_BYTES && data <= stands / 2 && data <= log_store_disk_free(p->ps->o.store);
+}
+
+/* Deleting large values adds almost nothing to the log, and refused writes add nothing at all. */
+static bool frees_exhausted_budget(struct partition *p)
+{
+    uint64_t then = ALOADX(&p->snapshot_data), data;
+
+    if (then < LEAST_BYTES || !engine_budget_exhausted(ENGINE_KEYS, ENGINE_DISK))
+        return false;
+    data = partition_data_bytes(p);
+    return then >= data + MAX_OF(then / WORTH_SHARE_FULL, (uint64_t)LEAST_BYTES) &&
+           data < log_store_disk_left(p->ps->o.store);
 }
 
 /* With budgets, a snapshot must leave some space above log.disk_reserve, where all engines stop. After deletions
@@ -217,7 +230,7 @@ bool snapshots_start_due(struct partitions *ps, uint64_t now_us)
         is_due = (limit == PARTITION_PROPORTIONAL ? garbage >= NODE_GARBAGE_BYTES && reclaimable(p) != 0
                                                   : log >= limit) ||
                  (is_short && log >= each && is_worth_it(p, log, left)) ||
-                 ((is_much || for_replica) && is_halved(p, log));
+                 ((is_much || for_replica) && is_halved(p, log)) || frees_exhausted_budget(p);
         if (is_due && partition_snapshot_fits(p)) {
             ASTOREX(&p->snapshot_retry_us, now_us + (is_short || for_replica ? SHORT_RETRY_US : RETRY_US));
             partition_snapshot_due(p);

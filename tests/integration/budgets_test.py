@@ -179,6 +179,18 @@ def an_exhausted_budget_is_reported_and_refuses_only_its_engine():
             configure([node], option, 0)
 
 
+def deleting_a_third_of_the_keys_frees_their_disk_budget():
+    with Node() as node:
+        node.start()
+        redis, keys = Resp(node.ports["resp"]), [f"{{one}}{i}" for i in range(900)]
+        assert redis.pipeline([("SET", key, VALUE) for key in keys]) == [b"OK"] * len(keys)
+        redis.call("SAVE")
+        configure([node], "kv.disk_budget", 8 * MIB)
+        eventually(lambda: engine_metric(node, "budget_exhausted", "keys", "disk"))
+        assert redis.call("DEL", *keys[:300]) == 300
+        eventually(lambda: redis.pipeline([("SET", "k", "v")]) == [b"OK"], 20)
+
+
 def the_reserve_is_kept_from_each_budget():
     with Node("--node.memory_limit=65GiB") as node:
         node.start()
@@ -199,6 +211,7 @@ if __name__ == "__main__":
             *unsanitized(KEEPS_FREED_MEMORY, *near_the_limit),
             disk_usage_survives_restarts_and_follows_deletions,
             an_exhausted_budget_is_reported_and_refuses_only_its_engine,
+            deleting_a_third_of_the_keys_frees_their_disk_budget,
             the_reserve_is_kept_from_each_budget,
         ]
     )
