@@ -25,9 +25,10 @@ static void refill_shares(struct reserve *r)
     }
 }
 
-void reserve_update(struct reserve *r, const uint64_t used[ENGINES], uint64_t free_bytes, unsigned percent)
+void reserve_update(struct reserve *r, const uint64_t used[ENGINES], int64_t free_bytes, unsigned percent)
 {
-    uint64_t capacity = free_bytes, available = free_bytes, full_share;
+    uint64_t deficit = free_bytes < 0 ? (uint64_t)-free_bytes : 0;
+    uint64_t capacity = free_bytes < 0 ? 0 : (uint64_t)free_bytes, available = capacity, full_share;
 
     for (enum engine e = 0; e < ENGINES; e++) {
         uint64_t outside = r->started ? r->used[e] - r->taken[e] : used[e];
@@ -38,6 +39,8 @@ void reserve_update(struct reserve *r, const uint64_t used[ENGINES], uint64_t fr
         available += r->taken[e];
     }
     r->started = true;
+    capacity -= MIN_OF(capacity, deficit);
+    available -= MIN_OF(available, deficit);
     full_share = capacity / 100 * percent;
     r->share = MIN_OF(full_share, (available + ENGINES - 1) / ENGINES);
     r->share = MAX_OF(r->share, MAX_OF(full_share / SHARE_SHRINK_MAX, SHARE_MIN));

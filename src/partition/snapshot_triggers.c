@@ -118,7 +118,7 @@ bool partition_snapshot_fits(const struct partition *p)
         return true;
     for_others = MAX_OF(engine_budget_left(ENGINE_QUEUES, ENGINE_DISK),
                         engine_budget_left(ENGINE_TOPICS, ENGINE_DISK));
-    return data + MIN_OF(for_others, log_store_disk_capacity(store) / OTHERS_SHARE) <
+    return data + MIN_OF(for_others / 8 * 7, log_store_disk_capacity(store) / OTHERS_SHARE) <
            log_store_disk_left(store);
 }
 

@@ -277,7 +277,9 @@ static int publish_draft(struct partition *p, const struct snapshot_draft *d)
         err = publish(p, dir, result.start, &d->ground);
     if (err != 0)
         kv_snapshot_discard(dir, result.start);
+    ASTOREX(&p->ps->snapshot_written, 0);
     partition_count_snapshot_files(p);
+    (void)log_store_has_rest(p->ps->o.store); /* reads the free space again, now that the file counts as usage */
     if (err == 0) {
         ASTOREX(&p->snapshot_data, d->data_bytes);
         err = cut_log(p, result.start);

@@ -101,19 +101,18 @@ static void log_change(struct server *s, enum engine e, enum engine_resource r)
 
 /* The log of keys can only be truncated after a snapshot, so the keys hold the disk space for one in advance.
  * Returns it, and takes it from *available. */
-static uint64_t hold_snapshot_workspace(const struct server *s, uint64_t *available)
+static uint64_t hold_snapshot_workspace(const struct server *s, int64_t *available)
 {
     uint64_t written, needed = partitions_snapshot_workspace(s->partitions, &written);
-    uint64_t held = MIN_OF(needed - written, *available);
 
-    *available -= held;
-    return written + held;
+    *available -= (int64_t)(needed - written);
+    return needed;
 }
 
 static void update_resource(struct server *s, enum engine_resource r, unsigned percent)
 {
     struct reserve *reserve = &s->budgets.reserves[r];
-    uint64_t available = r == ENGINE_MEMORY ? steady_free_memory(s) : free_bytes(s, r);
+    int64_t available = (int64_t)(r == ENGINE_MEMORY ? steady_free_memory(s) : free_bytes(s, r));
     uint64_t used[ENGINES], held[ENGINES] = {0};
 
     if (r == ENGINE_DISK)

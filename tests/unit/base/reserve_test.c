@@ -14,7 +14,7 @@ static int64_t left(struct space *s, enum engine e)
 {
     const uint64_t used[ENGINES] = {s->used[0] * MIB, s->used[1] * MIB, s->used[2] * MIB};
 
-    reserve_update(&s->reserve, used, s->size * MIB - used[0] - used[1] - used[2], 5);
+    reserve_update(&s->reserve, used, (int64_t)(s->size * MIB - used[0] - used[1] - used[2]), 5);
     return (int64_t)((reserve_threshold(&s->reserve, e) + s->reserve.share) / MIB) - (int64_t)s->used[e];
 }
 
@@ -66,4 +66,16 @@ Test(reserve, freed_space_refills_the_least_used_share_first)
     s.used[ENGINE_QUEUES] -= 15;
     cr_assert_eq(left(&s, ENGINE_KEYS), 50);
     cr_assert_eq(left(&s, ENGINE_TOPICS), 5);
+}
+
+Test(reserve, promising_more_than_is_free_moves_no_share_to_the_exhausted_engine)
+{
+    struct space s = {.size = 1000, .used = {[ENGINE_KEYS] = 400}};
+
+    fill(&s, ENGINE_TOPICS);
+    s.used[ENGINE_KEYS] += 200;
+    cr_assert_eq(left(&s, ENGINE_QUEUES), 50);
+    s.used[ENGINE_KEYS] -= 200;
+    cr_assert_eq(left(&s, ENGINE_KEYS), 50);
+    cr_assert_eq(left(&s, ENGINE_TOPICS), 0);
 }
