@@ -5,7 +5,7 @@
 #include "kv/stream_state.h"
 
 #define EFFECT_BYTES (64u << 10) /* of a collection, in one effect */
-#define KEY_SHARE 64              /* the key, which each effect repeats, is at most this fraction of it */
+#define KEY_SHARE 64             /* the key, which each effect repeats, is at most this fraction of it */
 
 struct copy {
     struct kv_ctx *to;
@@ -102,7 +102,8 @@ int kv_key_copy(struct kv_ctx *from, struct slice key, struct kv_ctx *to, struct
     if (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)) /* the value, and its way into the log */
         return ERR_NOMEM;
     e = r.e; /* stays where it is, whatever happens to other keys */
-    if (entry_encoding(e) == ENC_BLOB ? kv_patch_string(to, to_key, kv_string_bytes(from->kv, e)) : kv_patch_elements(to, to_key, e)) {
+    if (entry_encoding(e) == ENC_BLOB ? kv_patch_string(to, to_key, kv_string_bytes(from->kv, e))
+                                      : kv_patch_elements(to, to_key, e)) {
         if (entry_expire_at(e) != 0)
             kv_key_expire_at(to, to_key, entry_expire_at(e));
         return 0;
