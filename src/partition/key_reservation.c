@@ -17,7 +17,7 @@ static void exchange_builders(struct partition_guard *g)
 static void reserve(struct reservation *r, struct partition_guard *guards,
                     uint32_t count) NO_THREAD_SAFETY_ANALYSIS
 {
-    *r = (struct reservation){.guards = guards, .count = count};
+    *r = (struct reservation){.guards = guards, .count = count, .keeps_locks = r->keeps_locks};
     for (uint32_t i = 0; i < count; i++) {
         futex_lock_take(&guards[i].p->reservation);
         ASTOREX(&guards[i].p->reserved, true);
@@ -36,7 +36,7 @@ void reservation_suspend(struct reservation *r, struct partition_guard *guards, 
     CHECK(r->guards == guards && r->count == count);
     if (!guards[0].in_set)
         exchange_builders(guards);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count && !r->keeps_locks; i++)
         partition_unlock(guards[i].p);
     r->suspended = true;
 }
@@ -45,7 +45,7 @@ void reservation_resume(struct reservation *r)
 {
     if (!r->suspended)
         return;
-    for (uint32_t i = 0; i < r->count; i++)
+    for (uint32_t i = 0; i < r->count && !r->keeps_locks; i++)
         partition_lock_no_keys(r->guards[i].p);
     if (!r->guards[0].in_set) {
         exchange_builders(r->guards);

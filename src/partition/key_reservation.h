@@ -16,6 +16,7 @@ struct reservation {
     struct partition_guard *guards; /* borrowed until reservation_end */
     uint32_t count;
     bool suspended;
+    bool keeps_locks; /* a failpoint, for tests that need a partition to stay locked */
 };
 
 /* Reserves the keys of all guards that a command holds, and releases their locks. Idempotent. */

@@ -319,6 +319,8 @@ def _first_difference(name, one, other):
     a, b = {x.base: x for x in one}, {x.base: x for x in other}
     low, high = max(one[0].base, other[0].base), min(one[-1].last, other[-1].last)
     for base in sorted(set(a) & set(b) if "/queue/" in name else (x for x in set(a) | set(b) if low <= x <= high)):
+        if "/queue/" in name and (a[base].compacted or b[base].compacted) and a[base].epoch == b[base].epoch:
+            continue  # each replica compacts its queues on its own schedule
         if base not in a or base not in b or a[base].same() != b[base].same():
             return "%r against %r" % (a.get(base), b.get(base))
     return None

@@ -333,6 +333,10 @@ def differing_logs_are_found():
     assert not c.check_logs(logs)
     logs["n3"]["p-0001/queue/a"][1].crc = 0
     one(c.check_logs(logs), "differ")
+    logs["n3"]["p-0001/queue/a"][1].compacted = True
+    assert not c.check_logs(logs)
+    logs["n3"]["p-0001/queue/a"][1].epoch = 1
+    one(c.check_logs(logs), "differ")
 
 
 def two_leaders_of_an_epoch_are_found():

@@ -11,10 +11,11 @@ BATCH_MIN = 61
 
 
 class Batch:
-    __slots__ = ("base", "last", "epoch", "length", "crc")
+    __slots__ = ("base", "last", "epoch", "length", "crc", "compacted")
 
-    def __init__(self, base, last, epoch, length, crc):
+    def __init__(self, base, last, epoch, length, crc, compacted=False):
         self.base, self.last, self.epoch, self.length, self.crc = base, last, epoch, length, crc
+        self.compacted = compacted  # it has fewer records than offsets
 
     def same(self):
         return self.last, self.epoch, self.length, self.crc
@@ -34,7 +35,8 @@ def read_segment(path):
         if magic != 2 or length < BATCH_MIN - 12 or at + 12 + length > len(data):
             break
         (delta,) = struct.unpack_from(">i", data, at + 23)
-        out.append(Batch(base, base + delta, epoch, length + 12, crc))
+        (records,) = struct.unpack_from(">i", data, at + 57)
+        out.append(Batch(base, base + delta, epoch, length + 12, crc, records <= delta))
         at += 12 + length
     return out
 

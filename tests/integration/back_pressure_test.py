@@ -103,6 +103,15 @@ def check_disk_alarm(cluster: Cluster) -> None:
         assert other.purge(old) == 2
         time.sleep(3.5)  # heartbeats are missed
         assert count(other, old) == 0 and count(other, plain) < len(sent[plain])
+    while not silent.confirms:  # heartbeats count again once it is unblocked
+        silent.send(silent.frame(8, 0, b""))
+        if not idle(silent, 0.2):
+            if not silent.buffer:
+                silent.fill()
+            if silent.buffer[0] == 8:
+                silent.read_frame()
+            else:
+                silent.step()
     assert not confirmed_to(silent, 1)
     in_tx.expect(90, 21)
     for c in publishers.values():

@@ -21,7 +21,6 @@ struct away {
     uint32_t guards_cap;
     struct mail *deferred, **deferred_end;
     struct reservation keys;
-    bool keeps_locks; /* a failpoint, for tests that need a partition to stay locked */
 };
 
 void nested_loop_begin(struct exec *x)
@@ -32,7 +31,7 @@ void nested_loop_begin(struct exec *x)
     CHECK(w->away == NULL);
     w->away = a;
     a->deferred_end = &a->deferred;
-    a->keeps_locks = getenv("GOMSG_FAILPOINT_SCRIPT_LOCKS") != NULL;
+    a->keys.keeps_locks = getenv("GOMSG_FAILPOINT_SCRIPT_LOCKS") != NULL;
     a->parser = w->parser;
     a->guards = w->guards;
     a->indexes = w->indexes;
@@ -106,8 +105,7 @@ void nested_loop_serve(struct exec *x, unsigned wait_ms)
 
     w->hold = NULL;
     w->current = NULL;
-    if (!w->away->keeps_locks)
-        reservation_suspend(&w->away->keys, x->guards, x->guards_count);
+    reservation_suspend(&w->away->keys, x->guards, x->guards_count);
     worker_serve_others(w->worker, wait_ms);
     w->hold = hold;
     w->current = current;
