@@ -60,9 +60,10 @@ def free_bytes(node) -> int:
 def crowd(node, left: int) -> None:
     """Somebody else takes all of a small disk but `left` bytes."""
     with open(others_file(node), "ab", buffering=0) as f:
-        while (more := free_bytes(node) - left) > 0:
+        most = free_bytes(node)  # not the spare blocks that the node releases meanwhile
+        while (more := min(free_bytes(node) - left, most)) > 0:
             try:
-                f.write(bytes(min(more, 1 << 20)))
+                most -= f.write(bytes(min(more, 1 << 20)))
             except OSError:  # the node was quicker
                 return
 

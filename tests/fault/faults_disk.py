@@ -2,6 +2,7 @@
 
 import glob
 import os
+import select
 import time
 
 import disks
@@ -179,13 +180,12 @@ def disk_full(r) -> None:
     os.unlink(disks.others_file(node))
 
 
-def refuses_growth(r) -> None:
+def refuses_growth(r, publisher) -> None:
     """With the answers of docs/reference/limits.md."""
-    with amqp(r.cluster.nodes[1]) as a:
-        a.confirm_select()
-        a.publish("full", b"refused")
-        if a.confirmed()[0]:
-            r.wrong("12: a publish is confirmed below the reserve")
+    publisher.confirm_select()
+    publisher.publish("blocked", b"waits")
+    if select.select([publisher.sock], [], [], 2)[0]:
+        r.wrong("12: a publish is answered below the reserve")
     error, _ = topic_leader(r, "full").kafka(PATIENT_S).produce("full", 0, batch([b"refused"]))
     if error != 56:
         r.wrong(f"12: Produce is answered with {error}, not KAFKA_STORAGE_ERROR")
@@ -198,19 +198,23 @@ def disks_full(r) -> None:
     r.load.refusals.append("MISCONF ")
     create_topic(r, "full")
     publish(first, "full", [b"taken"])
+    publish(first, "blocked", [b"taken"])
     call(r, "SET", "full", "taken")
     for n in r.others():
         disks.crowd(n, 48 << 20)
     r.struck(lambda: named_full(first) == 3, "the cluster names every disk as full")
-    refuses_growth(r)
-    restart(r, r.cluster.nodes[2])
-    assert (call(r, "GET", "full"), call(r, "DEL", "full")) == (b"taken", 1)
-    with amqp(first) as a:
-        a.ack(a.get("full")[0])
-        a.sync()
-    assert ready_in(first, "full") == 0
-    for n in r.others():
-        os.unlink(disks.others_file(n))
+    with amqp(first) as publisher:
+        refuses_growth(r, publisher)
+        restart(r, r.cluster.nodes[2])
+        assert (call(r, "GET", "full"), call(r, "DEL", "full")) == (b"taken", 1)
+        with amqp(first) as a:
+            a.ack(a.get("full")[0])
+            a.sync()
+        assert ready_in(first, "full") == 0
+        for n in r.others():
+            os.unlink(disks.others_file(n))
+        if not publisher.confirmed()[0]:
+            r.wrong("12: a blocked publish is dropped")
     r.goes_on("the disks have room again", limit=10)
 
 
