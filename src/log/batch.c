@@ -86,6 +86,10 @@ static inline __attribute__((always_inline)) int64_t read_field(struct reader *r
         r->p = p + 2;
         return zigzag_decode((p[0] & 0x7fu) | (unsigned)p[1] << 7);
     }
+    if (reader_left(r) >= 3 && p[2] < 0x80) { /* offset deltas from 8,192 on */
+        r->p = p + 3;
+        return zigzag_decode((p[0] & 0x7fu) | (p[1] & 0x7fu) << 7 | (unsigned)p[2] << 14);
+    }
     return reader_varint(r);
 }
 
