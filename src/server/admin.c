@@ -244,11 +244,51 @@ static bool has_protected_stream(const struct topology *view, struct slice vhost
     return s.found;
 }
 
+struct reset_check {
+    const struct topology *view;
+    const struct resp_admin_call *call;
+    struct slice user;
+    bool denied;
+};
+
+static bool check_reset_topic(const struct topo_topic *t, void *arg)
+{
+    struct reset_check *c = arg;
+    struct access_question q = {.kind = RULE_TOPIC, .operations = MAY_READ, .name = t->name, .host = c->call->host, .local = true, .by_redis = true};
+
+    c->denied |= !access_allows_as_in_kafka(c->view, c->user, &q);
+    return !c->denied;
+}
+
+/* As OffsetCommit, a reset needs read permission on its topics. One that names none may change any. */
+static bool may_reset_topics(const struct topology *view, const struct resp_admin_call *call, struct slice user)
+{
+    struct reset_check c = {.view = view, .call = call, .user = user};
+    bool named = false;
+
+    for (unsigned i = 4; i < call->argc; i++) {
+        struct slice word = call->argv[i];
+        const uint8_t *colon = word.len == 0 ? NULL : memchr(word.data, ':', word.len);
+        const struct topo_topic *t = topo_topic_find(view, colon == NULL ? word : slice_of(word.data, (size_t)(colon - word.data)));
+
+        if (i + 1 == call->argc && slice_eq(word, SLICE_LIT("--dry-run")))
+            break;
+        named = true;
+        if (t != NULL)
+            (void)check_reset_topic(t, &c);
+    }
+    if (!named)
+        topo_each_topic(view, check_reset_topic, &c);
+    return !c.denied;
+}
+
 /* A verb that only loopback allows is no way around Kafka's ACLs. */
 static bool kafka_acls_allow(const struct topology *view, const struct resp_admin_call *call, const struct verb *v, struct slice user)
 {
     struct access_question q = {.kind = RULE_CLUSTER, .name = RULE_CLUSTER_NAME, .host = call->host, .local = true, .by_redis = true};
 
+    if (v->handle == admin_groups_reset && view->rules.count != 0 && !may_reset_topics(view, call, user))
+        return false;
     if (v->handle == admin_topics_create) {
         q.kind = RULE_TOPIC;
         q.operations = MAY_CREATE;

@@ -304,6 +304,10 @@ def no_port_leads_around_kafka_acls():
         for client, line in itertools.product((guest, Resp(node.ports["resp"])), lines):
             assert "administrator" in refusal(client.call, *line.split()), line
         admin("acl add * all topic:plain")
+        admin("acl add * read group:g")
+        assert guest.call("GOMSG", "groups", "reset", "g", "earliest", "plain:0")
+        for topics in ["sink"], ["plain", "sink:0"], [], ["--dry-run"]:
+            assert "administrator" in refusal(guest.call, "GOMSG", "groups", "reset", "g", "earliest", *topics)
         admin.call("ACL", "SETUSER", "default", "nopass")
         kafka = Client(node, "guest", "guest")
         assert (write(kafka, "plain"), write(kafka, "sink")) == (0, TOPIC_REFUSED)
