@@ -118,6 +118,10 @@ def a_node_alone_answers_the_tools():
             for op in (0, 1)
         ]
         assert codes == [42, 0]
+        names = ["__gomsg_events", "t"]
+        k.topics(names)
+        form = ["i", ["hsub", ["hiiiIIIII"], "i"], ("?", "si")]
+        assert [t[3] for t in ask(k, 75, 0, form, [(n,) for n in names], 10, b"\xff")[1]] == [1, 0], "IsInternal"
 
 
 def set_quota(k, entity, **values):
