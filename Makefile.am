@@ -34,6 +34,7 @@ include src/partition/module.mk
 include cluster/bus/module.mk
 include cluster/raft/module.mk
 include cluster/topology/module.mk
+include cluster/rpc/module.mk
 include cluster/replicate/module.mk
 include cluster/member/module.mk
 include cluster/login/module.mk
