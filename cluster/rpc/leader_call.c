@@ -14,21 +14,30 @@ struct leader leader_of_partition(struct topology_store *topology, const struct 
     return leader;
 }
 
+void leader_call_init(struct leader_call *c, const struct leader_call_ops *ops, struct worker *w,
+                      struct bus *bus, enum bus_type type, const struct buf *request)
+{
+    *c = (struct leader_call){.ops = ops, .worker = w, .bus = bus, .type = type, .request = request};
+}
+
+static void set_idle(struct leader_call *c)
+{
+    c->leader = (struct leader){0};
+    io_timer_stop(c->worker, &c->timer);
+}
+
 void leader_call_cancel(struct leader_call *c)
 {
     if (c->leader.node == LEADER_LOCAL)
         c->ops->cancel_local(c);
     else if (c->leader.node != 0)
         bus_call_cancel(&c->remote);
-    c->leader = (struct leader){0};
-    if (io_timer_active(&c->timer))
-        io_timer_stop(c->worker, &c->timer);
+    set_idle(c);
 }
 
 void leader_call_complete(struct leader_call *c, int err, struct slice response)
 {
-    c->leader = (struct leader){0};
-    io_timer_stop(c->worker, &c->timer);
+    set_idle(c);
     c->ops->done(c, err, response);
 }
 

@@ -35,14 +35,14 @@ struct leader_call_ops {
     bool watch_local; /* a leader change also ends a local attempt */
 };
 
-/* Embedded in its owner, which sets the first group of fields and zeroes the rest. */
+/* Embedded in its owner. */
 struct leader_call {
     const struct leader_call_ops *ops;
     struct worker *worker;
     struct bus *bus; /* borrowed; NULL on a standalone node */
     enum bus_type type;
     const struct buf *request; /* borrowed; read when an attempt starts */
-    uint64_t deadline_us;      /* checked whenever the leader is; 0: none */
+    uint64_t deadline_us;      /* ends an attempt at the next leader check; 0: none */
 
     struct leader leader; /* read-only: the target of the running attempt, otherwise zero */
     struct io_timer timer;
@@ -52,6 +52,8 @@ struct leader_call {
 /* The leader in the current view. Without a bus, this node leads every partition. */
 struct leader leader_of_partition(struct topology_store *topology, const struct bus *bus, uint32_t partition);
 
+void leader_call_init(struct leader_call *c, const struct leader_call_ops *ops, struct worker *w,
+                      struct bus *bus, enum bus_type type, const struct buf *request);
 /* `done` runs before this returns only if `run_local` completes immediately. */
 void leader_call_start(struct leader_call *c);
 void leader_call_retry(struct leader_call *c, uint64_t delay_ms);
@@ -59,10 +61,5 @@ void leader_call_complete(struct leader_call *c, int err, struct slice response)
 /* Ends an attempt or a retry delay without `done`. Accepts an idle or zeroed call. A remote attempt
  * must be cancelled before the bus closes. */
 void leader_call_cancel(struct leader_call *c);
-
-static inline bool leader_call_is_remote(const struct leader_call *c)
-{
-    return c->leader.node != 0 && c->leader.node != LEADER_LOCAL;
-}
 
 #endif

@@ -2,11 +2,11 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "cluster/bus/bus.h"
+#include "cluster/rpc/leader_call.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/consumer_grace.h"
 
-enum { HANDOFF_LEVEL = 6, AGAIN_MS = 100, CALL_MS = 10000 };
+enum { HANDOFF_LEVEL = 6, RETRY_MS = 100, CALL_MS = 10000 };
 
 /* On the data worker. */
 struct amqp_handoffs {
@@ -21,87 +21,89 @@ struct handoff {
     uint32_t partition;
     int32_t epoch;
     struct buf payload; /* owned */
-    /* The former leader's: */
+    /* On the former leader: */
     struct mail mail;
-    struct bus_call call;
-    struct io_timer timer;
-    /* The next one's: */
+    struct leader_call call;
+    /* On the next leader: */
     struct bg_job job;
     struct bus_request *request; /* to be answered */
     int err;
 };
 
-static void handoff_free(struct handoff *b)
+static void handoff_free(struct handoff *h)
 {
-    list_remove(&b->node);
-    buf_fini(&b->payload);
-    mem_free(b);
+    list_remove(&h->node);
+    buf_fini(&h->payload);
+    mem_free(h);
 }
 
 /* ---- the former leader ---- */
 
-static void tell_next_owner(struct worker *w, struct io_timer *timer)
+static bool is_obsolete(const struct handoff *h, const struct topology *v)
 {
-    struct handoff *b = CONTAINER_OF(timer, struct handoff, timer);
-    const struct amqp_front *f = b->all->front;
-    const struct topology *v = topology_view(f->o.topology);
-    const struct topo_partition *record = topo_partition_at(v, b->partition);
+    const struct topo_partition *p = topo_partition_at(v, h->partition);
 
-    if (v->level < HANDOFF_LEVEL || record == NULL || record->epoch > b->epoch + 1)
-        handoff_free(b);
-    else if (record->epoch <= b->epoch || record->leader == 0)
-        io_timer_start(w, timer, AGAIN_MS, 0);
-    else
-        bus_call(f->o.bus, record->leader, BUS_QUEUE_BEQUEST, buf_slice(&b->payload), CALL_MS, &b->call);
+    return v->level < HANDOFF_LEVEL || p == NULL || p->epoch > h->epoch + 1;
 }
 
-static void answered(struct bus_call *call, int err, struct slice payload)
+/* The request uses the bus even if this node is the next leader. */
+static struct leader locate_next(struct leader_call *call)
 {
-    struct handoff *b = CONTAINER_OF(call, struct handoff, call);
+    const struct handoff *h = CONTAINER_OF(call, struct handoff, call);
+    const struct topology *v = topology_view(h->all->front->o.topology);
+    const struct topo_partition *p = topo_partition_at(v, h->partition);
 
-    (void)payload;
-    if (err == 0)
-        handoff_free(b);
-    else
-        io_timer_start(call->worker, &b->timer, AGAIN_MS, 0);
+    return (struct leader){.node = is_obsolete(h, v) || p->epoch <= h->epoch ? 0 : p->leader};
 }
 
-static void begin_telling(struct worker *w, struct mail *m)
+static void attempt_done(struct leader_call *call, int err, struct slice response)
 {
-    struct handoff *b = CONTAINER_OF(m, struct handoff, mail);
+    struct handoff *h = CONTAINER_OF(call, struct handoff, call);
 
-    list_push_back(&b->all->sent, &b->node);
-    b->call = (struct bus_call){.worker = w, .done = answered};
-    io_timer_init(&b->timer, tell_next_owner);
-    if (!b->all->stopped)
-        tell_next_owner(w, &b->timer);
+    (void)response;
+    if (err == 0 || is_obsolete(h, topology_view(h->all->front->o.topology)))
+        handoff_free(h);
+    else
+        leader_call_retry(call, RETRY_MS);
+}
+
+static void start_sending(struct worker *w, struct mail *m)
+{
+    static const struct leader_call_ops ops = {
+        .locate = locate_next, .done = attempt_done, .timeout_ms = CALL_MS, .watch_ms = RETRY_MS};
+    struct handoff *h = CONTAINER_OF(m, struct handoff, mail);
+
+    list_push_back(&h->all->sent, &h->node);
+    leader_call_init(&h->call, &ops, w, h->all->front->o.bus, BUS_QUEUE_BEQUEST, &h->payload);
+    if (!h->all->stopped)
+        leader_call_start(&h->call);
 }
 
 static void hand_off(void *arg, uint32_t partition, int32_t epoch, struct slice ids)
 {
-    struct handoff *b = mem_alloc(sizeof(*b));
+    struct handoff *h = mem_alloc(sizeof(*h));
 
-    *b = (struct handoff){.all = arg, .partition = partition, .epoch = epoch, .mail.deliver = begin_telling};
-    buf_put_be32(&b->payload, partition);
-    buf_put_be32(&b->payload, (uint32_t)epoch);
-    buf_put_slice(&b->payload, ids);
-    worker_post(b->all->front->o.data, &b->mail);
+    *h = (struct handoff){.all = arg, .partition = partition, .epoch = epoch, .mail.deliver = start_sending};
+    buf_put_be32(&h->payload, partition);
+    buf_put_be32(&h->payload, (uint32_t)epoch);
+    buf_put_slice(&h->payload, ids);
+    worker_post(h->all->front->o.data, &h->mail);
 }
 
 /* ---- the next leader ---- */
 
-/* ERR_AGAIN: the sender is to ask again. */
-static int take_queue(const struct handoff *b, uint64_t id)
+/* ERR_AGAIN: the sender must retry. */
+static int take_queue(const struct handoff *h, uint64_t id)
 {
-    const struct amqp_front *f = b->all->front;
+    const struct amqp_front *f = h->all->front;
     const struct topology *v = topology_pin(f->o.topology);
     struct partition_guard g;
     struct queue *q;
     int err = ERR_AGAIN;
 
-    partition_enter_background(partitions_get(f->o.partitions, b->partition), PARTITION_NO_KEYS, &g);
+    partition_enter_background(partitions_get(f->o.partitions, h->partition), PARTITION_NO_KEYS, &g);
     if (partition_state(g.p) == PARTITION_OPEN && partition_role(g.p) == PARTITION_LEADER &&
-        partition_epoch(g.p) - 1 == b->epoch)
+        partition_epoch(g.p) - 1 == h->epoch)
         err = amqp_queue_open_in(v, partition_queues(g.p), id, clock_wall_ms(), &q);
     if (err == 0)
         queue_take_handoff(q, (int64_t)(clock_mono_us() / 1000));
@@ -112,20 +114,20 @@ static int take_queue(const struct handoff *b, uint64_t id)
 
 static void take_all(struct bg_job *job)
 {
-    struct handoff *b = CONTAINER_OF(job, struct handoff, job);
+    struct handoff *h = CONTAINER_OF(job, struct handoff, job);
 
-    for (struct reader ids = reader_of(buf_slice(&b->payload)); reader_left(&ids) != 0;)
-        if (take_queue(b, reader_be64(&ids)) != 0)
-            b->err = ERR_AGAIN;
+    for (struct reader ids = reader_of(buf_slice(&h->payload)); reader_left(&ids) != 0;)
+        if (take_queue(h, reader_be64(&ids)) != 0)
+            h->err = ERR_AGAIN;
 }
 
 static void taken(struct bg_job *job)
 {
-    struct handoff *b = CONTAINER_OF(job, struct handoff, job);
+    struct handoff *h = CONTAINER_OF(job, struct handoff, job);
 
-    if (!b->all->stopped)
-        bus_reply(b->all->front->o.bus, b->request, b->err, SLICE_NONE);
-    handoff_free(b);
+    if (!h->all->stopped)
+        bus_reply(h->all->front->o.bus, h->request, h->err, SLICE_NONE);
+    handoff_free(h);
 }
 
 static void on_handoff(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
@@ -135,7 +137,7 @@ static void on_handoff(void *arg, const struct bus_peer *from, struct bus_reques
     struct reader in = reader_of(payload);
     uint32_t partition = reader_be32(&in);
     int32_t epoch = (int32_t)reader_be32(&in);
-    struct handoff *b;
+    struct handoff *h;
 
     (void)from;
     if (r == NULL || all->stopped)
@@ -144,15 +146,15 @@ static void on_handoff(void *arg, const struct bus_peer *from, struct bus_reques
         bus_reply(f->o.bus, r, ERR_MALFORMED, SLICE_NONE);
         return;
     }
-    b = mem_alloc(sizeof(*b));
-    *b = (struct handoff){.all = all, .partition = partition, .epoch = epoch, .request = r};
-    buf_put_slice(&b->payload, reader_slice(&in, reader_left(&in)));
-    list_push_back(&all->taken, &b->node);
-    b->job = (struct bg_job){.reply_to = f->o.data, .run = take_all, .done = taken};
-    bg_submit(f->o.workers, BG_FREE, &b->job);
+    h = mem_alloc(sizeof(*h));
+    *h = (struct handoff){.all = all, .partition = partition, .epoch = epoch, .request = r};
+    buf_put_slice(&h->payload, reader_slice(&in, reader_left(&in)));
+    list_push_back(&all->taken, &h->node);
+    h->job = (struct bg_job){.reply_to = f->o.data, .run = take_all, .done = taken};
+    bg_submit(f->o.workers, BG_FREE, &h->job);
 }
 
-/* ---- life ---- */
+/* ---- start and stop ---- */
 
 struct amqp_handoffs *amqp_handoffs_new(struct amqp_front *f)
 {
@@ -170,12 +172,8 @@ struct amqp_handoffs *amqp_handoffs_new(struct amqp_front *f)
 void amqp_handoffs_stop(struct amqp_handoffs *all)
 {
     all->stopped = true;
-    LIST_FOREACH (n, &all->sent) {
-        struct handoff *b = LIST_ENTRY(n, struct handoff, node);
-
-        bus_call_cancel(&b->call);
-        io_timer_stop(all->front->o.data, &b->timer);
-    }
+    LIST_FOREACH (n, &all->sent)
+        leader_call_cancel(&LIST_ENTRY(n, struct handoff, node)->call);
 }
 
 void amqp_handoffs_free(struct amqp_handoffs *all)

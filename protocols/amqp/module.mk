@@ -16,7 +16,7 @@ libamqp_a_SOURCES = \
 	%D%/queue_args.c %D%/queues.c %D%/queues.h %D%/remote.c %D%/remote.h %D%/remote_private.h \
 	%D%/remote_queue.c %D%/replies.def %D%/reply.c %D%/reply.h %D%/confirm_round.c %D%/confirm_burst.c %D%/route.c %D%/route.h \
 	%D%/serve.c %D%/serve.h %D%/served.c %D%/served.h %D%/session.c %D%/session.h %D%/delivery_source.c \
-	%D%/streams/stream.h %D%/streams/stream_call.c %D%/streams/stream_retention.c %D%/streams/stream_leader.c %D%/streams/stream_methods.c \
+	%D%/streams/stream.h %D%/streams/stream_call.c %D%/streams/stream_call.h %D%/streams/stream_retention.c %D%/streams/stream_leader.c %D%/streams/stream_methods.c \
 	%D%/streams/stream_private.h %D%/streams/stream_read.c %D%/streams/stream_record.c %D%/streams/stream_record.h \
 	%D%/streams/stream_scan.c %D%/streams/stream_scan.h %D%/streams/stream_write.c \
 	%D%/queue_spec.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/loop_flush.c %D%/tx.c %D%/tx.h \

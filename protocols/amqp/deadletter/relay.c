@@ -11,7 +11,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
-#include "cluster/bus/bus.h"
+#include "cluster/rpc/leader_call.h"
 #include "metrics/metrics.h"
 #include "partition/key_reservation.h"
 #include "protocols/amqp/deadletter/letters.h"
@@ -64,10 +64,8 @@ struct errand {
     struct io_timer timer;
     struct log_commit commit;
     int64_t commit_end; /* becomes taken_end */
-    struct bus_call call;
+    struct leader_call call;
     struct stream_call stream; /* instead, to a stream queue */
-    uint32_t asked_node;
-    int32_t asked_epoch;
     /* Of an outbox, whose `opened` is one of `terms`. */
     bool of_outbox;
     struct outbox_lane lane;
@@ -184,22 +182,6 @@ static void message_batch_ended(struct errand *e, int err, int64_t end)
     make_ready(e);
 }
 
-static void taken_here(struct log_commit *commit, int err)
-{
-    struct errand *e = CONTAINER_OF(commit, struct errand, commit);
-
-    message_batch_ended(e, err, e->commit_end);
-}
-
-static void taken_there(struct bus_call *call, int err, struct slice payload)
-{
-    struct errand *e = CONTAINER_OF(call, struct errand, call);
-    int64_t end = payload.len == 8 ? (int64_t)be64_get(payload.data) : 0;
-
-    io_timer_stop(e->relay->worker, &e->timer);
-    message_batch_ended(e, err == 0 && end <= 0 ? ERR_MALFORMED : err, end);
-}
-
 static void taken_by_stream(struct stream_call *call, int err, struct reader *answer)
 {
     struct errand *e = CONTAINER_OF(call, struct errand, stream);
@@ -248,36 +230,60 @@ static void send_to_topic(struct errand *e, const struct topology *v)
         stream_call_send(&e->stream);
 }
 
-/* 0: nobody. */
-static uint32_t leader_of(const struct amqp_front *f, const struct topology *v, const struct topo_queue *q,
-                          int32_t *ret_epoch)
+static struct leader locate_queue(struct leader_call *call)
 {
-    const struct topo_partition *p = topo_partition_at(v, q->partition);
+    const struct errand *e = CONTAINER_OF(call, struct errand, call);
+    struct topology_store *topology = e->relay->front->o.topology;
+    const struct topo_queue *q = topo_queue_by_id(topology_view(topology), e->target);
 
-    *ret_epoch = 0;
-    if (f->o.bus == NULL)
-        return topology_node_id(f->o.topology);
-    if (q->exclusive || p == NULL)
-        return q->owner_node;
-    *ret_epoch = p->epoch;
-    return p->leader;
+    if (q == NULL)
+        return (struct leader){0};
+    if (!q->exclusive || call->bus == NULL)
+        return leader_of_partition(topology, call->bus, q->partition);
+    return (struct leader){.node =
+                               q->owner_node == topology_node_id(topology) ? LEADER_LOCAL : q->owner_node};
 }
 
-/* A leader that is silent is not waited for once it has a successor. */
-static void watch_leader(struct worker *w, struct io_timer *t)
+static void local_committed(struct log_commit *commit, int err)
 {
-    struct errand *e = CONTAINER_OF(t, struct errand, timer);
-    const struct amqp_front *f = e->relay->front;
-    const struct topology *v = topology_view(f->o.topology);
-    const struct topo_queue *q = topo_queue_by_id(v, e->target);
-    int32_t epoch;
+    struct errand *e = CONTAINER_OF(commit, struct errand, commit);
+    uint8_t end[8];
 
-    if (q != NULL && leader_of(f, v, q, &epoch) == e->asked_node && epoch == e->asked_epoch)
-        return;
-    io_timer_stop(w, t);
-    bus_call_cancel(&e->call);
-    message_batch_ended(e, ERR_NOT_LEADER, 0);
+    be64_put(end, (uint64_t)e->commit_end);
+    leader_call_complete(&e->call, err, slice_of(end, sizeof(end)));
 }
+
+static void deliver_local(struct leader_call *call)
+{
+    struct errand *e = CONTAINER_OF(call, struct errand, call);
+    int err;
+
+    log_commit_init(&e->commit, call->worker, local_committed);
+    err = amqp_message_batch_take(e->relay->front, call->worker, buf_slice(&e->request), &e->commit,
+                                  &e->commit_end);
+    if (err != 0 || log_commit_arm(&e->commit))
+        local_committed(&e->commit, err);
+}
+
+static void cancel_local(struct leader_call *call)
+{
+    log_commit_cancel(&CONTAINER_OF(call, struct errand, call)->commit);
+}
+
+static void queue_call_done(struct leader_call *call, int err, struct slice response)
+{
+    int64_t end = response.len == 8 ? (int64_t)be64_get(response.data) : 0;
+
+    message_batch_ended(CONTAINER_OF(call, struct errand, call), err == 0 && end <= 0 ? ERR_MALFORMED : err,
+                        end);
+}
+
+static const struct leader_call_ops queue_call_ops = {.locate = locate_queue,
+                                                      .run_local = deliver_local,
+                                                      .cancel_local = cancel_local,
+                                                      .done = queue_call_done,
+                                                      .timeout_ms = CALL_MS,
+                                                      .watch_ms = WATCH_MS};
 
 /* Not before the intents are committed: a next leader without them would dead-letter the messages again,
  * under other offsets. */
@@ -298,20 +304,10 @@ static void send_message_batch(struct log_commit *commit, int err)
         message_batch_ended(e, e->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
     } else if (q->stream) {
         send_to_stream(e, q);
-    } else if ((e->asked_node = leader_of(f, v, q, &e->asked_epoch)) == topology_node_id(f->o.topology)) {
-        log_commit_init(&e->commit, c->worker, taken_here);
-        err = amqp_message_batch_take(f, c->worker, buf_slice(&e->request), &e->commit, &e->commit_end);
-        if (err != 0 || log_commit_arm(&e->commit))
-            taken_here(&e->commit, err);
-    } else if (e->asked_node == 0) {
-        message_batch_ended(e, ERR_NO_LEADER, 0);
     } else {
-        e->call.worker = c->worker;
-        e->call.done = taken_there;
-        bus_call(f->o.bus, e->asked_node, BUS_QUEUE_LETTERS, buf_slice(&e->request), CALL_MS, &e->call);
-        buf_fini(&e->request);
-        io_timer_init(&e->timer, watch_leader);
-        io_timer_start(c->worker, &e->timer, WATCH_MS, WATCH_MS);
+        leader_call_init(&e->call, &queue_call_ops, c->worker, f->o.bus, BUS_QUEUE_LETTERS, &e->request);
+        leader_call_start(&e->call);
+        buf_fini(&e->request); /* a retry reads the batch again */
     }
 }
 
@@ -628,7 +624,7 @@ static void stop(struct worker *w, void *arg)
         io_timer_stop(w, &e->timer);
         log_commit_cancel(&e->commit);
         partition_park_cancel(&e->park);
-        bus_call_cancel(&e->call);
+        leader_call_cancel(&e->call);
         stream_call_fini(&e->stream);
     }
     mutex_unlock(&c->lock);

@@ -1,127 +1,80 @@
-/* Asks whoever leads a topic partition, again and again until it is answered: each request may be
- * repeated. When the topology names another leader, that one is asked without waiting for the last. */
 #include "cluster/topology/redis_stream.h"
 #include "protocols/amqp/streams/stream_private.h"
 
-enum { RETRY_MS = 20, WATCH_MS = 100 /* for another leader */, ALONE_MS = 1000 };
+enum { RETRY_MS = 20, WATCH_MS = 100 };
 
-static const struct topo_topic *topic_of(const struct stream_call *c, const struct topology *v)
+static struct leader locate(struct leader_call *call)
 {
-    return stream_request_topic(v, buf_slice(&c->request));
+    struct stream_call *c = CONTAINER_OF(call, struct stream_call, call);
+    struct topology_store *topology = c->aw->front->o.topology;
+    struct leader leader;
+
+    if (call->leader.node == 0) { /* a running attempt continues even if its topic is deleted */
+        const struct topology *v = topology_view(topology);
+        const struct topo_topic *t = stream_request_topic(v, buf_slice(&c->request));
+
+        if (t == NULL || worker_now_us(call->worker) < c->not_before_us)
+            return (struct leader){0};
+        c->partition = topo_topic_home(t, be32_get(c->request.data + 8), v->total_partitions);
+    }
+    leader = leader_of_partition(topology, call->bus, c->partition);
+    return c->aw->left_cluster && leader.node != LEADER_LOCAL ? (struct leader){0} : leader;
 }
 
-static void withdraw(struct stream_call *c)
+static void job_done(void *call, int err, struct slice response)
 {
-    if (c->job != NULL)
-        stream_job_cancel(c->job);
-    if (c->asked != 0)
-        bus_call_cancel(&c->bus);
-    c->job = NULL;
-    c->asked = 0;
+    leader_call_complete(call, err, response);
 }
 
-static void finish(struct stream_call *c, int err, struct reader *answer)
+static void run_local(struct leader_call *call)
 {
-    withdraw(c);
+    struct stream_call *c = CONTAINER_OF(call, struct stream_call, call);
+
+    c->job = stream_job_start(c->aw, call->type, buf_slice(&c->request), job_done, call);
+}
+
+static void cancel_local(struct leader_call *call)
+{
+    stream_job_cancel(CONTAINER_OF(call, struct stream_call, call)->job);
+}
+
+static void finish(struct stream_call *c, int err, struct reader *response)
+{
     list_remove(&c->node);
-    c->done(c, err, answer);
+    c->done(c, err, response);
 }
 
-static void tick(struct worker *w, struct io_timer *t);
-
-/* One timer serves all calls of a worker. */
-static void tick_soon(struct amqp_streams *all, uint64_t ms)
+static void attempt_done(struct leader_call *call, int err, struct slice response)
 {
-    if (io_timer_active(&all->calls_timer) && all->calls_tick_ms <= ms)
-        return;
-    io_timer_stop(all->aw->worker, &all->calls_timer);
-    io_timer_init(&all->calls_timer, tick);
-    io_timer_start(all->aw->worker, &all->calls_timer, ms, 0);
-    all->calls_tick_ms = ms;
-}
+    struct stream_call *c = CONTAINER_OF(call, struct stream_call, call);
+    struct reader r = reader_of(response);
 
-static void answered(void *arg, int err, struct slice payload)
-{
-    struct stream_call *c = arg;
-    struct reader r = reader_of(payload);
-
-    c->job = NULL;
-    c->asked = 0;
-    if (err == ERR_TOO_LARGE)
-        finish(c, err, NULL);
-    else if (err != 0)
-        tick_soon(c->aw->streams, RETRY_MS);
-    else
+    if (err == 0)
         finish(c, reader_u8(&r) == FORWARD_OK && !r.bad ? 0 : forward_get_refused(&r), &r);
+    else if (err == ERR_TOO_LARGE)
+        finish(c, err, NULL);
+    else if (stream_request_topic(topology_view(c->aw->front->o.topology), buf_slice(&c->request)) == NULL)
+        finish(c, ERR_NOT_FOUND, NULL);
+    else if (c->deadline_us != 0 && worker_now_us(call->worker) >= c->deadline_us)
+        finish(c, ERR_TIMEOUT, NULL);
+    else
+        leader_call_retry(call, RETRY_MS);
 }
 
-static void answered_by_bus(struct bus_call *call, int err, struct slice payload)
-{
-    answered(CONTAINER_OF(call, struct stream_call, bus), err, payload);
-}
-
-static void ask(struct stream_call *c)
-{
-    const struct amqp_front_options *o = &c->aw->front->o;
-    const struct topology *v = topology_view(o->topology);
-    const struct topo_topic *t = topic_of(c, v);
-    const struct topo_partition *p;
-
-    if (t == NULL || worker_now_us(c->aw->worker) < c->not_before_us)
-        return;
-    c->partition = topo_topic_home(t, be32_get(c->request.data + 8), v->total_partitions);
-    p = topo_partition_at(v, c->partition);
-    if (o->bus == NULL || p == NULL || p->leader == topology_node_id(o->topology)) {
-        c->job = stream_job_start(c->aw, c->type, buf_slice(&c->request), answered, c);
-    } else if (p->leader != 0 && !c->aw->left_cluster) {
-        c->asked = p->leader;
-        c->bus.worker = c->aw->worker;
-        c->bus.done = answered_by_bus;
-        bus_call(o->bus, p->leader, c->type, buf_slice(&c->request), REMOTE_CALL_MS, &c->bus);
-    }
-    c->epoch = p == NULL ? -1 : p->epoch;
-}
-
-static uint64_t next_look_ms(const struct stream_call *c)
-{
-    if (c->job == NULL && c->asked == 0)
-        return RETRY_MS;
-    return c->aw->front->o.bus == NULL ? ALONE_MS : WATCH_MS;
-}
-
-static void tick(struct worker *w, struct io_timer *t)
-{
-    struct amqp_streams *all = CONTAINER_OF(t, struct amqp_streams, calls_timer);
-    const struct topology *v = topology_view(all->aw->front->o.topology);
-    struct list now, *n;
-
-    list_init(&now);
-    list_splice(&now, &all->calls); /* who is told may end other calls, or begin some */
-    while ((n = list_pop_front(&now)) != NULL) {
-        struct stream_call *c = LIST_ENTRY(n, struct stream_call, node);
-        const struct topo_partition *p = topo_partition_at(v, c->partition);
-
-        list_push_back(&all->calls, n);
-        if (p != NULL && p->epoch != c->epoch)
-            withdraw(c);
-        if (c->job == NULL && c->asked == 0 && topic_of(c, v) == NULL) {
-            finish(c, ERR_NOT_FOUND, NULL);
-        } else if (c->deadline_us != 0 && worker_now_us(w) >= c->deadline_us) {
-            finish(c, ERR_TIMEOUT, NULL);
-        } else {
-            if (c->job == NULL && c->asked == 0)
-                ask(c);
-            tick_soon(all, next_look_ms(c));
-        }
-    }
-}
+static const struct leader_call_ops call_ops = {.locate = locate,
+                                                .run_local = run_local,
+                                                .cancel_local = cancel_local,
+                                                .done = attempt_done,
+                                                .timeout_ms = REMOTE_CALL_MS,
+                                                .watch_ms = WATCH_MS,
+                                                .watch_local = true};
 
 void stream_call_begin(struct stream_call *c, struct amqp_worker *aw, enum bus_type type, uint64_t queue_id,
                        uint32_t index)
 {
     CHECK(!list_linked(&c->node));
     c->aw = aw;
-    c->type = type;
+    leader_call_init(&c->call, &call_ops, aw->worker, aw->front->o.bus, type, &c->request);
     buf_clear(&c->request);
     buf_put_be64(&c->request, queue_id);
     buf_put_be32(&c->request, index);
@@ -129,16 +82,14 @@ void stream_call_begin(struct stream_call *c, struct amqp_worker *aw, enum bus_t
 
 void stream_call_send(struct stream_call *c)
 {
-    struct amqp_streams *all = streams_of(c->aw);
-
-    list_push_back(&all->calls, &c->node);
-    ask(c);
-    tick_soon(all, next_look_ms(c));
+    list_push_back(&streams_of(c->aw)->calls, &c->node);
+    c->call.deadline_us = c->deadline_us;
+    leader_call_start(&c->call);
 }
 
 void stream_call_fini(struct stream_call *c)
 {
-    withdraw(c);
+    leader_call_cancel(&c->call);
     list_remove(&c->node);
     buf_fini(&c->request);
 }
@@ -146,9 +97,18 @@ void stream_call_fini(struct stream_call *c)
 void stream_calls_stop(struct amqp_streams *all)
 {
     LIST_FOREACH (n, &all->calls) {
-        struct stream_call *c = LIST_ENTRY(n, struct stream_call, node);
+        struct leader_call *call = &LIST_ENTRY(n, struct stream_call, node)->call;
 
-        if (c->asked != 0)
-            withdraw(c);
+        if (call->leader.node != LEADER_LOCAL) {
+            leader_call_cancel(call);
+            leader_call_retry(call, RETRY_MS);
+        }
     }
+}
+
+/* Stopping a timer now would reorder the event loop's heap, which may refer to freed timers. */
+void stream_calls_detach(struct amqp_streams *all)
+{
+    LIST_FOREACH (n, &all->calls)
+        LIST_ENTRY(n, struct stream_call, node)->call.timer = (struct io_timer){0};
 }

@@ -16,6 +16,7 @@
 #include "cluster/topology/stream_queue.h"
 #include "protocols/amqp/remote_private.h"
 #include "protocols/amqp/streams/stream.h"
+#include "protocols/amqp/streams/stream_call.h"
 #include "protocols/amqp/streams/stream_record.h"
 #include "protocols/amqp/streams/stream_scan.h"
 #include "stream/stream.h"
@@ -37,8 +38,7 @@ struct amqp_streams {
     struct list writers[STREAM_BUCKETS];
     struct list unsent; /* writers to be looked at at the turn's end */
     struct worker_hook send;
-    struct io_timer jobs_timer, calls_timer, consumers_timer, writers_timer;
-    uint64_t calls_tick_ms;
+    struct io_timer jobs_timer, consumers_timer, writers_timer;
     uint64_t consumers_index; /* of the view by which they were looked at last */
     struct stream_reading reading;
     struct buf headers;
@@ -52,7 +52,6 @@ int stream_scan_find(struct stream *s, enum stream_from from, int64_t value, int
 struct amqp_streams *streams_of(struct amqp_worker *aw);
 /* The topic that a request is about; NULL: there is none in this view. */
 const struct topo_topic *stream_request_topic(const struct topology *v, struct slice request);
-size_t stream_batch_max(const struct amqp_front *f, const struct topo_topic *t);
 struct stream_job;
 /* A request to this node. `done` never runs from within. */
 struct stream_job *stream_job_start(struct amqp_worker *aw, enum bus_type type, struct slice request,
@@ -62,28 +61,8 @@ void stream_jobs_listen(struct amqp_front *f);
 void stream_jobs_fini(struct amqp_streams *all);
 
 /* ---- stream_call.c ---- */
-/* Embedded in its owner; zeros at first. */
-struct stream_call {
-    struct buf request;   /* owned */
-    uint64_t deadline_us; /* 0: none */
-    uint64_t not_before_us;
-    /* 0; ERR_NOT_FOUND: the queue is gone; ERR_TIMEOUT; or why the leader refuses. Never from within
-     * stream_call_send. It may free the call, or send it again. */
-    void (*done)(struct stream_call *c, int err, struct reader *answer);
-    struct list node; /* linked while it is under way; private from here on */
-    struct amqp_worker *aw;
-    enum bus_type type;
-    struct stream_job *job; /* this node was asked */
-    struct bus_call bus;
-    uint32_t asked, partition; /* asked: another node; 0: none */
-    int32_t epoch;
-};
-/* Begins the request; the caller adds the rest. */
-void stream_call_begin(struct stream_call *c, struct amqp_worker *aw, enum bus_type type, uint64_t queue_id,
-                       uint32_t index);
-void stream_call_send(struct stream_call *c);
-void stream_call_fini(struct stream_call *c); /* under way or not */
-void stream_calls_stop(struct amqp_streams *all);
+void stream_calls_stop(struct amqp_streams *all);   /* before the bus closes */
+void stream_calls_detach(struct amqp_streams *all); /* after the workers have stopped */
 
 /* ---- stream_dead_letters.c ---- */
 /* Makes the call's request of the first letters of a message batch; returns their end, for queue_message_batch_done. */

@@ -192,6 +192,7 @@ void amqp_streams_fini(struct amqp_worker *aw)
 
     if (all == NULL)
         return;
+    stream_calls_detach(all);
     stream_writers_fini(all);
     stream_jobs_fini(all);
     buf_fini(&all->reading.envelope);

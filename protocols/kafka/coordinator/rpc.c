@@ -1,34 +1,31 @@
-/* See rpc.h. An RPC is at one of three places: in a commit of this node, in a call to
- * another, or between two attempts; its timer runs in each.
+/* Coordinator RPCs (rpc.h): encoding, retry policy, and the handler for other nodes' requests.
  *
  * BUS_TXN_ERRAND
  *   request  u8 kind | lslice transactional id | lslice name, be64 topic id, be32 index |
  *            be64 producer id, be16 epoch, u8 commit, be32 coordinator epoch, be64 decided |
  *            from RPC_SHARE_ENROL on: be64 offset
- *   answer   be16 error code of Kafka's | be64 voucher | be64 offset, be64 lag */
+ *   answer   be16 Kafka error code | be64 voucher | be64 offset, be64 lag */
 #include "protocols/kafka/coordinator/rpc.h"
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/bus/bus.h"
+#include "cluster/rpc/leader_call.h"
 
 #define ATTEMPT_MAX_MS 10000
-#define ANSWER_BYTES 26
-#define LOOK_MS 50 /* whether the node that was called still leads; the longest pause, too */
+#define RESPONSE_BYTES 26
+#define RETRY_MAX_MS 50u
+#define WATCH_MS 50
 
-enum place { BETWEEN, COMMITTING, CALLING, OVER };
-
-struct errand {
+struct rpc {
     struct rpc_result result; /* its slices are in `bytes` */
     struct kafka_rpcs *all;
     struct buf bytes;
-    enum place place;
+    bool finished;
     unsigned attempts;
-    uint32_t partition, called;
-    uint64_t began_us;
-    struct io_timer timer;
+    uint32_t partition;
+    uint64_t started_us;
     struct log_commit commit;
-    struct bus_call call;
+    struct leader_call call;
 };
 
 static void encode(const struct rpc_order *o, struct buf *b)
@@ -72,9 +69,9 @@ bool rpc_may_pass(int16_t code)
            code == KAFKA_ERR_CONCURRENT_TRANSACTIONS;
 }
 
-static struct errand *rpc_at(const struct kafka_rpcs *all, unsigned i)
+static struct rpc *rpc_at(const struct kafka_rpcs *all, unsigned i)
 {
-    return CONTAINER_OF(all->results[i], struct errand, result);
+    return CONTAINER_OF(all->results[i], struct rpc, result);
 }
 
 static struct kafka_scratch *scratch_of(const struct kafka_rpcs *all)
@@ -82,9 +79,9 @@ static struct kafka_scratch *scratch_of(const struct kafka_rpcs *all)
     return &all->front->scratch[worker_index(all->worker)];
 }
 
-static uint64_t age_ms(const struct errand *e)
+static uint64_t age_ms(const struct rpc *rpc)
 {
-    return (worker_now_us(e->all->worker) - e->began_us) / 1000;
+    return (worker_now_us(rpc->all->worker) - rpc->started_us) / 1000;
 }
 
 bool rpc_follower_is_in_sync(const struct kafka_front *f, const struct rpc_order *order)
@@ -98,105 +95,99 @@ bool rpc_follower_is_in_sync(const struct kafka_front *f, const struct rpc_order
     return false;
 }
 
-/* 0: nobody else, as far as this node knows. */
-static uint32_t other_node(const struct errand *e)
+/* Without a known remote target the RPC runs locally, where its handler chooses the error code. */
+static struct leader locate(struct leader_call *call)
 {
-    const struct kafka_front_options *o = &e->all->front->options;
-    const struct topo_partition *p = topo_partition_at(topology_view(o->topology), e->partition);
-    const struct rpc_order *order = &e->result.order;
+    const struct rpc *rpc = CONTAINER_OF(call, struct rpc, call);
+    const struct kafka_front_options *o = &rpc->all->front->options;
+    const struct topo_partition *p = topo_partition_at(topology_view(o->topology), rpc->partition);
+    const struct rpc_order *order = &rpc->result.order;
+    uint32_t node = 0;
 
-    if (o->bus == NULL || p == NULL || e->all->only_here)
-        return 0;
+    if (o->bus == NULL || p == NULL || rpc->all->only_here)
+        return (struct leader){.node = LEADER_LOCAL};
     if (order->kind == RPC_START_SEEN)
-        return rpc_follower_is_in_sync(e->all->front, order) ? order->follower : 0;
-    return partition_role(partitions_get(o->partitions, e->partition)) >= PARTITION_OPENING ? 0 : p->leader;
+        node = rpc_follower_is_in_sync(rpc->all->front, order) ? order->follower : 0;
+    else if (partition_role(partitions_get(o->partitions, rpc->partition)) < PARTITION_OPENING)
+        node = p->leader;
+    return (struct leader){.node = node != 0 ? node : LEADER_LOCAL};
 }
 
-static void withdraw(struct errand *e)
+static void encode_response(const struct rpc_result *r, uint8_t out[RESPONSE_BYTES])
 {
-    io_timer_stop(e->all->worker, &e->timer);
-    log_commit_cancel(&e->commit);
-    bus_call_cancel(&e->call);
-    e->call = (struct bus_call){0}; /* it may outlive the bus */
+    be16_put(out, (uint16_t)r->code);
+    be64_put(out + 2, (uint64_t)r->voucher);
+    be64_put(out + 10, (uint64_t)r->offset);
+    be64_put(out + 18, (uint64_t)r->lag);
 }
 
-/* `e` may be gone behind it. */
-static void attempt_ended(struct errand *e, int16_t code)
+static bool decode_response(struct slice bytes, struct rpc_result *r)
 {
-    struct kafka_rpcs *all = e->all;
-    bool elsewhere = all->only_here && code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
+    if (bytes.len < 10)
+        return false;
+    r->code = (int16_t)be16_get(bytes.data);
+    r->voucher = (int64_t)be64_get(bytes.data + 2);
+    if (bytes.len >= RESPONSE_BYTES) {
+        r->offset = (int64_t)be64_get(bytes.data + 10);
+        r->lag = (int64_t)be64_get(bytes.data + 18);
+    }
+    return true;
+}
 
-    withdraw(e);
-    e->result.code = code;
-    if (rpc_may_pass(code) && !elsewhere && age_ms(e) < RPC_PATIENCE_MS) {
-        e->place = BETWEEN;
-        io_timer_start(all->worker, &e->timer, MIN_OF(e->attempts, (unsigned)LOOK_MS), 0);
+static void committed(struct log_commit *c, int err)
+{
+    struct rpc *rpc = CONTAINER_OF(c, struct rpc, commit);
+    uint8_t response[RESPONSE_BYTES];
+
+    log_commit_cancel(c);
+    encode_response(&rpc->result, response);
+    leader_call_complete(&rpc->call, err, slice_of(response, sizeof(response)));
+}
+
+static void run_local(struct leader_call *call)
+{
+    struct rpc *rpc = CONTAINER_OF(call, struct rpc, call);
+
+    call->deadline_us = worker_now_us(call->worker) + ATTEMPT_MAX_MS * 1000ull;
+    log_commit_begin(&rpc->commit);
+    rpc_perform(rpc->all->front, &rpc->result, rpc->attempts % 16 == 0, &rpc->commit);
+    if (log_commit_arm(&rpc->commit))
+        committed(&rpc->commit, 0);
+}
+
+static void cancel_local(struct leader_call *call)
+{
+    log_commit_cancel(&CONTAINER_OF(call, struct rpc, call)->commit);
+}
+
+static void attempt_done(struct leader_call *call, int err, struct slice response)
+{
+    struct rpc *rpc = CONTAINER_OF(call, struct rpc, call);
+    struct kafka_rpcs *all = rpc->all;
+    bool misrouted;
+
+    call->deadline_us = 0;
+    rpc->attempts++;
+    if (err != 0 || !decode_response(response, &rpc->result))
+        rpc->result.code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
+    misrouted = all->only_here && rpc->result.code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
+    if (rpc_may_pass(rpc->result.code) && !misrouted && age_ms(rpc) < RPC_PATIENCE_MS) {
+        leader_call_retry(call, MIN_OF(rpc->attempts, RETRY_MAX_MS));
         return;
     }
-    e->place = OVER;
+    rpc->finished = true;
     if (--all->left != 0)
         return;
     list_remove(&all->node);
     all->done(all);
 }
 
-static void committed(struct log_commit *c, int err)
-{
-    struct errand *e = CONTAINER_OF(c, struct errand, commit);
-
-    attempt_ended(e, err == 0 ? e->result.code : KAFKA_ERR_COORDINATOR_NOT_AVAILABLE);
-}
-
-static void answered(struct bus_call *c, int err, struct slice payload)
-{
-    struct errand *e = CONTAINER_OF(c, struct errand, call);
-
-    if (err != 0 || payload.len < 10) {
-        attempt_ended(e, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE);
-        return;
-    }
-    e->result.voucher = (int64_t)be64_get(payload.data + 2);
-    if (payload.len >= ANSWER_BYTES) {
-        e->result.offset = (int64_t)be64_get(payload.data + 10);
-        e->result.lag = (int64_t)be64_get(payload.data + 18);
-    }
-    attempt_ended(e, (int16_t)be16_get(payload.data));
-}
-
-static void attempt(struct errand *e)
-{
-    struct kafka_rpcs *all = e->all;
-
-    e->called = other_node(e);
-    if (e->called != 0) {
-        e->place = CALLING;
-        e->call = (struct bus_call){.worker = all->worker, .done = answered};
-        bus_call(all->front->options.bus, e->called, BUS_TXN_ERRAND, buf_slice(&e->bytes), ATTEMPT_MAX_MS,
-                 &e->call);
-        io_timer_start(all->worker, &e->timer, LOOK_MS, LOOK_MS);
-        e->attempts++;
-        return;
-    }
-    log_commit_begin(&e->commit);
-    rpc_perform(all->front, &e->result, e->attempts++ % 16 == 0, &e->commit);
-    if (log_commit_arm(&e->commit)) {
-        attempt_ended(e, e->result.code);
-        return;
-    }
-    e->place = COMMITTING;
-    io_timer_start(all->worker, &e->timer, ATTEMPT_MAX_MS, 0);
-}
-
-static void time_is_up(struct worker *w, struct io_timer *t)
-{
-    struct errand *e = CONTAINER_OF(t, struct errand, timer);
-
-    (void)w;
-    if (e->place == BETWEEN)
-        attempt(e);
-    else if (e->place == COMMITTING || other_node(e) != e->called)
-        attempt_ended(e, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE);
-}
+static const struct leader_call_ops call_ops = {.locate = locate,
+                                                .run_local = run_local,
+                                                .cancel_local = cancel_local,
+                                                .done = attempt_done,
+                                                .timeout_ms = ATTEMPT_MAX_MS,
+                                                .watch_ms = WATCH_MS};
 
 void kafka_rpcs_init(struct kafka_rpcs *all, struct kafka_front *f, struct worker *w,
                      void (*done)(struct kafka_rpcs *all))
@@ -206,18 +197,19 @@ void kafka_rpcs_init(struct kafka_rpcs *all, struct kafka_front *f, struct worke
 
 void kafka_rpcs_add(struct kafka_rpcs *all, const struct rpc_order *order)
 {
-    struct errand *e = mem_zalloc(sizeof(*e));
+    struct rpc *rpc = mem_zalloc(sizeof(*rpc));
 
-    encode(order, &e->bytes);
-    e->result = (struct rpc_result){*order, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE, STREAM_NO_VOUCHER, -1, -1};
-    (void)decode(buf_slice(&e->bytes), &e->result.order);
-    e->all = all;
-    e->partition = rpc_partition(all->front, order);
-    io_timer_init(&e->timer, time_is_up);
-    log_commit_init(&e->commit, all->worker, committed);
+    encode(order, &rpc->bytes);
+    rpc->result = (struct rpc_result){*order, KAFKA_ERR_COORDINATOR_NOT_AVAILABLE, STREAM_NO_VOUCHER, -1, -1};
+    (void)decode(buf_slice(&rpc->bytes), &rpc->result.order);
+    rpc->all = all;
+    rpc->partition = rpc_partition(all->front, order);
+    leader_call_init(&rpc->call, &call_ops, all->worker, all->front->options.bus, BUS_TXN_ERRAND,
+                     &rpc->bytes);
+    log_commit_init(&rpc->commit, all->worker, committed);
     if ((all->count & (all->count - 1)) == 0)
         all->results = mem_realloc(all->results, MAX_OF(2 * all->count, 1u) * sizeof(struct rpc_result *));
-    all->results[all->count++] = &e->result;
+    all->results[all->count++] = &rpc->result;
 }
 
 bool kafka_rpcs_start(struct kafka_rpcs *all)
@@ -226,8 +218,9 @@ bool kafka_rpcs_start(struct kafka_rpcs *all)
         return true;
     all->left = all->count + 1; /* `done` is not called from here */
     for (unsigned i = 0; i < all->count; i++) {
-        rpc_at(all, i)->began_us = worker_now_us(all->worker);
-        attempt(rpc_at(all, i));
+        rpc_at(all, i)->started_us = worker_now_us(all->worker);
+        rpc_at(all, i)->finished = false;
+        leader_call_start(&rpc_at(all, i)->call);
     }
     if (--all->left == 0)
         return true;
@@ -238,11 +231,11 @@ bool kafka_rpcs_start(struct kafka_rpcs *all)
 void kafka_rpcs_fini(struct kafka_rpcs *all)
 {
     for (unsigned i = 0; i < all->count; i++) {
-        struct errand *e = rpc_at(all, i);
+        struct rpc *rpc = rpc_at(all, i);
 
-        withdraw(e);
-        buf_fini(&e->bytes);
-        mem_free(e);
+        leader_call_cancel(&rpc->call);
+        buf_fini(&rpc->bytes);
+        mem_free(rpc);
     }
     list_remove(&all->node);
     mem_free(all->results);
@@ -259,11 +252,11 @@ static void end_all(struct worker *w, void *arg)
         struct kafka_rpcs *all = LIST_ENTRY(n, struct kafka_rpcs, node);
 
         for (unsigned i = 0; i < all->count; i++) {
-            struct errand *e = rpc_at(all, i);
+            struct rpc *rpc = rpc_at(all, i);
 
-            withdraw(e);
-            if (e->place != OVER)
-                e->result.code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
+            leader_call_cancel(&rpc->call);
+            if (!rpc->finished)
+                rpc->result.code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
         }
         all->done(all);
     }
@@ -285,12 +278,9 @@ struct served {
 static void served_done(struct kafka_rpcs *all)
 {
     struct served *v = CONTAINER_OF(all, struct served, rpcs);
-    uint8_t answer[ANSWER_BYTES];
+    uint8_t answer[RESPONSE_BYTES];
 
-    be16_put(answer, (uint16_t)all->results[0]->code);
-    be64_put(answer + 2, (uint64_t)all->results[0]->voucher);
-    be64_put(answer + 10, (uint64_t)all->results[0]->offset);
-    be64_put(answer + 18, (uint64_t)all->results[0]->lag);
+    encode_response(all->results[0], answer);
     bus_reply(all->front->options.bus, v->request, 0, slice_of(answer, sizeof(answer)));
     kafka_rpcs_fini(all);
     mem_free(v);
@@ -338,7 +328,7 @@ static void asked_done(struct kafka_rpcs *all)
     kafka_retry(&CONTAINER_OF(all, struct kafka_asked, rpcs)->async, 0);
 }
 
-/* True: they are over already. */
+/* Returns true if the RPCs have already finished. */
 static bool start_asked(struct kafka_asked *a)
 {
     for (unsigned i = 0; i < a->before.count; i++)

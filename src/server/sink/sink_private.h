@@ -3,6 +3,7 @@
 #define GM_SERVER_SINK_PRIVATE_H
 
 #include "base/mem.h"
+#include "cluster/rpc/leader_call.h"
 #include "cluster/topology/redis_stream.h"
 #include "cluster/topology/stream_queue.h"
 #include "protocols/resp/sink_write.h"
@@ -54,8 +55,6 @@ struct sink {
     struct pump **pumps; /* owned, by topic partition; NULL: another node leads it */
     uint32_t count;
 };
-/* The node that leads a partition; 0: none. */
-uint32_t sinks_leader(const struct sinks *all, const struct topology *v, uint32_t partition);
 
 /* ---- sink_store.c: under the partition's lock, any thread; c->db is KV_DB_INTERNAL ---- */
 
@@ -157,8 +156,7 @@ void sink_apply_stop(struct sinks *all);
 
 /* ---- sink_reader.c ---- */
 struct pump *pump_new(struct sinks *all, const struct sink_setting *setting, uint32_t index);
-void pump_end(struct pump *p);                            /* frees it, now or soon */
-void pump_look(struct pump *p, const struct topology *v); /* leaders may have changed */
+void pump_end(struct pump *p); /* frees it, now or soon */
 struct pump_state {
     int64_t next, end; /* -1: not known */
     uint64_t lost;

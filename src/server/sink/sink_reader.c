@@ -6,22 +6,21 @@
  *   4. deliver   all shares at once, until each is committed or has failed
  *   5. advance   the progress is stored; it may be lost, since marks drop what comes again
  *
- * After any error the window is dropped, so that it takes no room, and read again after a rest. */
+ * After any error the window is dropped, so that it takes no room, and read again after a delay. */
 #include <inttypes.h>
 
 #include "base/diag.h"
 #include "protocols/amqp/streams/stream_scan.h"
 #include "server/sink/sink_private.h"
 
-enum { WINDOWS_MAX = 16, REST_MIN_MS = 5, REST_MAX_MS = 250, CALL_MS = 5000 };
+enum { WINDOWS_MAX = 16, BACKOFF_MIN_MS = 5, BACKOFF_MAX_MS = 250, CALL_MS = 5000, WATCH_MS = 100 };
 enum { PACE_FROM_RECORDS = 100, PACE_FACTOR = 3, PACE_MAX_MS = 30 };
 
 struct delivery {
     struct pump *pump;
     uint32_t partition;
-    uint32_t node; /* that was asked; 0: it is over */
-    struct bus_call call;
-    struct applying *here;
+    struct leader_call call;
+    struct applying *local;
 };
 
 struct pump {
@@ -32,7 +31,7 @@ struct pump {
     struct sink_progress progress;
     bool placed; /* the progress was held against the log, which may have been cut below it */
     int waits;
-    uint64_t rest_ms;
+    uint64_t backoff_ms;
     struct io_timer timer;
     struct stream_waiter waiter;
     struct mail mail;
@@ -58,16 +57,6 @@ static struct partition *own_partition(const struct pump *p)
     return partitions_get(p->all->server->partitions, p->window.head.partition);
 }
 
-static void withdraw(struct delivery *d)
-{
-    if (d->here != NULL)
-        sink_apply_cancel(d->here);
-    else if (d->node != 0)
-        bus_call_cancel(&d->call);
-    d->here = NULL;
-    d->node = 0;
-}
-
 static void drop_window(struct pump *p)
 {
     struct sinks *all = p->all;
@@ -77,7 +66,7 @@ static void drop_window(struct pump *p)
         return;
     log_commit_cancel(&p->commit);
     for (uint32_t i = 0; i < p->delivery_count; i++)
-        withdraw(&p->deliveries[i]);
+        leader_call_cancel(&p->deliveries[i].call);
     mem_free(p->deliveries);
     p->deliveries = NULL;
     p->delivery_count = 0;
@@ -88,12 +77,12 @@ static void drop_window(struct pump *p)
         read_window(LIST_ENTRY(next, struct pump, waiting));
 }
 
-static void rest(struct pump *p, int err)
+static void back_off(struct pump *p, int err)
 {
     drop_window(p);
     p->waits = err;
-    p->rest_ms = MIN_OF(MAX_OF(p->rest_ms * 2, (uint64_t)REST_MIN_MS), (uint64_t)REST_MAX_MS);
-    io_timer_start(p->all->worker, &p->timer, p->rest_ms, 0);
+    p->backoff_ms = MIN_OF(MAX_OF(p->backoff_ms * 2, (uint64_t)BACKOFF_MIN_MS), (uint64_t)BACKOFF_MAX_MS);
+    io_timer_start(p->all->worker, &p->timer, p->backoff_ms, 0);
 }
 
 static void free_when_unused(struct pump *p)
@@ -136,7 +125,7 @@ static void advance(struct pump *p)
     uint64_t lost = p->window.progress.lost - p->progress.lost;
 
     if (err != 0) {
-        rest(p, err);
+        back_off(p, err);
         return;
     }
     __atomic_fetch_add(&p->all->figures.lost, lost, __ATOMIC_RELAXED);
@@ -147,54 +136,67 @@ static void advance(struct pump *p)
     p->progress = p->window.progress;
     p->placed = true;
     p->waits = 0;
-    p->rest_ms = 0;
+    p->backoff_ms = 0;
     drop_window(p);
 }
 
 /* ---- 4. deliver ---- */
 
-static void delivered(void *arg, int err)
+static struct leader locate(struct leader_call *call)
 {
-    struct delivery *d = arg;
+    const struct delivery *d = CONTAINER_OF(call, struct delivery, call);
+
+    return leader_of_partition(d->pump->all->server->topology, call->bus, d->partition);
+}
+
+static void applied(void *call, int err)
+{
+    leader_call_complete(call, err, SLICE_NONE);
+}
+
+static void apply_local(struct leader_call *call)
+{
+    struct delivery *d = CONTAINER_OF(call, struct delivery, call);
+
+    d->local = sink_apply(d->pump->all, buf_slice(call->request), applied, call);
+}
+
+static void cancel_local(struct leader_call *call)
+{
+    sink_apply_cancel(CONTAINER_OF(call, struct delivery, call)->local);
+}
+
+/* A failed delivery is not retried by itself: the whole window is read again. */
+static void delivered(struct leader_call *call, int err, struct slice response)
+{
+    const struct delivery *d = CONTAINER_OF(call, struct delivery, call);
     struct pump *p = d->pump;
 
-    d->here = NULL;
-    d->node = 0;
+    (void)response;
     if (err != 0)
-        p->err = err;
+        p->err = err == ERR_NOT_FOUND && d->local == NULL ? ERR_CLOSED : err; /* no bus connection */
     if (--p->undelivered == 0)
         advance(p);
 }
 
-static void delivered_by_bus(struct bus_call *call, int err, struct slice payload)
+static void send_share(struct pump *p, uint32_t partition)
 {
-    (void)payload;
-    delivered(CONTAINER_OF(call, struct delivery, call), err == ERR_NOT_FOUND ? ERR_CLOSED : err);
+    static const struct leader_call_ops ops = {.locate = locate,
+                                               .run_local = apply_local,
+                                               .cancel_local = cancel_local,
+                                               .done = delivered,
+                                               .timeout_ms = CALL_MS,
+                                               .watch_ms = WATCH_MS,
+                                               .watch_local = true};
+    struct delivery *d = &p->deliveries[p->delivery_count++];
+
+    *d = (struct delivery){.pump = p, .partition = partition};
+    leader_call_init(&d->call, &ops, p->all->worker, p->all->bus, BUS_SINK_APPLY,
+                     &p->window.shares[partition]);
+    leader_call_start(&d->call);
 }
 
-static void send_share(struct pump *p, const struct topology *v, uint32_t partition)
-{
-    struct sinks *all = p->all;
-    struct delivery *d = &p->deliveries[p->delivery_count];
-    struct slice share = buf_slice(&p->window.shares[partition]);
-
-    *d = (struct delivery){.pump = p,
-                           .partition = partition,
-                           .node = sinks_leader(all, v, partition),
-                           .call = {.worker = all->worker, .done = delivered_by_bus}};
-    if (d->node == 0) {
-        p->err = ERR_NO_LEADER;
-        return;
-    }
-    p->delivery_count++;
-    if (d->node == topology_node_id(all->server->topology))
-        d->here = sink_apply(all, share, delivered, d);
-    else
-        bus_call(all->bus, d->node, BUS_SINK_APPLY, share, CALL_MS, &d->call);
-}
-
-/* The view is asked behind the reading: what is produced after a sink was changed never goes by the old
- * setting. */
+/* The setting is checked after the read, so records produced after a change never use the old one. */
 static void deliver(struct pump *p)
 {
     const struct topology *v = topology_view(p->all->server->topology);
@@ -204,7 +206,7 @@ static void deliver(struct pump *p)
 
     if (!sink_setting_find(v, p->place.topic_id, &now) || !slice_eq(now.pattern, w->pattern) ||
         stream_is_closed(p->stream)) {
-        rest(p, ERR_AGAIN);
+        back_off(p, ERR_AGAIN);
         return;
     }
     for (uint32_t i = 0; i < w->partitions; i++)
@@ -213,23 +215,11 @@ static void deliver(struct pump *p)
     p->deliveries = mem_calloc(count + 1, sizeof(*p->deliveries));
     for (uint32_t i = 0; i < w->partitions; i++)
         if (w->shares[i].len != 0)
-            send_share(p, v, i);
+            send_share(p, i);
     window_drop(w);
     p->undelivered = p->delivery_count;
     if (p->undelivered == 0)
         advance(p);
-}
-
-void pump_look(struct pump *p, const struct topology *v)
-{
-    for (uint32_t i = 0; i < p->delivery_count; i++) {
-        const struct delivery *d = &p->deliveries[i];
-
-        if (d->node != 0 && d->node != sinks_leader(p->all, v, d->partition)) {
-            rest(p, ERR_NOT_LEADER);
-            return;
-        }
-    }
 }
 
 /* ---- 3. secure ---- */
@@ -239,7 +229,7 @@ static void secured(struct log_commit *commit, int err)
     struct pump *p = CONTAINER_OF(commit, struct pump, commit);
 
     if (err != 0)
-        rest(p, err);
+        back_off(p, err);
     else
         deliver(p);
 }
@@ -280,10 +270,10 @@ static void read_done(struct bg_job *job)
     if (p->ended) {
         free_when_unused(p);
     } else if (p->err != 0) {
-        rest(p, p->err);
+        back_off(p, p->err);
     } else if (after->offset == p->progress.next.offset && after->epoch == p->progress.next.epoch) {
         p->placed = true;
-        rest(p, 0);
+        back_off(p, 0);
     } else {
         secure(p);
     }
@@ -345,7 +335,7 @@ static void begin(struct worker *w, struct io_timer *t)
     if (is_stale(p))
         err = take_over(p);
     if (err != 0)
-        rest(p, err);
+        back_off(p, err);
     else
         read_window(p);
 }

@@ -88,15 +88,6 @@ const struct topo_topic *sink_topic(const struct topology *v, uint64_t topic_id,
 
 /* ---- pumps ---- */
 
-uint32_t sinks_leader(const struct sinks *all, const struct topology *v, uint32_t partition)
-{
-    const struct topo_partition *record = topo_partition_at(v, partition);
-
-    if (all->bus == NULL)
-        return topology_node_id(all->server->topology);
-    return record == NULL ? 0 : record->leader;
-}
-
 static struct sink *sink_new(const struct sink_setting *setting)
 {
     struct sink *k = mem_zalloc(sizeof(*k));
@@ -120,20 +111,19 @@ static void sink_free(struct sink *k)
 static void follow_leaders(struct sinks *all, struct sink *k, const struct topology *v,
                            const struct topo_topic *t)
 {
-    uint32_t me = topology_node_id(all->server->topology), count = t->partitions;
+    uint32_t count = t->partitions;
 
     if (count > k->count)
         k->pumps = mem_realloc(k->pumps, count * sizeof(struct pump *));
     while (k->count < count)
         k->pumps[k->count++] = NULL;
     for (uint32_t i = 0; i < k->count; i++) {
-        bool here = sinks_leader(all, v, topo_topic_home(t, i, v->total_partitions)) == me;
+        uint32_t partition = topo_topic_home(t, i, v->total_partitions);
+        bool here = leader_of_partition(all->server->topology, all->bus, partition).node == LEADER_LOCAL;
 
         if (k->pumps[i] == NULL) {
             k->pumps[i] = here ? pump_new(all, &k->setting, i) : NULL;
-        } else if (here) {
-            pump_look(k->pumps[i], v);
-        } else {
+        } else if (!here) {
             pump_end(k->pumps[i]);
             k->pumps[i] = NULL;
         }
