@@ -18,7 +18,7 @@ libamqp_a_SOURCES = \
 	%D%/serve.c %D%/serve.h %D%/served.c %D%/served.h %D%/session.c %D%/session.h %D%/delivery_source.c \
 	%D%/streams/stream.h %D%/streams/stream_call.c %D%/streams/stream_call.h %D%/streams/stream_retention.c %D%/streams/stream_leader.c %D%/streams/stream_methods.c \
 	%D%/streams/stream_private.h %D%/streams/stream_read.c %D%/streams/stream_record.c %D%/streams/stream_record.h \
-	%D%/streams/stream_scan.c %D%/streams/stream_scan.h %D%/streams/stream_write.c \
+	%D%/streams/stream_scan.c %D%/streams/stream_write.c \
 	%D%/queue_spec.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/loop_flush.c %D%/tx.c %D%/tx.h \
 	%D%/alarm.c %D%/alarm.h %D%/block_publisher.c %D%/block_publisher.h %D%/publish_backpressure.c %D%/stats/events.def %D%/deadletter/header_trim.c %D%/deadletter/header_trim.h %D%/stats/rates.c %D%/stats/rates.h \
 	%D%/body_room.c %D%/body_room.h %D%/stats/exchange_counters.c %D%/stats/exchange_counters.h %D%/stats/publish_counters.c %D%/stats/publish_counters.h \

@@ -72,18 +72,6 @@ const struct topo_topic *stream_request_topic(const struct topology *v, struct s
     return request.len < batches_at(request) ? NULL : topo_topic_by_uuid(v, request.data + STREAM_HEAD + 1);
 }
 
-struct stream_place stream_place_of(const struct amqp_front *f, const struct topo_topic *t, uint32_t index)
-{
-    uint32_t partition = topo_topic_home(t, index, partitions_count(f->o.partitions));
-
-    return (struct stream_place){.topic_id = t->id,
-                                 .topic = t->name,
-                                 .index = index,
-                                 .partition = partition,
-                                 .epoch = partition_epoch(partitions_get(f->o.partitions, partition)),
-                                 .segment_bytes = (uint64_t)topo_topic_number(t, "segment.bytes", 0)};
-}
-
 static void job_free(struct stream_job *j)
 {
     list_remove(&j->node);
@@ -228,7 +216,7 @@ static int read_records(struct stream_job *j, bool may_wait)
 
     j->out.len = 1;
     buf_put_be64(&j->out, 0);
-    err = stream_scan(j->stream, &offset, reader_slice(&r, reader_left(&r)), may_wait, &j->out);
+    err = stream_scan_filtered(j->stream, &offset, reader_slice(&r, reader_left(&r)), may_wait, &j->out);
     be64_put(j->out.data + 1, (uint64_t)offset);
     return err;
 }
@@ -264,10 +252,10 @@ static void on_read(struct stream_job *j)
     int64_t offset = (int64_t)be64_get(j->in.data + STREAM_HEAD);
     int err;
 
-    if (offset >= stream_scan_end(j->stream) && worker_now_us(j->aw->worker) < j->until_us) {
+    if (offset >= stream_last_stable(j->stream) && worker_now_us(j->aw->worker) < j->until_us) {
         j->waiter.notify = notified;
         stream_wait(j->stream, &j->waiter);
-        if (offset < stream_scan_end(j->stream) || stream_is_closed(j->stream) ||
+        if (offset < stream_last_stable(j->stream) || stream_is_closed(j->stream) ||
             stream_is_deleted(j->stream))
             wake(j); /* it happened in between */
         return;
@@ -288,7 +276,7 @@ static void look_run(struct bg_job *bg)
 
     j->err = stream_scan_find(j->stream, from, (int64_t)reader_be64(&r), &offset);
     buf_put_be64(&j->out, (uint64_t)offset);
-    buf_put_be64(&j->out, (uint64_t)MAX_OF(stream_scan_end(j->stream) - stream_start(j->stream), 0));
+    buf_put_be64(&j->out, (uint64_t)MAX_OF(stream_last_stable(j->stream) - stream_start(j->stream), 0));
 }
 
 /* ---- all three ---- */
@@ -335,7 +323,7 @@ static int find_stream(struct stream_job *j)
     t = stream_request_topic(v, buf_slice(&j->in));
     if (t == NULL || be32_get(j->in.data + 8) >= t->partitions)
         return ERR_NOT_FOUND; /* or not yet in this node's view */
-    j->place = stream_place_of(f, t, be32_get(j->in.data + 8));
+    j->place = stream_place_of(f->o.partitions, t, be32_get(j->in.data + 8));
     j->place.topic.data = memcpy(j->topic, t->name.data, t->name.len);
     p = partitions_get(f->o.partitions, j->place.partition);
     if (partition_role(p) != PARTITION_LEADER || !partitions_lease_ok(f->o.partitions))

@@ -14,11 +14,11 @@
 #define GM_AMQP_STREAMS_STREAM_PRIVATE_H
 
 #include "cluster/topology/stream_queue.h"
+#include "cluster/topology/topic_place.h"
 #include "protocols/amqp/remote_private.h"
 #include "protocols/amqp/streams/stream.h"
 #include "protocols/amqp/streams/stream_call.h"
 #include "protocols/amqp/streams/stream_record.h"
-#include "protocols/amqp/streams/stream_scan.h"
 #include "stream/stream.h"
 
 enum {
@@ -45,6 +45,9 @@ struct amqp_streams {
 };
 
 /* ---- stream_scan.c: any thread ---- */
+/* Like stream_scan; appends the records that pass the filter to `out`. */
+int stream_scan_filtered(struct stream *s, int64_t *offset, struct slice filter, bool may_wait,
+                         struct buf *out);
 /* Reads the disk. */
 int stream_scan_find(struct stream *s, enum stream_from from, int64_t value, int64_t *ret);
 

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "sasl/base64.h"
+#include "stream/scan.h"
 
 #define ENVELOPE "x-amqp"
 #define KEY "x-stream-key"
@@ -171,23 +172,6 @@ uint32_t stream_record_partition(struct slice key, uint32_t partitions)
 }
 
 /* ---- reading ---- */
-
-static struct slice get_nullable(struct reader *r)
-{
-    int64_t n = reader_varint(r);
-
-    return n < 0 ? SLICE_NONE : reader_slice(r, (size_t)n);
-}
-
-/* Nobody has checked a producer's headers: they end where they stop making sense. */
-bool stream_record_next_header(struct reader *r, struct slice *ret_name, struct slice *ret_value)
-{
-    if (reader_left(r) == 0)
-        return false;
-    *ret_name = get_nullable(r);
-    *ret_value = get_nullable(r);
-    return !r->bad;
-}
 
 static struct slice find_header(const struct record *r, struct slice wanted)
 {

@@ -28,9 +28,6 @@ void stream_record_add_nullable(struct batch_builder *b, int64_t now_ms, struct 
 /* As Kafka's Java client chooses it; without a key the first, so that the order is kept. */
 uint32_t stream_record_partition(struct slice key, uint32_t partitions);
 
-/* Over a record's `headers`; false at their end. */
-bool stream_record_next_header(struct reader *r, struct slice *ret_name, struct slice *ret_value);
-
 /* A consumer's filter: empty for none, else u8 match-unfiltered, then the values as lslices. */
 bool stream_record_matches(const struct record *r, struct slice filter);
 

@@ -36,13 +36,13 @@ bool amqp_stream_size(const struct amqp_front *f, const struct topology *v, cons
 
     *ret_messages = *ret_bytes = 0;
     for (uint32_t i = 0; t != NULL && i < t->partitions; i++) {
-        struct stream_place place = stream_place_of(f, t, i);
+        struct stream_place place = stream_place_of(f->o.partitions, t, i);
         struct stream *s = open_led(f, &place);
 
         all &= s != NULL;
         if (s == NULL)
             continue;
-        *ret_messages += (uint64_t)MAX_OF(stream_scan_end(s) - stream_start(s), 0);
+        *ret_messages += (uint64_t)MAX_OF(stream_last_stable(s) - stream_start(s), 0);
         *ret_bytes += log_bytes(stream_log(s));
         stream_unref(s);
     }
@@ -109,7 +109,7 @@ static bool note(const struct topo_topic *t, void *arg)
         return true;
     memcpy(one.topic, t->name.data, t->name.len);
     for (uint32_t i = 0; i < t->partitions; i++) {
-        one.place = stream_place_of(k->front, t, i);
+        one.place = stream_place_of(k->front->o.partitions, t, i);
         buf_put(&k->kept, &one, sizeof(one));
     }
     return true;

@@ -1,58 +1,33 @@
-/* What of a topic partition's log a consumer is to get: records of any codec, and of Kafka's
- * transactions only those that are committed, as with read_committed. Offsets may have gaps. */
+/* A stream consumer's reads on the leader: its start offset, and the records that pass its filter. */
 #include "protocols/amqp/streams/stream_private.h"
 #include "stream/read.h"
+#include "stream/scan.h"
 
 enum {
-    WINDOW = 128 << 10,   /* of the log, a read; at least one batch */
-    ANSWER_MAX = 4 << 20, /* and one record: a batch may be small and its records large */
+    RESPONSE_MAX = 4 << 20, /* and one record: a batch may be small and its records large */
     LAST_STEPS_MAX = 1000,
 };
 
-int64_t stream_scan_end(struct stream *s)
-{
-    return stream_last_stable(s);
-}
-
-struct scan {
-    int64_t *offset;
+struct response {
     struct slice filter;
     struct buf *out;
 };
 
-static int scan_records(const struct batch_header *h, struct slice records, void *arg)
+static bool add_record(const struct record *r, const struct batch_header *batch, void *arg)
 {
-    const struct scan *scan = arg;
-    struct record_iter it;
-    struct record r;
-    int got;
+    const struct response *response = arg;
 
-    record_iter_init(&it, h, records);
-    while ((got = record_iter_next(&it, &r)) == 1) {
-        if (r.offset < *scan->offset)
-            continue;
-        if (scan->out->len >= ANSWER_MAX)
-            return ERR_MORE;
-        if (stream_record_matches(&r, scan->filter))
-            stream_record_put(scan->out, &r, h->producer_id >= STREAM_OWN_PRODUCERS);
-        *scan->offset = r.offset + 1;
-    }
-    return got;
+    if (response->out->len >= RESPONSE_MAX)
+        return false;
+    if (stream_record_matches(r, response->filter))
+        stream_record_put(response->out, r, batch->producer_id >= STREAM_OWN_PRODUCERS);
+    return true;
 }
 
-int stream_scan(struct stream *s, int64_t *offset, struct slice filter, bool may_wait, struct buf *out)
+int stream_scan_filtered(struct stream *s, int64_t *offset, struct slice filter, bool may_wait,
+                         struct buf *out)
 {
-    struct stream_reader reader = {s, may_wait, LOG_NOWHERE};
-    int64_t end = stream_scan_end(s), from;
-    int err;
-
-    from = *offset = MAX_OF(*offset, stream_start(s));
-    if (from >= end)
-        return 0;
-    err =
-        stream_read_batches(&reader, offset, end, WINDOW, scan_records, &(struct scan){offset, filter, out});
-    /* What stands before a batch that cannot be read is delivered first. Retention may have overtaken. */
-    return *offset > from || err == ERR_OFFSET_RANGE || err == ERR_MORE ? 0 : err;
+    return stream_scan(s, offset, may_wait, add_record, &(struct response){filter, out});
 }
 
 /* The beginning of the last batch with messages, as RabbitMQ's "last" is its last chunk. */
@@ -79,7 +54,7 @@ static int find_last(struct stream *s, int64_t end, int64_t *ret)
 
 int stream_scan_find(struct stream *s, enum stream_from from, int64_t value, int64_t *ret)
 {
-    int64_t end = stream_scan_end(s), time;
+    int64_t end = stream_last_stable(s), time;
     int err;
 
     *ret = from == STREAM_FIRST ? stream_start(s) : from == STREAM_OFFSET ? value : end;

@@ -10,7 +10,7 @@
 #include <inttypes.h>
 
 #include "base/diag.h"
-#include "protocols/amqp/streams/stream_scan.h"
+#include "cluster/topology/topic_place.h"
 #include "server/sink/sink_private.h"
 
 enum { WINDOWS_MAX = 16, BACKOFF_MIN_MS = 5, BACKOFF_MAX_MS = 250, CALL_MS = 5000, WATCH_MS = 100 };
@@ -309,7 +309,7 @@ static int take_over(struct pump *p)
     p->placed = false;
     if (err != 0)
         return err;
-    p->place = stream_place_of(s->amqp, t, p->place.index);
+    p->place = stream_place_of(s->partitions, t, p->place.index);
     p->place.topic = p->window.head.topic;
     p->progress = sink_store_progress(&g.kv, t->id, p->place.index);
     return partition_leave(&g);
@@ -328,7 +328,7 @@ static void begin(struct worker *w, struct io_timer *t)
     (void)w;
     if (p->placed) {
         stream_wait(p->stream, &p->waiter); /* first, so that nothing happens in between */
-        if (!is_stale(p) && stream_scan_end(p->stream) <= p->progress.next.offset)
+        if (!is_stale(p) && stream_last_stable(p->stream) <= p->progress.next.offset)
             return;
         stream_unwait(&p->waiter);
     }

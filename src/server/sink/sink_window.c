@@ -1,13 +1,17 @@
 /* Records of a topic partition become shares: what each means, and which partition has its key. A record
  * that means nothing travels all the same, so that it is counted once. */
-#include "protocols/amqp/streams/stream_record.h"
-#include "protocols/amqp/streams/stream_scan.h"
 #include "server/sink/sink_private.h"
+#include "stream/scan.h"
 
 #define HEADER_PREFIX "redis-"
 #define TTL_MAX_MS (INT64_MAX / 4) /* the time of day can be added */
 
-enum { WINDOW_BYTES = 1 << 20, WINDOW_SCANS = 16 };
+enum {
+    WINDOW_BYTES = 1 << 20,
+    WINDOW_BYTES_MAX = 4 << 20, /* ends a window even inside a batch */
+    WINDOW_SCANS = 16,
+    RECORD_OVERHEAD = 12,
+};
 
 /* ---- what a record means ---- */
 
@@ -130,18 +134,24 @@ static struct sink_mark mark_at(struct stream *s, int64_t offset)
     return (struct sink_mark){log_epoch_at(stream_log(s), offset), offset};
 }
 
-static void add_records(struct window *w, struct stream *s, struct slice scanned)
-{
-    struct share_item item;
-    struct record r;
-    bool ours;
+struct window_scan {
+    struct window *window;
+    struct stream *stream;
+    size_t bytes;
+};
 
-    for (struct reader in = reader_of(scanned); reader_left(&in) != 0;) {
-        CHECK(stream_record_get(&in, &r, &ours));
-        item.mark = mark_at(s, r.offset);
-        item.fault = read_record(&r, w->pattern, &item.write);
-        add_item(w, &item);
-    }
+static bool add_record(const struct record *r, const struct batch_header *batch, void *arg)
+{
+    struct window_scan *scan = arg;
+    struct share_item item = {.mark = mark_at(scan->stream, r->offset)};
+
+    (void)batch;
+    if (scan->bytes >= WINDOW_BYTES_MAX)
+        return false;
+    scan->bytes += RECORD_OVERHEAD + r->key.len + r->value.len + r->headers.len;
+    item.fault = read_record(r, scan->window->pattern, &item.write);
+    add_item(scan->window, &item);
+    return true;
 }
 
 /* Nobody has looked into a producer's compressed batch. One that is as it was written and cannot be
@@ -154,7 +164,7 @@ static int pass_batch(struct window *w, struct stream *s, int64_t *offset, int w
 
     if (why != ERR_CORRUPT && why != ERR_TOO_LARGE && why != ERR_UNSUPPORTED)
         return why;
-    if (log_read(stream_log(s), *offset, stream_scan_end(s), 1, false, &span) == 0 &&
+    if (log_read(stream_log(s), *offset, stream_last_stable(s), 1, false, &span) == 0 &&
         log_span_copy(&span, &bytes) == 0 && batch_header_read(bytes.data, bytes.len, &h) == 0 &&
         h.length <= bytes.len && batch_crc_ok(bytes.data, &h) && h.base_offset <= *offset &&
         *offset <= h.base_offset + h.last_offset_delta) {
@@ -170,25 +180,19 @@ static int pass_batch(struct window *w, struct stream *s, int64_t *offset, int w
 /* What stands before an error is a window by itself. */
 static int scan(struct window *w, struct stream *s, int64_t *offset)
 {
-    struct buf scanned = {0};
+    struct window_scan scanned = {w, s, 0};
     int64_t from = *offset;
-    size_t bytes = 0;
     unsigned i;
     int err = 0;
 
-    for (i = 0; i < WINDOW_SCANS && bytes < WINDOW_BYTES && err == 0; i++) {
-        if (*offset >= stream_scan_end(s))
+    for (i = 0; i < WINDOW_SCANS && scanned.bytes < WINDOW_BYTES && err == 0; i++) {
+        if (*offset >= stream_last_stable(s))
             break;
-        buf_clear(&scanned);
-        err = stream_scan(s, offset, SLICE_NONE, true, &scanned);
-        if (err == 0)
-            add_records(w, s, buf_slice(&scanned));
-        else
+        err = stream_scan(s, offset, true, add_record, &scanned);
+        if (err != 0)
             err = pass_batch(w, s, offset, err);
-        bytes += scanned.len;
     }
-    buf_fini(&scanned);
-    w->full = i == WINDOW_SCANS || bytes >= WINDOW_BYTES;
+    w->full = i == WINDOW_SCANS || scanned.bytes >= WINDOW_BYTES;
     return *offset > from ? 0 : err;
 }
 

@@ -15,6 +15,7 @@
 #include "fake_workers.h"
 #include "rig.h"
 #include "stream/producers.h"
+#include "stream/scan.h"
 #include "stream/stream.h"
 
 static struct rig r;
@@ -102,6 +103,36 @@ Test(stream, batches_get_offsets_in_order)
     cr_assert_eq(a.base, 3);
     cr_assert_eq(stream_high_watermark(s), 5);
     cr_assert_eq(a.append_time, -1);
+    stream_unref(s);
+    end();
+}
+
+static bool take_record(const struct record *record, const struct batch_header *h, void *arg)
+{
+    int *left = arg;
+
+    cr_assert_eq(h->base_offset, record->offset / 3 * 3);
+    return (*left)-- > 0;
+}
+
+Test(stream, a_scan_resumes_at_the_record_that_its_callback_declined)
+{
+    struct stream_appended a;
+    struct stream *s;
+    int64_t offset = 1;
+    int left = 3;
+
+    begin();
+    s = open_stream(1, "orders", 0);
+    for (int i = 0; i < 2; i++)
+        cr_assert_eq(produce(s, batch(3, 1000, -1, -1, 10), &a), 0);
+    cr_assert_eq(stream_scan(s, &offset, true, take_record, &left), 0);
+    cr_assert_eq(offset, 4);
+    left = 10;
+    for (int i = 0; i < 2; i++) { /* the second scan finds nothing */
+        cr_assert_eq(stream_scan(s, &offset, true, take_record, &left), 0);
+        cr_assert(offset == 6 && left == 8);
+    }
     stream_unref(s);
     end();
 }

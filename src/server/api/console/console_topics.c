@@ -5,9 +5,9 @@
  *   CONSOLE_MESSAGES  name (lslice), index (uvarint), offset (varint; -1: the last ones) */
 #include "base/clock.h"
 #include "cluster/topology/redis_stream.h"
-#include "protocols/amqp/streams/stream_record.h"
-#include "protocols/amqp/streams/stream_scan.h"
+#include "cluster/topology/topic_place.h"
 #include "server/api/console/console.h"
+#include "stream/scan.h"
 
 enum {
     QUESTION_US = 200000,
@@ -27,7 +27,7 @@ static int open_led(struct server *s, struct slice name, uint64_t index, struct 
     struct stream_place place = {0};
 
     if (exists)
-        place = stream_place_of(s->amqp, t, (uint32_t)index);
+        place = stream_place_of(s->partitions, t, (uint32_t)index);
     topology_unpin(s->topology);
     place.topic = name;
     if (!exists)
@@ -67,47 +67,27 @@ json_t *console_report_sizes(struct server *s, struct reader *question)
     return json_pack("{s:o}", "sizes", sizes);
 }
 
-static struct slice read_nullable(struct reader *r)
-{
-    int64_t len = reader_varint(r);
-
-    return len < 0 ? SLICE_NONE : reader_slice(r, (size_t)len);
-}
-
 static json_t *message_json(const struct record *m)
 {
     struct reader r = reader_of(m->headers);
     json_t *headers = json_array();
+    struct slice name, value;
 
-    while (reader_left(&r) > 0 && !r.bad && json_array_size(headers) < HEADERS_SHOWN) {
-        json_t *name = console_bytes(read_nullable(&r), NAME_SHOWN);
-
-        json_array_append_new(headers,
-                              json_pack("[o, o]", name, console_bytes(read_nullable(&r), NAME_SHOWN)));
-    }
+    while (json_array_size(headers) < HEADERS_SHOWN && stream_record_next_header(&r, &name, &value))
+        json_array_append_new(
+            headers, json_pack("[o, o]", console_bytes(name, NAME_SHOWN), console_bytes(value, NAME_SHOWN)));
     return json_pack("{s:I, s:I, s:o, s:o, s:o}", "offset", (json_int_t)m->offset, "time_ms",
                      (json_int_t)m->timestamp, "key", console_bytes(m->key, NAME_SHOWN), "value",
                      console_bytes(m->value, VALUE_SHOWN), "headers", headers);
 }
 
-/* Moves *offset behind what was taken. */
-static int read_some(struct stream *stream, int64_t *offset, json_t *messages)
+static bool add_message(const struct record *m, const struct batch_header *batch, void *messages)
 {
-    struct buf records = {0};
-    int err = stream_scan(stream, offset, SLICE_NONE, true, &records);
-    struct reader r = reader_of(buf_slice(&records));
-    struct record m;
-    bool ours;
-
-    while (reader_left(&r) > 0 && stream_record_get(&r, &m, &ours)) {
-        if (json_array_size(messages) == MESSAGES_A_PAGE) {
-            *offset = m.offset;
-            break;
-        }
-        json_array_append_new(messages, message_json(&m));
-    }
-    buf_fini(&records);
-    return err;
+    (void)batch;
+    if (json_array_size(messages) == MESSAGES_A_PAGE)
+        return false;
+    json_array_append_new(messages, message_json(m));
+    return true;
 }
 
 static json_t *failure(int err)
@@ -117,14 +97,14 @@ static json_t *failure(int err)
 
 static json_t *read_messages(struct stream *stream, int64_t offset)
 {
-    int64_t start = stream_start(stream), end = stream_scan_end(stream);
+    int64_t start = stream_start(stream), end = stream_last_stable(stream);
     int64_t first = MAX_OF(offset < 0 ? end - MESSAGES_A_PAGE : MIN_OF(offset, end), start), next = first;
     uint64_t until_us = clock_mono_us() + QUESTION_US;
     json_t *messages = json_array();
     int err = 0;
 
     while (err == 0 && next < end && json_array_size(messages) < MESSAGES_A_PAGE) {
-        err = read_some(stream, &next, messages);
+        err = stream_scan(stream, &next, true, add_message, messages);
         if (clock_mono_us() >= until_us)
             break;
     }

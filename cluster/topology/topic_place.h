@@ -1,0 +1,23 @@
+#ifndef GM_TOPOLOGY_TOPIC_PLACE_H
+#define GM_TOPOLOGY_TOPIC_PLACE_H
+
+#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/stream_queue.h"
+#include "partition/partition.h"
+#include "stream/stream.h"
+
+/* The arguments of stream_open for a topic partition. Borrows the topic's name. Any thread. */
+static inline struct stream_place stream_place_of(struct partitions *ps, const struct topo_topic *t,
+                                                  uint32_t index)
+{
+    uint32_t partition = topo_topic_home(t, index, partitions_count(ps));
+
+    return (struct stream_place){.topic_id = t->id,
+                                 .topic = t->name,
+                                 .index = index,
+                                 .partition = partition,
+                                 .epoch = partition_epoch(partitions_get(ps, partition)),
+                                 .segment_bytes = (uint64_t)topo_topic_number(t, "segment.bytes", 0)};
+}
+
+#endif
