@@ -1,5 +1,5 @@
 #include "protocols/amqp/batch.h"
-#include "protocols/amqp/block_publisher.h"
+#include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/exchanges/plugins.h"

@@ -1,7 +1,7 @@
 /* The front end as a whole: options, server properties, numbers. */
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
-#include "protocols/amqp/alarm.h"
+#include "protocols/amqp/backpressure/alarm.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/unacked_claims.h"
 #include "protocols/amqp/deadletter/letters.h"

@@ -7,8 +7,7 @@ libamqp_a_SOURCES = \
 	%D%/auto_delete_handoff.c %D%/auto_delete_handoff.h \
 	%D%/channels.c %D%/unacked_claims.c %D%/unacked_claims.h %D%/codec.c %D%/codec.h %D%/tx_commit.c %D%/connection.c \
 	%D%/consume.c %D%/consumer.c %D%/consumer.h %D%/content.c %D%/content.h %D%/deliver.c \
-	%D%/deadletter/relay.c %D%/deadletter/death_headers.c %D%/deadletter/death_headers.h %D%/deadletter/letter_route.c %D%/deadletter/letter_receive.c %D%/deadletter/letters.h \
-	%D%/streams/stream_dead_letters.c %D%/outbox.h %D%/outbox_draft.c \
+	%D%/deadletter/death_headers.c %D%/deadletter/death_headers.h %D%/deadletter/letter_route.c %D%/deadletter/letter_receive.c %D%/deadletter/letters.h \
 	%D%/deliver.h %D%/channel_close.c %D%/channel_close.h %D%/session_wait.c %D%/exchange.c %D%/exclusive.c %D%/exceptions.c \
 	%D%/forward.c %D%/forward.h %D%/front.c %D%/get.c %D%/hint.c %D%/ids.c %D%/ids.h \
 	%D%/limits.c %D%/limits.h %D%/consumer_timeout.c %D%/policy.c %D%/policy.h %D%/queue_type.c %D%/queue_type.h \
@@ -20,7 +19,7 @@ libamqp_a_SOURCES = \
 	%D%/streams/stream_private.h %D%/streams/stream_read.c %D%/streams/stream_record.c %D%/streams/stream_record.h \
 	%D%/streams/stream_scan.c %D%/streams/stream_write.c \
 	%D%/queue_spec.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/loop_flush.c %D%/tx.c %D%/tx.h \
-	%D%/alarm.c %D%/alarm.h %D%/block_publisher.c %D%/block_publisher.h %D%/publish_backpressure.c %D%/stats/events.def %D%/deadletter/header_trim.c %D%/deadletter/header_trim.h %D%/stats/rates.c %D%/stats/rates.h \
-	%D%/body_room.c %D%/body_room.h %D%/stats/exchange_counters.c %D%/stats/exchange_counters.h %D%/stats/publish_counters.c %D%/stats/publish_counters.h \
+	%D%/backpressure/alarm.c %D%/backpressure/alarm.h %D%/backpressure/block_publisher.c %D%/backpressure/block_publisher.h %D%/backpressure/publish_backpressure.c %D%/stats/events.def %D%/deadletter/header_trim.c %D%/deadletter/header_trim.h %D%/stats/rates.c %D%/stats/rates.h \
+	%D%/backpressure/body_room.c %D%/backpressure/body_room.h %D%/stats/exchange_counters.c %D%/stats/exchange_counters.h %D%/stats/publish_counters.c %D%/stats/publish_counters.h \
 	%D%/stats/client_list.c %D%/stats/client_list.h %D%/internal_session.c %D%/internal_session.h \
 	%D%/unacked.c

@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "protocols/amqp/batch.h"
-#include "protocols/amqp/block_publisher.h"
+#include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/exchanges/plugins.h"
 
 #define AGAIN_US 200 /* somebody else has the partition */

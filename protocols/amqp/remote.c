@@ -3,7 +3,7 @@
 
 #include "base/budget.h"
 #include "base/diag.h"
-#include "protocols/amqp/block_publisher.h"
+#include "protocols/amqp/backpressure/block_publisher.h"
 
 bool remote_is_attached(struct amqp_worker *aw, uint64_t queue_id, uint32_t node, int32_t epoch)
 {

@@ -19,10 +19,10 @@
  *     bytes      table policy codec header_trim rates death_headers jms_selector plugins queue_spec publish_counters stats forward ids hash_random route unacked
  *     session    alarm exchange_counters session_wait block_publisher name exceptions access limits consumer_timeout queue_type channels exclusive content tx hint trace
  *     delivery   publish_backpressure reply confirm_burst confirm_round consumer delivery_source remote_queue attach remote auto_delete_handoff unacked_claims offload
- *     streams    stream_record stream_scan stream_leader outbox_draft stream_call stream_write stream_dead_letters stream_read stream_retention
+ *     streams    stream_record stream_scan stream_leader stream_call stream_write stream_read stream_retention
  *     batches    body_room batch deliver trace_send recent_history event_exchange
  *     methods    channel_close queues queue_args stream_methods publish ack queue exchange consume get tx_commit channel connection
- *     letters    letter_route letter_receive relay
+ *     letters    letter_route letter_receive
  *     node       session loop_flush served serve front internal_session client_list */
 #ifndef GM_AMQP_SESSION_H
 #define GM_AMQP_SESSION_H

@@ -20,7 +20,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
-#include "protocols/amqp/block_publisher.h"
+#include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/methods.h"

@@ -32,7 +32,7 @@
 #include "partition/cache.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/stats/client_list.h"
-#include "protocols/amqp/outbox.h"
+#include "server/outbox/outbox.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"

@@ -6,7 +6,6 @@
  *   stream_lead     the leader's side of three requests: append, read, look
  *   stream_call     asks whoever leads, this node or another, until it is answered
  *   stream_write    publishes, in numbered batches
- *   stream_letters  dead letters and delayed messages
  *   stream_read     consumers
  *   stream_keep     retention, and counts for people
  *   stream_methods  declare, consume, delete

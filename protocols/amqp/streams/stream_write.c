@@ -2,7 +2,7 @@
  * batch under way, gathers the next meanwhile, and sends the same one again after a failover. So a
  * confirmed message is there once (rule 16, forwarding). Confirms are kept as for queues of other nodes. */
 #include "base/rand.h"
-#include "protocols/amqp/block_publisher.h"
+#include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/streams/stream_private.h"
 
 enum {

@@ -15,7 +15,7 @@
 #include "metrics/metrics.h"
 #include "partition/key_reservation.h"
 #include "protocols/amqp/deadletter/letters.h"
-#include "protocols/amqp/outbox.h"
+#include "server/outbox/outbox.h"
 #include "protocols/amqp/streams/stream_private.h"
 
 enum {

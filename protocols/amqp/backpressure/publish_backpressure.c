@@ -2,7 +2,7 @@
  * runs, above all its acknowledgements, which may make that room. Later publishes are deferred too, so
  * that none overtakes, and no queue gets a message twice. */
 #include "protocols/amqp/batch.h"
-#include "protocols/amqp/block_publisher.h"
+#include "protocols/amqp/backpressure/block_publisher.h"
 
 void amqp_publish_refused(struct amqp_session *s, struct amqp_op *op, int err)
 {

@@ -1,4 +1,4 @@
-#include "protocols/amqp/block_publisher.h"
+#include "protocols/amqp/backpressure/block_publisher.h"
 
 #include "base/budget.h"
 #include "protocols/amqp/batch.h"

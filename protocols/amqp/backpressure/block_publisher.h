@@ -7,11 +7,11 @@
  *   at the gateway   a queue's or stream's leader refused it (remote.c, stream_write.c)
  *
  * On the session's worker. */
-#ifndef GM_AMQP_BLOCK_PUBLISHER_H
-#define GM_AMQP_BLOCK_PUBLISHER_H
+#ifndef GM_AMQP_BACKPRESSURE_BLOCK_PUBLISHER_H
+#define GM_AMQP_BACKPRESSURE_BLOCK_PUBLISHER_H
 
 #include "base/err.h"
-#include "protocols/amqp/alarm.h"
+#include "protocols/amqp/backpressure/alarm.h"
 #include "protocols/amqp/exchanges/trace.h"
 
 static inline bool amqp_is_shortage(int err)

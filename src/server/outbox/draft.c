@@ -3,7 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "protocols/amqp/outbox.h"
+#include "server/outbox/outbox.h"
 #include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/streams/stream_private.h"
 

@@ -1,6 +1,6 @@
 /* Letters to a stream queue. Their source is one of the topic's producers, whose sequence numbers are the
  * offsets of its intents (stream/producers.h): so the topic drops repeats as a queue does. */
-#include "protocols/amqp/outbox.h"
+#include "server/outbox/outbox.h"
 #include "protocols/amqp/streams/stream_private.h"
 #include "queue/dead_letters.h"
 #include "stream/producers.h"

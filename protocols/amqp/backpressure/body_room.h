@@ -3,8 +3,8 @@
  * gets some.
  *
  * On the session's worker. */
-#ifndef GM_AMQP_BODY_ROOM_H
-#define GM_AMQP_BODY_ROOM_H
+#ifndef GM_AMQP_BACKPRESSURE_BODY_ROOM_H
+#define GM_AMQP_BACKPRESSURE_BODY_ROOM_H
 
 #include "protocols/amqp/session.h"
 

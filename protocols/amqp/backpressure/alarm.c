@@ -1,4 +1,4 @@
-#include "protocols/amqp/alarm.h"
+#include "protocols/amqp/backpressure/alarm.h"
 
 #include "base/mem.h"
 #include "cluster/bus/bus.h"

@@ -1,7 +1,7 @@
-#include "protocols/amqp/body_room.h"
+#include "protocols/amqp/backpressure/body_room.h"
 
 #include "base/budget.h"
-#include "protocols/amqp/block_publisher.h"
+#include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/remote.h"
 
 enum {

@@ -3,8 +3,8 @@
  *
  * While an alarm lasts, its node tells all others twice a second (AMQP_ALARM: a byte, bit n for alarm
  * n). They believe it for two seconds, so that the alarm of a node that dies ends by itself. */
-#ifndef GM_AMQP_ALARM_H
-#define GM_AMQP_ALARM_H
+#ifndef GM_AMQP_BACKPRESSURE_ALARM_H
+#define GM_AMQP_BACKPRESSURE_ALARM_H
 
 #include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
