@@ -56,12 +56,9 @@ void amqp_front_leave_cluster(struct amqp_front *f);
 const struct conn_ops *amqp_front_ops(const struct amqp_front *f);
 /* A queue_table_options.ask_claims for queues of this partition. f NULL is fine. */
 bool amqp_front_ask_claims(struct amqp_front *f, uint32_t partition, uint64_t queue_id, uint64_t opened);
-/* A queue_table_options.letters for queues of this partition. */
-void amqp_front_letters(struct amqp_front *f, uint32_t partition, uint64_t queue_id, uint64_t opened, bool exclusive);
-/* No more letters are moved: on the main thread, before the bus closes and the workers stop. f NULL is fine. */
-void amqp_front_stop_letters(struct amqp_front *f);
 
 /* Stream queues. Any thread. */
+void amqp_front_set_record_max(struct amqp_front *f, uint64_t bytes); /* the default batch size limit of topics */
 int64_t amqp_stream_age_ms(struct slice text); /* of "7D", "12h"; -1: it is no such */
 /* Of what this node leads of it; false: that is not all. Reads the disk: not on a worker. */
 bool amqp_stream_size(const struct amqp_front *f, const struct topology *v, const struct topo_queue *q,

@@ -4,7 +4,6 @@
 #include "protocols/amqp/backpressure/alarm.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/unacked_claims.h"
-#include "protocols/amqp/deadletter/letters.h"
 #include "protocols/amqp/limits.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
@@ -98,7 +97,6 @@ int amqp_front_new(const struct amqp_front_options *options, struct amqp_front *
         f->claims = amqp_claims_new(f);
         f->alarms = amqp_alarms_new(f);
     }
-    f->relays = amqp_relays_new(f);
     amqp_streams_init(f);
     *ret = f;
     return 0;
@@ -130,7 +128,6 @@ void amqp_front_free(struct amqp_front *f)
         return;
     amqp_serve_free(f->serve);
     amqp_claims_free(f->claims);
-    amqp_relays_free(f->relays);
     for (unsigned i = 0; i < workers_count(f->o.workers); i++) {
         amqp_trace_fini(&f->workers[i]);
         amqp_streams_fini(&f->workers[i]);

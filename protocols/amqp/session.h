@@ -151,7 +151,6 @@ struct amqp_front {
     struct amqp_serve *serve;     /* for the gateways of other nodes; NULL: a node alone */
     struct amqp_claims *claims;   /* the same */
     struct amqp_alarms *alarms;   /* the same */
-    struct amqp_relays *relays; /* of dead letters */
     uint64_t blocked_bytes;         /* atomic: of unfinished messages that wait for memory */
     uint64_t reserved_bytes;        /* atomic: reserved for large messages */
     uint64_t record_max;            /* atomic: the longest record batch of a topic that sets none */

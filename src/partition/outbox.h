@@ -97,7 +97,7 @@ struct outbox_host {
                         struct outbox_draft *d);
     int (*draft_message)(void *arg, const struct topology *v, const struct outbox_message *m,
                          struct outbox_draft *d);
-    /* A lane has its first intent; NULL: any may need a new RPC, as when this node has begun to lead.
+    /* A lane has its first intent; NULL: any may need a relay task, as when this node has begun to lead.
      * May only post. */
     void (*wake)(void *arg, uint32_t partition, const struct outbox_lane *lane);
     void *arg;

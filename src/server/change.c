@@ -15,6 +15,7 @@
 #include "server/capture/capture.h"
 #include "server/internal.h"
 #include "server/monitor/monitor.h"
+#include "server/outbox/outbox.h"
 #include "server/redis_streams.h"
 
 #define LETTERS_WAIT_US 1000000
@@ -136,7 +137,7 @@ void server_queue_letters(void *arg, uint32_t partition, uint64_t queue_id, uint
 {
     struct server *s = arg;
 
-    amqp_front_letters(__atomic_load_n(&s->amqp, __ATOMIC_ACQUIRE), partition, queue_id, opened, exclusive);
+    relays_wake_queue(__atomic_load_n(&s->relays, __ATOMIC_ACQUIRE), partition, queue_id, opened, exclusive);
 }
 
 bool server_ask_claims(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened)

@@ -51,6 +51,7 @@ struct server {
     struct resp_front *resp;
     struct kafka_front *kafka;
     struct amqp_front *amqp;
+    struct relays *relays;
     struct admin *admin;
     struct server_policies *policies;
     struct captures *captures; /* atomic */

@@ -27,7 +27,7 @@ libserver_a_SOURCES += \
 	%D%/api/request.c %D%/api/request.h %D%/api/routes.def %D%/api/field_tables.c %D%/api/user.c \
 	%D%/status/exchange_stats.c %D%/status/samples.c %D%/api/rates.c %D%/api/rates.h %D%/api/vhost.c
 libserver_a_SOURCES += \
-	%D%/outbox/draft.c %D%/outbox/outbox.h %D%/outbox/relay.c %D%/outbox/topic_append.c
+	%D%/outbox/draft.c %D%/outbox/outbox.h %D%/outbox/private.h %D%/outbox/relay.c %D%/outbox/topic_append.c
 
 sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c

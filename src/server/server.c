@@ -32,7 +32,6 @@
 #include "partition/cache.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/stats/client_list.h"
-#include "server/outbox/outbox.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
@@ -44,6 +43,7 @@
 #include "server/system_limits.h"
 #include "server/monitor/monitor.h"
 #include "server/notify.h"
+#include "server/outbox/outbox.h"
 #include "server/sink/sink.h"
 #include "server/redis_streams.h"
 #include "server/snapshot_sizes.h"
@@ -634,7 +634,7 @@ static struct amqp_limits amqp_limits_of(const struct server *s, const struct co
 static void set_outbox_limits(struct server *s)
 {
     outbox_set_bound(s->partitions, (uint64_t)CONFIG_GET(s->config, kv_outbox_max_bytes));
-    amqp_outbox_set_record_max(s->amqp, (uint64_t)CONFIG_GET(s->config, kafka_message_max_bytes));
+    amqp_front_set_record_max(s->amqp, (uint64_t)CONFIG_GET(s->config, kafka_message_max_bytes));
 }
 
 static int open_fronts(struct server *s)
@@ -700,7 +700,7 @@ static int open_fronts(struct server *s)
         err = amqp_front_new(&amqp, &s->amqp);
     if (err == 0) {
         set_outbox_limits(s);
-        amqp_outbox_open(s->amqp);
+        __atomic_store_n(&s->relays, relays_new(s->amqp), __ATOMIC_RELEASE);
     }
     return err;
 }
@@ -792,7 +792,7 @@ static int become_ready(struct server *s)
         err = on_first_worker(s, open_kafka_and_amqp);
     if (err < 0)
         return err;
-    amqp_outbox_start(s->amqp);
+    relays_start(s->relays);
     server_events_start(s);
     sinks_start(s->sinks);
     captures_start(s);
@@ -977,7 +977,7 @@ static void stop(struct server *s)
         on_first_worker(s, close_listeners);
     server_audit_leave(s);
     sinks_stop(s->sinks);
-    amqp_front_stop_letters(s->amqp);
+    relays_stop(s->relays);
     server_leave_cluster(s);
     partitions_stop(s->partitions);
     if (s->amqp != NULL) /* AMQP has no redirect: these words of RabbitMQ's send clients to another node */
@@ -996,6 +996,7 @@ static void stop(struct server *s)
     server_audit_stop(s);
     replication_free(s->replication); /* what it proposed was answered, or never will be */
     member_free(s->member);
+    relays_free(s->relays);
     amqp_front_free(s->amqp);
     if (s->kafka != NULL)
         kafka_front_free(s->kafka);

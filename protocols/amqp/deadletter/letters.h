@@ -1,8 +1,5 @@
 /* Dead letters and delayed messages on their way from queue to queue (queue/dead_letters.h has the steps).
- *
- *   letter_route   where a queue's dead go, and as what
- *   letter_take    the target's side of a message batch, from this node or another
- *   relay        does both for every queue that has letters, each target by itself
+ * The server's relays call these functions to route the messages and to append them to their targets.
  *
  * An x-delayed-message exchange keeps what is to wait in a hidden queue. There it expires, and goes on as a
  * letter without a death. */
@@ -40,10 +37,5 @@ struct amqp_arrivals {
 };
 void amqp_arrivals_init(struct amqp_arrivals *a, struct amqp_front *f); /* before bus_start */
 void amqp_arrivals_stop(struct amqp_arrivals *a);
-
-/* ---- relay.c ---- */
-
-struct amqp_relays *amqp_relays_new(struct amqp_front *f);
-void amqp_relays_free(struct amqp_relays *all); /* the workers have stopped */
 
 #endif

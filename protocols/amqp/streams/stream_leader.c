@@ -50,6 +50,11 @@ struct amqp_streams *streams_of(struct amqp_worker *aw)
     return all;
 }
 
+void amqp_front_set_record_max(struct amqp_front *f, uint64_t bytes)
+{
+    __atomic_store_n(&f->record_max, bytes, __ATOMIC_RELAXED);
+}
+
 size_t stream_batch_max(const struct amqp_front *f, const struct topo_topic *t)
 {
     uint64_t unset = __atomic_load_n(&f->record_max, __ATOMIC_RELAXED);

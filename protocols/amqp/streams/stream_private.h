@@ -67,14 +67,6 @@ void stream_jobs_fini(struct amqp_streams *all);
 void stream_calls_stop(struct amqp_streams *all);   /* before the bus closes */
 void stream_calls_detach(struct amqp_streams *all); /* after the workers have stopped */
 
-/* ---- stream_dead_letters.c ---- */
-/* Makes the call's request of the first letters of a message batch; returns their end, for queue_message_batch_done. */
-int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_queue *target,
-                               uint64_t source, struct slice letters);
-/* The same for all intents of an outbox's message batch. */
-int64_t stream_intents_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_topic *t,
-                               uint32_t index, uint64_t source, struct slice intents);
-
 /* ---- stream_write.c, stream_read.c ---- */
 void stream_writers_fini(struct amqp_streams *all);
 /* It reads the topic partitions from `first` on, or that one alone. */

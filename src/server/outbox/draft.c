@@ -1,13 +1,10 @@
-/* Drafts for the outbox. Whatever a target could refuse for good is refused here, before anything has
- * changed: an intent that is never taken would stop its lane. */
+/* Validates, routes and encodes outbox messages. Anything that a target would always reject is
+ * rejected here, before keys change, because it would block all later messages to that target. */
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "server/outbox/outbox.h"
 #include "protocols/amqp/exchanges/plugins.h"
-#include "protocols/amqp/streams/stream_private.h"
-
-#include "cluster/topology/acl/access.h"
+#include "server/outbox/private.h"
 
 enum {
     HAS_KEY = 1,
@@ -49,7 +46,7 @@ static bool may(const struct outbox_sender *s, struct access_question q)
 
 /* ---- records ---- */
 
-bool amqp_outbox_payload_read(struct slice bytes, struct amqp_outbox_payload *ret)
+bool outbox_payload_read(struct slice bytes, struct outbox_payload *ret)
 {
     struct reader r = reader_of(bytes);
     uint8_t flags = reader_u8(&r);
@@ -62,7 +59,7 @@ bool amqp_outbox_payload_read(struct slice bytes, struct amqp_outbox_payload *re
 }
 
 static int add_record(const struct amqp_front *f, const struct topo_topic *t, uint32_t index,
-                      const struct amqp_outbox_payload *p, struct outbox_draft *d)
+                      const struct outbox_payload *p, struct outbox_draft *d)
 {
     struct outbox_lane lane = {.id = t->id, .index = index};
     size_t from = d->payloads.len, bytes = RECORD_OVERHEAD + p->key.len + p->value.len + p->headers.len;
@@ -98,8 +95,8 @@ static int write_record_headers(const struct outbox_record *r, struct buf *out, 
     return 0;
 }
 
-int amqp_outbox_draft_record(void *front, const struct topology *v, const struct outbox_record *r,
-                             struct outbox_draft *d)
+int relays_draft_record(void *relays, const struct topology *v, const struct outbox_record *r,
+                        struct outbox_draft *d)
 {
     const struct topo_topic *t = topo_topic_find(v, r->topic);
     struct buf headers = {0};
@@ -118,8 +115,8 @@ int amqp_outbox_draft_record(void *front, const struct topology *v, const struct
     d->answer = r->has_index ? r->index : stream_record_partition(r->key, t->partitions);
     err = write_record_headers(r, &headers, d);
     if (err == 0)
-        err = add_record(front, t, d->answer,
-                         &(struct amqp_outbox_payload){r->key, r->value, buf_slice(&headers)}, d);
+        err = add_record(((struct relays *)relays)->front, t, d->answer,
+                         &(struct outbox_payload){r->key, r->value, buf_slice(&headers)}, d);
     buf_fini(&headers);
     return err;
 }
@@ -338,7 +335,7 @@ static int add_to_stream(const struct sending *s, const struct topo_topic *t)
 {
     const struct outbox_message *m = s->m;
     struct stream_message message = {m->exchange, m->routing_key, buf_slice(&s->properties), m->body};
-    struct amqp_outbox_payload p = {.value = m->body.len == 0 ? SLICE_LIT("") : m->body};
+    struct outbox_payload p = {.value = m->body.len == 0 ? SLICE_LIT("") : m->body};
     struct buf headers = {0}, scratch = {0};
     int err;
 
@@ -370,10 +367,10 @@ static int add_to_targets(const struct sending *s)
     return err;
 }
 
-int amqp_outbox_draft_message(void *front, const struct topology *v, const struct outbox_message *m,
-                              struct outbox_draft *d)
+int relays_draft_message(void *relays, const struct topology *v, const struct outbox_message *m,
+                         struct outbox_draft *d)
 {
-    struct sending s = {.front = front, .view = v, .m = m, .d = d};
+    struct sending s = {.front = ((struct relays *)relays)->front, .view = v, .m = m, .d = d};
     int err = check_level(v, d);
 
     if (err == 0)

@@ -1,39 +1,20 @@
-/* The host of the partitions' outboxes (partition/outbox.h). It lives here because routing and the relays
- * of dead letters do; it serves whether or not AMQP has a listener.
- *
- *   outbox_draft   from a message or a record to the lanes and payloads of its targets
- *   relay        carries the lanes, as it does those of queues
- *
- * A payload for a queue is a message (queue/message.h) whose expiration is relative. One for a topic is
- *
- *   u8 1 has a key, 2 has a value | lslice key | lslice value | be32 count of headers | the headers as in a record
- *
- * Any thread. */
-#ifndef GM_AMQP_OUTBOX_H
-#define GM_AMQP_OUTBOX_H
+/* Relays deliver outbox messages (partition/outbox.h) and dead-lettered or delayed messages
+ * (queue/dead_letters.h) to queues and topics. They use the AMQP front end for routing, whether or
+ * not it has a listener. Call these functions on the main thread unless noted. */
+#ifndef GM_SERVER_OUTBOX_H
+#define GM_SERVER_OUTBOX_H
 
 #include "partition/outbox.h"
 
 struct amqp_front;
 
-/* The longest record batch of a topic that sets none. */
-void amqp_outbox_set_record_max(struct amqp_front *f, uint64_t bytes);
-/* The front becomes the host; before the partitions are recovered. */
-void amqp_outbox_open(struct amqp_front *f);
-/* They are recovered: what their outboxes hold is carried on. */
-void amqp_outbox_start(struct amqp_front *f);
-
-/* ---- within the front ---- */
-
-/* Those of struct outbox_host, whose `arg` is the front. */
-int amqp_outbox_draft_record(void *front, const struct topology *v, const struct outbox_record *r,
-                             struct outbox_draft *d);
-int amqp_outbox_draft_message(void *front, const struct topology *v, const struct outbox_message *m,
-                              struct outbox_draft *d);
-
-struct amqp_outbox_payload {
-    struct slice key, value, headers; /* as stream_record_add_nullable takes them */
-};
-bool amqp_outbox_payload_read(struct slice bytes, struct amqp_outbox_payload *ret);
+/* Before partition recovery and bus_start. Borrows the front end until relays_free. */
+struct relays *relays_new(struct amqp_front *f);
+void relays_start(struct relays *all); /* after recovery: resumes delivery from the outboxes */
+void relays_stop(struct relays *all);  /* before the bus closes and the workers stop; accepts NULL */
+void relays_free(struct relays *all);  /* after the workers have stopped; accepts NULL */
+/* Implements queue_table_options.letters. Any thread. */
+void relays_wake_queue(struct relays *all, uint32_t partition, uint64_t queue_id, uint64_t opened,
+                       bool exclusive);
 
 #endif

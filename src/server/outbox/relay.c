@@ -1,240 +1,206 @@
-/* Relays, one a worker, move the letters of queues that this node leads. Their work is *RPCs*, which
- * remember nothing that the logs do not: one may be dropped at any point.
+/* Each worker has a relay, which runs tasks for the queues and outboxes that this node leads. All
+ * state of a task can be recovered from the logs, so a task may be dropped at any point.
  *
- *   a queue's   routes its dead, starts an RPC for each new lane, and ends when there are no dead
- *   a lane's    reads a message batch -> waits until its intents are committed -> takes it to the target, or
- *               sends it to that one's leader -> waits for the commit there -> tells the lane, and again
- *   an outbox's starts an RPC for each lane of a partition that this node has begun to lead; the lanes
- *               of an outbox (partition/outbox.h) go the way of a queue's
+ *   queue task      routes dead-lettered messages and starts a delivery task for each new target
+ *   outbox task     starts a delivery task for each backlog after this node becomes leader
+ *   delivery task   reads a batch from one target's backlog, waits until its intents are committed,
+ *                   sends it to the target's leader, and removes it once the target has committed it
  *
- * After any failure an RPC pauses, longer each time, and begins again with reading. */
+ * After a failure, a task backs off exponentially and reads the batch again. */
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
-#include "cluster/rpc/leader_call.h"
 #include "metrics/metrics.h"
 #include "partition/key_reservation.h"
-#include "protocols/amqp/deadletter/letters.h"
-#include "server/outbox/outbox.h"
-#include "protocols/amqp/streams/stream_private.h"
+#include "server/outbox/private.h"
 
 enum {
-    TURN_US = 2000,
-    PAUSE_SHIFT_MAX = 8, /* 256 ms */
-    DORMANT_FAILURES = 2 * PAUSE_SHIFT_MAX,
+    TIME_SLICE_US = 2000,
+    BACKOFF_SHIFT_MAX = 8, /* 256 ms */
+    DORMANT_FAILURES = 2 * BACKOFF_SHIFT_MAX,
     DORMANT_MS_MAX = 4000,
     WATCH_MS = 50, /* for another leader of the target */
     CALL_MS = 30000,
-    MESSAGE_BATCH_BYTES = 256 << 10,
-    CARRIED_MAX = 16 << 20, /* beyond it a message batch is one letter */
+    BATCH_BYTES = 256 << 10,
+    IN_FLIGHT_MAX = 16 << 20, /* above this, a batch has one message */
 };
 
 struct relay {
+    struct relays *owner;
     struct amqp_front *front;
     struct worker *worker;
     struct mail mail;
-    size_t carried;    /* bytes of its RPCs' requests */
-    unsigned dormant;  /* its RPCs that pause after more than DORMANT_FAILURES */
-    struct mutex lock; /* a leaf, for the rest */
+    size_t in_flight_bytes; /* of its tasks' requests */
+    unsigned dormant;       /* tasks that back off after more than DORMANT_FAILURES */
+    struct mutex lock;      /* a leaf lock; guards the fields below */
     struct list all, ready;
     bool posted, stopped;
 };
 
-struct amqp_relays {
-    struct amqp_arrivals arrivals;
-    struct outbox_host outbox;
-    uint64_t *terms; /* owned, atomic: how often this node has begun to lead each partition */
-    unsigned count;
-    struct relay each[];
-};
-
-struct errand {
+struct relay_task {
     struct list node, ready;
     struct relay *relay;
     uint64_t source, opened;
-    uint64_t target; /* 0: the queue's RPC */
+    uint64_t target; /* 0: a queue or outbox task */
     uint32_t partition;
     bool exclusive;
     bool read_cold;
-    bool stuck;        /* the target has refused */
+    bool rejected;     /* the last delivery failed */
     unsigned failures; /* in a row */
-    int64_t taken_end; /* to be told to the lane; 0: nothing */
+    int64_t acked_end; /* the backlog can be trimmed up to here; 0: nothing new */
     struct buf request;
-    size_t carried;
+    size_t in_flight_bytes;
     struct io_timer timer;
     struct log_commit commit;
-    int64_t commit_end; /* becomes taken_end */
+    int64_t commit_end; /* becomes acked_end */
     struct leader_call call;
-    struct stream_call stream; /* instead, to a stream queue */
-    /* Of an outbox, whose `opened` is one of `terms`. */
-    bool of_outbox;
+    struct stream_call stream; /* replaces `call` for a topic or a stream queue */
+    /* For an outbox, `opened` is a value of relays.terms. */
+    bool from_outbox;
     struct outbox_lane lane;
-    size_t message_batch_max;
-    uint64_t cursor; /* of the search for lanes */
+    size_t batch_max;
+    uint64_t cursor; /* of the scan for backlogs */
     struct partition_park park;
 };
 
-/* ---- turns ---- */
+/* ---- scheduling ---- */
 
 /* Any thread. */
-static void make_ready(struct errand *e)
+static void make_ready(struct relay_task *task)
 {
-    struct relay *c = e->relay;
+    struct relay *relay = task->relay;
 
-    mutex_lock(&c->lock);
-    if (!list_linked(&e->node))
-        list_push_back(&c->all, &e->node);
-    list_push_back(&c->ready, &e->ready);
-    if (!c->posted && !c->stopped) {
-        c->posted = true;
-        worker_post(c->worker, &c->mail);
+    mutex_lock(&relay->lock);
+    if (!list_linked(&task->node))
+        list_push_back(&relay->all, &task->node);
+    list_push_back(&relay->ready, &task->ready);
+    if (!relay->posted && !relay->stopped) {
+        relay->posted = true;
+        worker_post(relay->worker, &relay->mail);
     }
-    mutex_unlock(&c->lock);
+    mutex_unlock(&relay->lock);
 }
 
-static void drop_request(struct errand *e)
+static void drop_request(struct relay_task *task)
 {
-    e->relay->carried -= e->carried;
-    e->carried = 0;
-    buf_fini(&e->request);
-    stream_call_fini(&e->stream);
+    task->relay->in_flight_bytes -= task->in_flight_bytes;
+    task->in_flight_bytes = 0;
+    buf_fini(&task->request);
+    stream_call_fini(&task->stream);
 }
 
-static void rpc_free(struct errand *e)
+static void task_free(struct relay_task *task)
 {
-    mutex_lock(&e->relay->lock);
-    list_remove(&e->node);
-    mutex_unlock(&e->relay->lock);
-    drop_request(e);
-    mem_free(e);
+    mutex_lock(&task->relay->lock);
+    list_remove(&task->node);
+    mutex_unlock(&task->relay->lock);
+    drop_request(task);
+    mem_free(task);
 }
 
-static void pause_over(struct worker *w, struct io_timer *t)
+static void backoff_expired(struct worker *w, struct io_timer *t)
 {
     (void)w;
-    make_ready(CONTAINER_OF(t, struct errand, timer));
+    make_ready(CONTAINER_OF(t, struct relay_task, timer));
 }
 
-static void dormancy_over(struct worker *w, struct io_timer *t)
+static void dormancy_expired(struct worker *w, struct io_timer *t)
 {
-    CONTAINER_OF(t, struct errand, timer)->relay->dormant--;
-    pause_over(w, t);
+    CONTAINER_OF(t, struct relay_task, timer)->relay->dormant--;
+    backoff_expired(w, t);
 }
 
-/* RPCs that have failed for seconds take turns, about one a millisecond: thousands of them cost little. */
-static void try_later(struct errand *e)
+/* Tasks that have failed for seconds are spread out to about one retry per millisecond. */
+static void retry_later(struct relay_task *task)
 {
-    struct relay *c = e->relay;
-    unsigned ms = 1u << MIN_OF(e->failures, (unsigned)PAUSE_SHIFT_MAX);
-    bool dormant = e->failures > DORMANT_FAILURES;
+    struct relay *relay = task->relay;
+    unsigned ms = 1u << MIN_OF(task->failures, (unsigned)BACKOFF_SHIFT_MAX);
+    bool dormant = task->failures > DORMANT_FAILURES;
 
-    drop_request(e);
+    drop_request(task);
     if (dormant) {
-        c->dormant++;
-        ms = MAX_OF(ms, MIN_OF(c->dormant, (unsigned)DORMANT_MS_MAX));
+        relay->dormant++;
+        ms = MAX_OF(ms, MIN_OF(relay->dormant, (unsigned)DORMANT_MS_MAX));
     }
-    io_timer_init(&e->timer, dormant ? dormancy_over : pause_over);
-    io_timer_start(c->worker, &e->timer, ms, 0);
-    e->failures++;
+    io_timer_init(&task->timer, dormant ? dormancy_expired : backoff_expired);
+    io_timer_start(relay->worker, &task->timer, ms, 0);
+    task->failures++;
 }
 
-static void warmed(void *arg, struct queue_copy *copy)
+static void cold_read_done(void *arg, struct queue_copy *copy)
 {
-    struct errand *e = arg;
+    struct relay_task *task = arg;
 
     queue_copy_unref(copy);
-    e->read_cold = true;
-    make_ready(e);
+    task->read_cold = true;
+    make_ready(task);
 }
 
-static struct errand *rpc_new(struct relay *c, uint32_t partition, uint64_t source, uint64_t opened,
-                              bool exclusive)
+static struct relay_task *task_new(struct relay *relay, uint32_t partition, uint64_t source, uint64_t opened,
+                                   bool exclusive)
 {
-    struct errand *e = mem_alloc(sizeof(*e));
+    struct relay_task *task = mem_alloc(sizeof(*task));
 
-    *e = (struct errand){
-        .relay = c, .partition = partition, .source = source, .opened = opened, .exclusive = exclusive};
-    io_timer_init(&e->timer, pause_over);
-    log_commit_init(&e->commit, c->worker, NULL);
-    return e;
+    *task = (struct relay_task){
+        .relay = relay, .partition = partition, .source = source, .opened = opened, .exclusive = exclusive};
+    io_timer_init(&task->timer, backoff_expired);
+    log_commit_init(&task->commit, relay->worker, NULL);
+    return task;
 }
 
-/* ---- a message batch's way ---- */
+/* ---- delivery ---- */
 
-static void message_batch_ended(struct errand *e, int err, int64_t end)
+static void batch_done(struct relay_task *task, int err, int64_t end)
 {
     if (err != 0) {
-        e->stuck |= err != ERR_BUSY && err != ERR_AGAIN;
-        metrics_add(METRIC_LETTERS_RETRIES, e->stuck);
-        if (e->failures > DORMANT_FAILURES)
+        task->rejected |= err != ERR_BUSY && err != ERR_AGAIN;
+        metrics_add(METRIC_LETTERS_RETRIES, task->rejected);
+        if (task->failures > DORMANT_FAILURES)
             DIAG_EVERY(DIAG_WARN,
-                       e->of_outbox ? "outbox: messages or records wait for their target"
-                                    : "amqp: dead letters or delayed messages wait for their target",
-                       "source=%llu target=%llu error=\"%s\"", (unsigned long long)e->source,
-                       (unsigned long long)e->target, err_text(err));
-        try_later(e);
+                       task->from_outbox ? "outbox: messages or records wait for their target"
+                                         : "amqp: dead letters or delayed messages wait for their target",
+                       "source=%llu target=%llu error=\"%s\"", (unsigned long long)task->source,
+                       (unsigned long long)task->target, err_text(err));
+        retry_later(task);
         return;
     }
-    drop_request(e);
-    e->taken_end = end;
-    e->failures = 0;
-    e->stuck = false;
-    make_ready(e);
+    drop_request(task);
+    task->acked_end = end;
+    task->failures = 0;
+    task->rejected = false;
+    make_ready(task);
 }
 
-static void taken_by_stream(struct stream_call *call, int err, struct reader *answer)
+static void topic_call_done(struct stream_call *call, int err, struct reader *answer)
 {
-    struct errand *e = CONTAINER_OF(call, struct errand, stream);
+    struct relay_task *task = CONTAINER_OF(call, struct relay_task, stream);
 
     (void)answer;
-    message_batch_ended(e, err, e->commit_end);
+    batch_done(task, err, task->commit_end);
 }
 
-static void send_to_stream(struct errand *e, const struct topo_queue *q)
+static struct slice messages_of(const struct relay_task *task)
 {
-    struct relay *c = e->relay;
-    struct slice letters =
-        slice_of(e->request.data + AMQP_MESSAGE_BATCH_HEAD, e->request.len - AMQP_MESSAGE_BATCH_HEAD);
-
-    if (!amqp_letters_permitted(&c->front->workers[worker_index(c->worker)], q)) {
-        message_batch_ended(e, ERR_ACCESS, 0);
-        return;
-    }
-    e->stream.done = taken_by_stream;
-    e->commit_end = stream_letters_request(&e->stream, &c->front->workers[worker_index(c->worker)], q,
-                                           e->source, letters);
-    if (e->commit_end == 0)
-        message_batch_ended(e, ERR_MALFORMED, 0);
-    else
-        stream_call_send(&e->stream);
+    return slice_of(task->request.data + AMQP_MESSAGE_BATCH_HEAD,
+                    task->request.len - AMQP_MESSAGE_BATCH_HEAD);
 }
 
-static void send_to_topic(struct errand *e, const struct topology *v)
+static void send_append(struct relay_task *task, int64_t end)
 {
-    const struct topo_topic *t = topo_topic_by_uuid(v, e->lane.uuid);
-    struct relay *c = e->relay;
-    struct slice intents =
-        slice_of(e->request.data + AMQP_MESSAGE_BATCH_HEAD, e->request.len - AMQP_MESSAGE_BATCH_HEAD);
-
-    if (t == NULL || t->id != e->target) { /* as of a queue */
-        message_batch_ended(e, e->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
-        return;
-    }
-    e->stream.done = taken_by_stream;
-    e->commit_end = stream_intents_request(&e->stream, &c->front->workers[worker_index(c->worker)], t,
-                                           e->lane.index, e->source, intents);
-    buf_fini(&e->request);
-    if (e->commit_end == 0)
-        message_batch_ended(e, ERR_MALFORMED, 0);
+    task->stream.done = topic_call_done;
+    task->commit_end = end;
+    buf_fini(&task->request);
+    if (end == 0)
+        batch_done(task, ERR_MALFORMED, 0);
     else
-        stream_call_send(&e->stream);
+        stream_call_send(&task->stream);
 }
 
 static struct leader locate_queue(struct leader_call *call)
 {
-    const struct errand *e = CONTAINER_OF(call, struct errand, call);
-    struct topology_store *topology = e->relay->front->o.topology;
-    const struct topo_queue *q = topo_queue_by_id(topology_view(topology), e->target);
+    const struct relay_task *task = CONTAINER_OF(call, struct relay_task, call);
+    struct topology_store *topology = task->relay->front->o.topology;
+    const struct topo_queue *q = topo_queue_by_id(topology_view(topology), task->target);
 
     if (q == NULL)
         return (struct leader){0};
@@ -246,36 +212,35 @@ static struct leader locate_queue(struct leader_call *call)
 
 static void local_committed(struct log_commit *commit, int err)
 {
-    struct errand *e = CONTAINER_OF(commit, struct errand, commit);
+    struct relay_task *task = CONTAINER_OF(commit, struct relay_task, commit);
     uint8_t end[8];
 
-    be64_put(end, (uint64_t)e->commit_end);
-    leader_call_complete(&e->call, err, slice_of(end, sizeof(end)));
+    be64_put(end, (uint64_t)task->commit_end);
+    leader_call_complete(&task->call, err, slice_of(end, sizeof(end)));
 }
 
 static void deliver_local(struct leader_call *call)
 {
-    struct errand *e = CONTAINER_OF(call, struct errand, call);
+    struct relay_task *task = CONTAINER_OF(call, struct relay_task, call);
     int err;
 
-    log_commit_init(&e->commit, call->worker, local_committed);
-    err = amqp_message_batch_take(e->relay->front, call->worker, buf_slice(&e->request), &e->commit,
-                                  &e->commit_end);
-    if (err != 0 || log_commit_arm(&e->commit))
-        local_committed(&e->commit, err);
+    log_commit_init(&task->commit, call->worker, local_committed);
+    err = amqp_message_batch_take(task->relay->front, call->worker, buf_slice(&task->request), &task->commit,
+                                  &task->commit_end);
+    if (err != 0 || log_commit_arm(&task->commit))
+        local_committed(&task->commit, err);
 }
 
 static void cancel_local(struct leader_call *call)
 {
-    log_commit_cancel(&CONTAINER_OF(call, struct errand, call)->commit);
+    log_commit_cancel(&CONTAINER_OF(call, struct relay_task, call)->commit);
 }
 
 static void queue_call_done(struct leader_call *call, int err, struct slice response)
 {
     int64_t end = response.len == 8 ? (int64_t)be64_get(response.data) : 0;
 
-    message_batch_ended(CONTAINER_OF(call, struct errand, call), err == 0 && end <= 0 ? ERR_MALFORMED : err,
-                        end);
+    batch_done(CONTAINER_OF(call, struct relay_task, call), err == 0 && end <= 0 ? ERR_MALFORMED : err, end);
 }
 
 static const struct leader_call_ops queue_call_ops = {.locate = locate_queue,
@@ -285,366 +250,373 @@ static const struct leader_call_ops queue_call_ops = {.locate = locate_queue,
                                                       .timeout_ms = CALL_MS,
                                                       .watch_ms = WATCH_MS};
 
-/* Not before the intents are committed: a next leader without them would dead-letter the messages again,
- * under other offsets. */
-static void send_message_batch(struct log_commit *commit, int err)
+/* The intents must be committed first. A new leader without them would dead-letter the messages
+ * again, at different offsets. */
+static void send_batch(struct log_commit *commit, int err)
 {
-    struct errand *e = CONTAINER_OF(commit, struct errand, commit);
-    struct relay *c = e->relay;
-    const struct amqp_front *f = c->front;
+    struct relay_task *task = CONTAINER_OF(commit, struct relay_task, commit);
+    struct relay *relay = task->relay;
+    const struct amqp_front *f = relay->front;
     const struct topology *v = topology_view(f->o.topology);
-    const struct topo_queue *q = topo_queue_by_id(v, e->target);
+    struct amqp_worker *aw = &f->workers[worker_index(relay->worker)];
+    bool to_topic = task->from_outbox && task->lane.index != OUTBOX_QUEUE;
+    const struct topo_topic *t = to_topic ? topo_topic_by_uuid(v, task->lane.uuid) : NULL;
+    const struct topo_queue *q = to_topic ? NULL : topo_queue_by_id(v, task->target);
 
-    io_timer_stop(c->worker, &e->timer);
+    io_timer_stop(relay->worker, &task->timer);
     if (err != 0) {
-        message_batch_ended(e, err, 0);
-    } else if (e->of_outbox && e->lane.index != OUTBOX_QUEUE) {
-        send_to_topic(e, v);
-    } else if (q == NULL) { /* deleted; or the last leader's view was ahead of this one */
-        message_batch_ended(e, e->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
+        batch_done(task, err, 0);
+    } else if (t != NULL && t->id == task->target) {
+        send_append(task, topic_append_intents(&task->stream, aw, t, task->lane.index, task->source,
+                                               messages_of(task)));
+    } else if (q == NULL) { /* the target was deleted, or this node's view does not have it yet */
+        batch_done(task, task->target < v->next_id ? 0 : ERR_AGAIN, INT64_MAX);
+    } else if (q->stream && !amqp_letters_permitted(aw, q)) {
+        batch_done(task, ERR_ACCESS, 0);
     } else if (q->stream) {
-        send_to_stream(e, q);
+        send_append(task, topic_append_dead_letters(&task->stream, aw, q, task->source, messages_of(task)));
     } else {
-        leader_call_init(&e->call, &queue_call_ops, c->worker, f->o.bus, BUS_QUEUE_LETTERS, &e->request);
-        leader_call_start(&e->call);
-        buf_fini(&e->request); /* a retry reads the batch again */
+        leader_call_init(&task->call, &queue_call_ops, relay->worker, f->o.bus, BUS_QUEUE_LETTERS,
+                         &task->request);
+        leader_call_start(&task->call);
+        buf_fini(&task->request); /* a retry reads the batch again */
     }
 }
 
-/* Followers let go of a deleted queue's log, so nothing is committed there any more. Nor need it be: the
- * queue gets no next leader. */
-static bool source_is_deleted(const struct errand *e)
+/* Followers drop a deleted queue's log, so it cannot commit. It does not need to, because the queue
+ * will have no other leader. */
+static bool source_is_deleted(const struct relay_task *task)
 {
-    return topo_queue_by_id(topology_view(e->relay->front->o.topology), e->source) == NULL;
+    return topo_queue_by_id(topology_view(task->relay->front->o.topology), task->source) == NULL;
 }
 
 static void watch_source(struct worker *w, struct io_timer *t)
 {
-    struct errand *e = CONTAINER_OF(t, struct errand, timer);
+    struct relay_task *task = CONTAINER_OF(t, struct relay_task, timer);
 
     (void)w;
-    if (!source_is_deleted(e))
+    if (!source_is_deleted(task))
         return;
-    log_commit_cancel(&e->commit);
-    send_message_batch(&e->commit, 0);
+    log_commit_cancel(&task->commit);
+    send_batch(&task->commit, 0);
 }
 
-/* ---- steps; each leaves the partition ---- */
+/* ---- queues; each step unlocks the partition ---- */
 
-static void step_lane(struct errand *e, struct queue *q, struct partition_guard *g)
+static void deliver_from_queue(struct relay_task *task, struct queue *q, struct partition_guard *g)
 {
-    struct relay *c = e->relay;
-    struct queue_message_batch p = {.max_bytes =
-                                        e->stuck || c->carried > CARRIED_MAX ? 1 : MESSAGE_BATCH_BYTES,
-                                    .read_cold = e->read_cold,
-                                    .out = &e->request};
+    struct relay *relay = task->relay;
+    struct queue_message_batch p = {
+        .max_bytes = task->rejected || relay->in_flight_bytes > IN_FLIGHT_MAX ? 1 : BATCH_BYTES,
+        .read_cold = task->read_cold,
+        .out = &task->request};
     struct queue_info info;
     int err, left;
 
-    if (e->taken_end != 0)
-        queue_message_batch_done(q, e->target, e->taken_end);
-    if (e->stuck)
-        queue_message_batch_failed(q, e->target);
-    e->taken_end = 0;
-    e->read_cold = false;
-    amqp_message_batch_begin(&e->request, e->target, e->source, amqp_letters_may_drop(c->front, e->source));
-    err = queue_message_batch_read(q, e->target, &p);
+    if (task->acked_end != 0)
+        queue_message_batch_done(q, task->target, task->acked_end);
+    if (task->rejected)
+        queue_message_batch_failed(q, task->target);
+    task->acked_end = 0;
+    task->read_cold = false;
+    amqp_message_batch_begin(&task->request, task->target, task->source,
+                             amqp_letters_may_drop(relay->front, task->source));
+    err = queue_message_batch_read(q, task->target, &p);
     queue_info(q, &info);
-    log_commit_init(&e->commit, c->worker, send_message_batch);
-    if (err == 0 && info.durable && !source_is_deleted(e))
-        log_commit_add(&e->commit, queue_log(q), p.end);
+    log_commit_init(&task->commit, relay->worker, send_batch);
+    if (err == 0 && info.durable && !source_is_deleted(task))
+        log_commit_add(&task->commit, queue_log(q), p.end);
     left = partition_leave(g);
     if (err == ERR_NOT_FOUND) {
-        rpc_free(e);
+        task_free(task);
     } else if (err == ERR_AGAIN) {
-        drop_request(e);
-        amqp_warm(c->front, c->worker, &p.cold, warmed, e);
+        drop_request(task);
+        amqp_warm(relay->front, relay->worker, &p.cold, cold_read_done, task);
     } else if (err != 0 || left < 0) {
-        log_commit_cancel(&e->commit);
-        try_later(e);
+        log_commit_cancel(&task->commit);
+        retry_later(task);
     } else {
-        e->carried = e->request.len;
-        c->carried += e->carried;
-        if (log_commit_arm(&e->commit)) {
-            send_message_batch(&e->commit, 0);
-        } else if (c->front->o.bus != NULL) {
-            io_timer_init(&e->timer, watch_source);
-            io_timer_start(c->worker, &e->timer, WATCH_MS, WATCH_MS);
+        task->in_flight_bytes = task->request.len;
+        relay->in_flight_bytes += task->in_flight_bytes;
+        if (log_commit_arm(&task->commit)) {
+            send_batch(&task->commit, 0);
+        } else if (relay->front->o.bus != NULL) {
+            io_timer_init(&task->timer, watch_source);
+            io_timer_start(relay->worker, &task->timer, WATCH_MS, WATCH_MS);
         }
     }
 }
 
-static void step_queue(struct errand *e, struct queue *q, struct partition_guard *g)
+static void route_dead_letters(struct relay_task *task, struct queue *q, struct partition_guard *g)
 {
-    struct relay *c = e->relay;
-    struct queue_routing r = {.read_cold = e->read_cold};
-    int err = amqp_letters_route(c->front, c->worker, q, &r);
+    struct relay *relay = task->relay;
+    struct queue_routing r = {.read_cold = task->read_cold};
+    int err = amqp_letters_route(relay->front, relay->worker, q, &r);
     uint64_t target;
-    bool rests;
+    bool idle;
 
-    e->read_cold = false;
+    task->read_cold = false;
     while ((target = queue_lane_adopt(q)) != 0) {
-        struct errand *lane = rpc_new(c, e->partition, e->source, e->opened, e->exclusive);
+        struct relay_task *lane =
+            task_new(relay, task->partition, task->source, task->opened, task->exclusive);
 
         lane->target = target;
         make_ready(lane);
     }
-    /* Only a step that found nothing rests: routing also drives expiry, of which more may be due. */
-    rests = err == 0 && r.count == 0 && queue_letters_rest(q);
+    /* Routing also drives expiry, so the task ends only after a step that found nothing. */
+    idle = err == 0 && r.count == 0 && queue_letters_rest(q);
     (void)partition_leave(g); /* what it appended is sent only when it is committed */
-    if (rests) {
-        rpc_free(e);
+    if (idle) {
+        task_free(task);
     } else if (err == ERR_AGAIN) {
-        amqp_warm(c->front, c->worker, &r.cold, warmed, e);
+        amqp_warm(relay->front, relay->worker, &r.cold, cold_read_done, task);
     } else if (err != 0 || (r.put_off && r.count == 0)) {
-        try_later(e);
+        retry_later(task);
     } else {
-        e->failures = 0;
-        make_ready(e);
+        task->failures = 0;
+        make_ready(task);
     }
 }
 
-/* ---- the same for outboxes ---- */
+/* ---- outboxes ---- */
 
-static void start_outbox_rpc(struct amqp_front *f, uint32_t partition, const struct outbox_lane *lane)
+static void start_outbox_task(struct relays *all, uint32_t partition, const struct outbox_lane *lane)
 {
-    struct amqp_relays *all = f->relays;
-    struct errand *e = rpc_new(&all->each[partition % all->count], partition, OUTBOX_SOURCE(partition),
-                               __atomic_load_n(&all->terms[partition], __ATOMIC_ACQUIRE), false);
+    struct relay_task *task =
+        task_new(&all->each[partition % all->count], partition, OUTBOX_SOURCE(partition),
+                 __atomic_load_n(&all->terms[partition], __ATOMIC_ACQUIRE), false);
 
-    e->of_outbox = true;
-    e->message_batch_max = MESSAGE_BATCH_BYTES;
+    task->from_outbox = true;
+    task->batch_max = BATCH_BYTES;
     if (lane != NULL) {
-        e->lane = *lane;
-        e->target = lane->id;
+        task->lane = *lane;
+        task->target = lane->id;
     }
-    make_ready(e);
+    make_ready(task);
 }
 
-static void wake_outbox(void *front, uint32_t partition, const struct outbox_lane *lane)
+static void wake_outbox(void *arg, uint32_t partition, const struct outbox_lane *lane)
 {
-    struct amqp_front *f = front;
+    struct relays *all = arg;
 
     if (lane == NULL)
-        __atomic_fetch_add(&f->relays->terms[partition], 1, __ATOMIC_ACQ_REL);
-    start_outbox_rpc(f, partition, lane);
+        __atomic_fetch_add(&all->terms[partition], 1, __ATOMIC_ACQ_REL);
+    start_outbox_task(all, partition, lane);
 }
 
-static void adopt_outbox_lane(const struct outbox_backlog *b, void *arg)
+static void backlog_found(const struct outbox_backlog *b, void *arg)
 {
-    const struct errand *e = arg;
+    const struct relay_task *task = arg;
 
-    start_outbox_rpc(e->relay->front, e->partition, &b->lane);
+    start_outbox_task(task->relay->owner, task->partition, &b->lane);
 }
 
-static void step_outbox(struct errand *e, struct partition_guard *g)
+static void scan_outbox(struct relay_task *task, struct partition_guard *g)
 {
-    e->cursor = outbox_scan(g, e->cursor, adopt_outbox_lane, e);
+    task->cursor = outbox_scan(g, task->cursor, backlog_found, task);
     (void)partition_leave(g);
-    if (e->cursor == 0)
-        rpc_free(e);
+    if (task->cursor == 0)
+        task_free(task);
     else
-        make_ready(e);
+        make_ready(task);
 }
 
-/* False: another RPC has done it. A search may start a second one for a lane, which ends here. */
-static bool tell_outbox_lane(struct errand *e, struct partition_guard *g)
+/* Returns false if another task was first. This ends a duplicate task that a scan started. */
+static bool ack_outbox_batch(struct relay_task *task, struct partition_guard *g)
 {
-    uint64_t count = outbox_message_batch_done(g, e->lane, e->taken_end);
+    uint64_t count = outbox_message_batch_done(g, task->lane, task->acked_end);
 
-    metrics_add(e->taken_end == INT64_MAX ? METRIC_OUTBOX_DROPPED : METRIC_OUTBOX_CARRIED, count);
-    e->message_batch_max = MIN_OF(2 * e->message_batch_max + 1, (size_t)MESSAGE_BATCH_BYTES);
-    e->taken_end = 0;
+    metrics_add(task->acked_end == INT64_MAX ? METRIC_OUTBOX_DROPPED : METRIC_OUTBOX_CARRIED, count);
+    task->batch_max = MIN_OF(2 * task->batch_max + 1, (size_t)BATCH_BYTES);
+    task->acked_end = 0;
     return count != 0;
 }
 
-static void step_outbox_lane(struct errand *e, struct partition_guard *g)
+static void deliver_from_outbox(struct relay_task *task, struct partition_guard *g)
 {
-    struct relay *c = e->relay;
-    bool more = e->taken_end == 0 || tell_outbox_lane(e, g);
+    struct relay *relay = task->relay;
+    bool more = task->acked_end == 0 || ack_outbox_batch(task, g);
 
-    if (e->stuck) /* a topic refuses a batch of which it has a part: halving finds where that ends */
-        e->message_batch_max /= 2;
-    amqp_message_batch_begin(&e->request, e->target, e->source, false);
-    more = more && outbox_message_batch_read(g, e->lane, c->carried > CARRIED_MAX ? 1 : e->message_batch_max,
-                                             &e->request);
-    log_commit_init(&e->commit, c->worker, send_message_batch);
+    if (task->rejected) /* a topic rejects a partly duplicate batch; halving finds the boundary */
+        task->batch_max /= 2;
+    amqp_message_batch_begin(&task->request, task->target, task->source, false);
+    more = more && outbox_message_batch_read(g, task->lane,
+                                             relay->in_flight_bytes > IN_FLIGHT_MAX ? 1 : task->batch_max,
+                                             &task->request);
+    log_commit_init(&task->commit, relay->worker, send_batch);
     if (more)
-        log_commit_add(&e->commit, g->main, log_end(g->main));
+        log_commit_add(&task->commit, g->main, log_end(g->main));
     if (partition_leave(g) < 0) {
-        log_commit_cancel(&e->commit);
-        try_later(e);
+        log_commit_cancel(&task->commit);
+        retry_later(task);
     } else if (!more) {
-        rpc_free(e);
+        task_free(task);
     } else {
-        e->carried = e->request.len;
-        c->carried += e->carried;
-        if (log_commit_arm(&e->commit))
-            send_message_batch(&e->commit, 0);
+        task->in_flight_bytes = task->request.len;
+        relay->in_flight_bytes += task->in_flight_bytes;
+        if (log_commit_arm(&task->commit))
+            send_batch(&task->commit, 0);
     }
 }
 
-static void step_of_outbox(struct errand *e);
+static void run_outbox_task(struct relay_task *task);
 
 static void unparked(struct worker *w, struct partition_park *park)
 {
     (void)w;
-    step_of_outbox(CONTAINER_OF(park, struct errand, park));
+    run_outbox_task(CONTAINER_OF(park, struct relay_task, park));
 }
 
 /* Retrying by a timer would rarely hit the gap between two long scripts. */
-static int enter_outbox(struct errand *e, struct partition_guard *g)
+static int enter_outbox(struct relay_task *task, struct partition_guard *g)
 {
-    struct partition *p = partitions_get(e->relay->front->o.partitions, e->partition);
+    struct partition *p = partitions_get(task->relay->front->o.partitions, task->partition);
 
-    e->park.worker = e->relay->worker;
-    e->park.retry = unparked;
-    return partition_enter(p, 0, partition_is_reserved(p) ? &e->park : NULL, g);
+    task->park.worker = task->relay->worker;
+    task->park.retry = unparked;
+    return partition_enter(p, 0, partition_is_reserved(p) ? &task->park : NULL, g);
 }
 
-static void step_of_outbox(struct errand *e)
+static void run_outbox_task(struct relay_task *task)
 {
-    const struct amqp_front *f = e->relay->front;
+    const struct relays *all = task->relay->owner;
     struct partition_guard g;
-    int err = e->opened != __atomic_load_n(&f->relays->terms[e->partition], __ATOMIC_ACQUIRE)
+    int err = task->opened != __atomic_load_n(&all->terms[task->partition], __ATOMIC_ACQUIRE)
                   ? ERR_NOT_LEADER
-                  : enter_outbox(e, &g);
+                  : enter_outbox(task, &g);
 
     if (err == ERR_PARKED)
         return;
     if (err == 0)
-        (e->target == 0 ? step_outbox : step_outbox_lane)(e, &g);
-    else if (err == ERR_NOT_LEADER) /* the next term has RPCs of its own */
-        rpc_free(e);
+        (task->target == 0 ? scan_outbox : deliver_from_outbox)(task, &g);
+    else if (err == ERR_NOT_LEADER) /* the next term has tasks of its own */
+        task_free(task);
     else
-        try_later(e);
+        retry_later(task);
 }
 
-static void step_of_queue(struct errand *e)
+static void run_queue_task(struct relay_task *task)
 {
     struct partition_guard g;
-    int err = amqp_letters_enter(e->relay->front, e->partition, e->exclusive, &g);
-    struct queue *q = err == 0 ? queue_find(partition_queues(g.p), e->source) : NULL;
+    int err = amqp_letters_enter(task->relay->front, task->partition, task->exclusive, &g);
+    struct queue *q = err == 0 ? queue_find(partition_queues(g.p), task->source) : NULL;
 
-    if (q != NULL && queue_opened(q) == e->opened) {
-        (e->target == 0 ? step_queue : step_lane)(e, q, &g);
+    if (q != NULL && queue_opened(q) == task->opened) {
+        (task->target == 0 ? route_dead_letters : deliver_from_queue)(task, q, &g);
         return;
     }
     if (err == 0)
         (void)partition_leave(&g);
-    if (err == 0 || err == ERR_NOT_LEADER) /* closed: its next opening has RPCs of its own */
-        rpc_free(e);
+    if (err == 0 || err == ERR_NOT_LEADER) /* closed; reopening starts new tasks */
+        task_free(task);
     else
-        try_later(e);
+        retry_later(task);
 }
 
-static void turn(struct worker *w, struct mail *m)
+static void run_tasks(struct worker *w, struct mail *m)
 {
-    struct relay *c = CONTAINER_OF(m, struct relay, mail);
-    uint64_t until_us = clock_mono_us() + TURN_US;
+    struct relay *relay = CONTAINER_OF(m, struct relay, mail);
+    uint64_t until_us = clock_mono_us() + TIME_SLICE_US;
     struct list *n;
 
-    mutex_lock(&c->lock);
-    while (!c->stopped && clock_mono_us() < until_us && (n = list_pop_front(&c->ready)) != NULL) {
-        struct errand *e = LIST_ENTRY(n, struct errand, ready);
+    mutex_lock(&relay->lock);
+    while (!relay->stopped && clock_mono_us() < until_us && (n = list_pop_front(&relay->ready)) != NULL) {
+        struct relay_task *task = LIST_ENTRY(n, struct relay_task, ready);
 
-        mutex_unlock(&c->lock);
-        (e->of_outbox ? step_of_outbox : step_of_queue)(e);
-        mutex_lock(&c->lock);
+        mutex_unlock(&relay->lock);
+        (task->from_outbox ? run_outbox_task : run_queue_task)(task);
+        mutex_lock(&relay->lock);
     }
-    c->posted = !c->stopped && !list_empty(&c->ready);
-    if (c->posted)
+    relay->posted = !relay->stopped && !list_empty(&relay->ready);
+    if (relay->posted)
         worker_post(w, m);
-    mutex_unlock(&c->lock);
+    mutex_unlock(&relay->lock);
 }
 
-/* ---- life ---- */
+/* ---- start and stop ---- */
 
-void amqp_front_letters(struct amqp_front *f, uint32_t partition, uint64_t queue_id, uint64_t opened,
-                        bool exclusive)
+void relays_wake_queue(struct relays *all, uint32_t partition, uint64_t queue_id, uint64_t opened,
+                       bool exclusive)
 {
-    struct relay *c = &f->relays->each[partition % f->relays->count];
+    struct relay *relay = &all->each[partition % all->count];
 
-    make_ready(rpc_new(c, partition, queue_id, opened, exclusive));
+    make_ready(task_new(relay, partition, queue_id, opened, exclusive));
 }
 
-void amqp_outbox_open(struct amqp_front *f)
+void relays_start(struct relays *all)
 {
-    outbox_set_host(f->o.partitions, &f->relays->outbox);
+    for (uint32_t i = 0; i < partitions_count(all->front->o.partitions); i++)
+        wake_outbox(all, i, NULL);
 }
 
-void amqp_outbox_start(struct amqp_front *f)
-{
-    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++)
-        wake_outbox(f, i, NULL);
-}
-
-void amqp_outbox_set_record_max(struct amqp_front *f, uint64_t bytes)
-{
-    __atomic_store_n(&f->record_max, bytes, __ATOMIC_RELAXED);
-}
-
-struct amqp_relays *amqp_relays_new(struct amqp_front *f)
+struct relays *relays_new(struct amqp_front *f)
 {
     unsigned count = workers_client_count(f->o.workers);
-    struct amqp_relays *all = mem_zalloc(sizeof(*all) + count * sizeof(all->each[0]));
+    struct relays *all = mem_zalloc(sizeof(*all));
 
+    all->front = f;
+    all->each = mem_calloc(count, sizeof(all->each[0]));
     all->count = count;
-    all->outbox = (struct outbox_host){amqp_outbox_draft_record, amqp_outbox_draft_message, wake_outbox, f};
+    all->outbox = (struct outbox_host){relays_draft_record, relays_draft_message, wake_outbox, all};
     all->terms = mem_calloc(partitions_count(f->o.partitions), sizeof(all->terms[0]));
     amqp_arrivals_init(&all->arrivals, f);
     for (unsigned i = 0; i < count; i++) {
-        struct relay *c = &all->each[i];
+        struct relay *relay = &all->each[i];
 
-        c->front = f;
-        c->worker = workers_get(f->o.workers, i);
-        c->mail.deliver = turn;
-        mutex_init(&c->lock);
-        list_init(&c->all);
-        list_init(&c->ready);
+        relay->owner = all;
+        relay->front = f;
+        relay->worker = workers_get(f->o.workers, i);
+        relay->mail.deliver = run_tasks;
+        mutex_init(&relay->lock);
+        list_init(&relay->all);
+        list_init(&relay->ready);
     }
+    outbox_set_host(f->o.partitions, &all->outbox);
     return all;
 }
 
 static void stop(struct worker *w, void *arg)
 {
-    struct amqp_front *f = arg;
-    struct relay *c;
+    struct relays *all = arg;
+    struct relay *relay;
 
-    if (w == f->o.data)
-        amqp_arrivals_stop(&f->relays->arrivals);
-    if (worker_index(w) >= f->relays->count)
+    if (w == all->front->o.data)
+        amqp_arrivals_stop(&all->arrivals);
+    if (worker_index(w) >= all->count)
         return;
-    c = &f->relays->each[worker_index(w)];
-    mutex_lock(&c->lock);
-    c->stopped = true;
-    LIST_FOREACH (n, &c->all) {
-        struct errand *e = LIST_ENTRY(n, struct errand, node);
+    relay = &all->each[worker_index(w)];
+    mutex_lock(&relay->lock);
+    relay->stopped = true;
+    LIST_FOREACH (n, &relay->all) {
+        struct relay_task *task = LIST_ENTRY(n, struct relay_task, node);
 
-        io_timer_stop(w, &e->timer);
-        log_commit_cancel(&e->commit);
-        partition_park_cancel(&e->park);
-        leader_call_cancel(&e->call);
-        stream_call_fini(&e->stream);
+        io_timer_stop(w, &task->timer);
+        log_commit_cancel(&task->commit);
+        partition_park_cancel(&task->park);
+        leader_call_cancel(&task->call);
+        stream_call_fini(&task->stream);
     }
-    mutex_unlock(&c->lock);
+    mutex_unlock(&relay->lock);
 }
 
-void amqp_front_stop_letters(struct amqp_front *f)
+void relays_stop(struct relays *all)
 {
-    if (f != NULL)
-        workers_run_each(f->o.workers, stop, f);
+    if (all != NULL)
+        workers_run_each(all->front->o.workers, stop, all);
 }
 
-void amqp_relays_free(struct amqp_relays *all)
+void relays_free(struct relays *all)
 {
+    if (all == NULL)
+        return;
     for (unsigned i = 0; i < all->count; i++) {
-        struct relay *c = &all->each[i];
+        struct relay *relay = &all->each[i];
 
-        while (!list_empty(&c->all))
-            rpc_free(LIST_ENTRY(c->all.next, struct errand, node));
-        mutex_fini(&c->lock);
+        while (!list_empty(&relay->all))
+            task_free(LIST_ENTRY(relay->all.next, struct relay_task, node));
+        mutex_fini(&relay->lock);
     }
+    mem_free(all->each);
     mem_free(all->terms);
     mem_free(all);
 }

@@ -1,7 +1,6 @@
-/* Letters to a stream queue. Their source is one of the topic's producers, whose sequence numbers are the
- * offsets of its intents (stream/producers.h): so the topic drops repeats as a queue does. */
-#include "server/outbox/outbox.h"
-#include "protocols/amqp/streams/stream_private.h"
+/* Builds a relay's append requests. The source acts as an idempotent producer whose sequence numbers
+ * are the offsets of its intents (stream/producers.h), so the topic discards duplicates. */
+#include "server/outbox/private.h"
 #include "queue/dead_letters.h"
 #include "stream/producers.h"
 
@@ -21,8 +20,8 @@ static void next_batch(struct batch_builder *b, struct buf *out, uint64_t source
 }
 
 /* A batch for each run of offsets. A request is for one topic partition, and ends where that changes. */
-int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_queue *target,
-                               uint64_t source, struct slice letters)
+int64_t topic_append_dead_letters(struct stream_call *c, struct amqp_worker *aw,
+                                  const struct topo_queue *target, uint64_t source, struct slice letters)
 {
     const struct topo_topic *t = topo_stream_topic(topology_view(aw->front->o.topology), target);
     struct reader r = reader_of(letters);
@@ -56,21 +55,21 @@ int64_t stream_letters_request(struct stream_call *c, struct amqp_worker *aw, co
     return end;
 }
 
-int64_t stream_intents_request(struct stream_call *c, struct amqp_worker *aw, const struct topo_topic *t,
-                               uint32_t index, uint64_t source, struct slice intents)
+int64_t topic_append_intents(struct stream_call *c, struct amqp_worker *aw, const struct topo_topic *t,
+                             uint32_t index, uint64_t source, struct slice intents)
 {
     enum { RECORD_HEAD_MAX = 32 };
     size_t batch_max = stream_batch_max(aw->front, t);
     struct reader r = reader_of(intents);
     struct batch_builder batch = {0};
-    struct amqp_outbox_payload p;
+    struct outbox_payload p;
     struct outbox_intent i;
     int64_t end = 0;
 
     stream_call_begin(c, aw, BUS_STREAM_APPEND, 0, index);
     buf_put_u8(&c->request, true);
     buf_put(&c->request, t->uuid, sizeof(t->uuid));
-    while (outbox_intent_next(&r, &i) && amqp_outbox_payload_read(i.payload, &p)) {
+    while (outbox_intent_next(&r, &i) && outbox_payload_read(i.payload, &p)) {
         if (end == 0 || (i.offset & INT32_MAX) == 0 ||
             batch.bytes.len + RECORD_HEAD_MAX + i.payload.len > batch_max)
             next_batch(&batch, &c->request, source, i.offset, i.time_ms);
