@@ -1,22 +1,19 @@
 /* See scrapes.h. */
 #include "protocols/http/scrapes.h"
 
-#include <pthread.h>
-#include <semaphore.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/thread.h"
+#include "base/service_thread.h"
 
 enum { WAITING_MAX = 24 }; /* with those of calls.c, they leave connections for probes */
 
 struct http_scrapes {
     const struct http_options *options;
-    pthread_t thread;
-    sem_t asked;
-    bool stopping;    /* atomic */
+    struct service_thread thread;
+    bool requested;   /* atomic */
     struct buf *page; /* atomic; owned */
     int written_fd;
     /* the HTTP thread's: the first `due` get the page that is being written */
@@ -24,33 +21,18 @@ struct http_scrapes {
     unsigned count, due;
 };
 
-static void *write_pages(void *arg)
+static uint64_t write_page(void *arg)
 {
     struct http_scrapes *all = arg;
 
-    for (;;) {
-        struct buf *page;
+    if (__atomic_exchange_n(&all->requested, false, __ATOMIC_ACQUIRE)) {
+        struct buf *page = mem_zalloc(sizeof(*page));
 
-        while (sem_wait(&all->asked) < 0)
-            continue;
-        if (__atomic_load_n(&all->stopping, __ATOMIC_ACQUIRE))
-            return NULL;
-        page = mem_zalloc(sizeof(*page));
         all->options->metrics(all->options->arg, page);
         __atomic_store_n(&all->page, page, __ATOMIC_RELEASE);
         CHECK(eventfd_write(all->written_fd, 1) == 0);
     }
-}
-
-static void scrapes_free(struct http_scrapes *all)
-{
-    if (all->written_fd >= 0)
-        close(all->written_fd);
-    if (all->page != NULL)
-        buf_fini(all->page);
-    mem_free(all->page);
-    sem_destroy(&all->asked);
-    mem_free(all);
+    return SERVICE_IDLE;
 }
 
 struct http_scrapes *http_scrapes_start(const struct http_options *options)
@@ -58,10 +40,10 @@ struct http_scrapes *http_scrapes_start(const struct http_options *options)
     struct http_scrapes *all = mem_zalloc(sizeof(*all));
 
     all->options = options;
-    CHECK(sem_init(&all->asked, 0, 0) == 0);
+    service_thread_init(&all->thread, "metrics", write_page, all);
     all->written_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (all->written_fd < 0 || thread_start(&all->thread, "metrics", write_pages, all) != 0) {
-        scrapes_free(all);
+    if (all->written_fd < 0 || !service_thread_wake(&all->thread)) {
+        http_scrapes_stop(all);
         return NULL;
     }
     return all;
@@ -71,19 +53,24 @@ void http_scrapes_stop(struct http_scrapes *all)
 {
     if (all == NULL)
         return;
-    __atomic_store_n(&all->stopping, true, __ATOMIC_RELEASE);
-    sem_post(&all->asked);
-    CHECK(pthread_join(all->thread, NULL) == 0);
+    service_thread_fini(&all->thread);
     for (unsigned i = 0; i < all->count; i++)
         MHD_resume_connection(all->waiting[i]);
-    scrapes_free(all);
+    if (all->written_fd >= 0)
+        close(all->written_fd);
+    if (all->page != NULL)
+        buf_fini(all->page);
+    mem_free(all->page);
+    mem_free(all);
 }
 
 static void begin_page(struct http_scrapes *all)
 {
     all->due = all->count;
-    if (all->due != 0)
-        sem_post(&all->asked);
+    if (all->due == 0)
+        return;
+    __atomic_store_n(&all->requested, true, __ATOMIC_RELEASE);
+    (void)service_thread_wake(&all->thread);
 }
 
 bool http_scrapes_add(struct http_scrapes *all, struct MHD_Connection *c)

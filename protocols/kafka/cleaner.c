@@ -4,14 +4,13 @@
 #include "protocols/kafka/cleaner.h"
 
 #include <sys/resource.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/thread.h"
+#include "base/service_thread.h"
 #include "cluster/topology/cleanup.h"
 #include "log/clean.h"
 #include "protocols/kafka/config_table.h"
@@ -22,10 +21,8 @@
 
 struct kafka_cleaner {
     struct kafka_front *front; /* borrowed */
-    pthread_t thread;
-    struct mutex mu;
-    pthread_cond_t wake;
-    bool stopping GUARDED_BY(mu);
+    struct service_thread thread;
+    uint64_t last_us; /* end of the last round; 0: the thread has not run yet */
     uint64_t paid_us; /* what was read and written so far may take until then */
 };
 
@@ -41,19 +38,6 @@ struct gathering {
     struct kafka_cleaner *cleaner;
     struct buf topics; /* struct compacted */
 };
-
-/* False: it is to stop. */
-static bool rest_until(struct kafka_cleaner *c, uint64_t until_us)
-{
-    bool go_on;
-
-    mutex_lock(&c->mu);
-    while (!c->stopping && clock_mono_us() < until_us)
-        cond_wait_until(&c->wake, &c->mu, until_us);
-    go_on = !c->stopping;
-    mutex_unlock(&c->mu);
-    return go_on;
-}
 
 static struct log_clean_rules rules_of(const struct config *cfg, const struct topo_topic *t)
 {
@@ -101,7 +85,7 @@ static bool pace(void *arg, size_t bytes)
     uint64_t now = clock_mono_us(), rate = (uint64_t)CONFIG_GET(c->front->options.config, log_cleaner_rate);
 
     c->paid_us = MAX_OF(c->paid_us, now - AHEAD_US) + (uint64_t)bytes * 1000000 / rate;
-    return rest_until(c, c->paid_us > now + AHEAD_US ? c->paid_us : 0) && may_go_on(t);
+    return service_thread_sleep(&c->thread, c->paid_us > now + AHEAD_US ? c->paid_us : 0) && may_go_on(t);
 }
 
 static bool gather(const struct topo_topic *t, void *arg)
@@ -155,31 +139,28 @@ static void clean_all(struct kafka_cleaner *c)
     for (size_t at = 0; at < g.topics.len; at += sizeof(struct compacted)) {
         struct compacted *t = (struct compacted *)(void *)(g.topics.data + at);
 
-        for (uint32_t i = 0; i < t->partitions && rest_until(c, 0); i++)
+        for (uint32_t i = 0; i < t->partitions && !service_thread_is_stopping(&c->thread); i++)
             clean_partition(f, t, i);
         mem_free(t->name);
     }
     buf_fini(&g.topics);
 }
 
-static void *cleaner_main(void *arg)
+static uint64_t clean_if_due(void *arg)
 {
     struct kafka_cleaner *c = arg;
-    uint64_t last_us = clock_mono_us();
+    uint64_t now_us = clock_mono_us(), due_us;
 
-    setpriority(PRIO_PROCESS, (id_t)gettid(), 10);
-    for (;;) {
-        uint64_t due_us =
-            last_us + (uint64_t)CONFIG_GET(c->front->options.config, log_cleaner_interval_ms) * 1000;
-        uint64_t look_us = clock_mono_us() + LOOK_US;
-
-        if (!rest_until(c, MIN_OF(due_us, look_us)))
-            return NULL;
-        if (due_us > look_us)
-            continue;
-        clean_all(c);
-        last_us = clock_mono_us();
+    if (c->last_us == 0) {
+        setpriority(PRIO_PROCESS, (id_t)gettid(), 10);
+        c->last_us = now_us;
     }
+    due_us = c->last_us + (uint64_t)CONFIG_GET(c->front->options.config, log_cleaner_interval_ms) * 1000;
+    if (now_us < due_us)
+        return MIN_OF(due_us, now_us + LOOK_US);
+    clean_all(c);
+    c->last_us = clock_mono_us();
+    return SERVICE_AGAIN;
 }
 
 struct kafka_cleaner *kafka_cleaner_start(struct kafka_front *f)
@@ -187,9 +168,8 @@ struct kafka_cleaner *kafka_cleaner_start(struct kafka_front *f)
     struct kafka_cleaner *c = mem_zalloc(sizeof(*c));
 
     c->front = f;
-    mutex_init(&c->mu);
-    cond_init_monotonic(&c->wake);
-    CHECK(thread_start(&c->thread, "cleaner", cleaner_main, c) == 0);
+    service_thread_init(&c->thread, "cleaner", clean_if_due, c);
+    CHECK(service_thread_wake(&c->thread));
     return c;
 }
 
@@ -197,12 +177,6 @@ void kafka_cleaner_stop(struct kafka_cleaner *c)
 {
     if (c == NULL)
         return;
-    mutex_lock(&c->mu);
-    c->stopping = true;
-    pthread_cond_signal(&c->wake);
-    mutex_unlock(&c->mu);
-    pthread_join(c->thread, NULL);
-    pthread_cond_destroy(&c->wake);
-    mutex_fini(&c->mu);
+    service_thread_fini(&c->thread);
     mem_free(c);
 }

@@ -10,7 +10,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/thread.h"
+#include "base/service_thread.h"
 #include "log/pager_private.h"
 
 enum {
@@ -27,9 +27,7 @@ struct pager {
     bool lags;                      /* the same */
     struct mutex mutex;             /* the rest */
     struct list resident, released; /* segfile.lru */
-    pthread_cond_t wake;
-    pthread_t thread;
-    bool started, wanted, stopping;
+    struct service_thread thread;   /* most nodes never start it */
 };
 
 static uint64_t threshold(void)
@@ -167,44 +165,16 @@ static bool free_released(struct pager *p)
 }
 
 /* It pages to somewhat below the threshold, so that not every new chunk wakes the thread. */
-static bool step(struct pager *p)
+static uint64_t step(void *arg)
 {
+    struct pager *p = arg;
     bool freed, paged;
 
     mutex_lock(&p->writing);
     freed = free_released(p);
     paged = ALOADX(&p->resident_bytes) > threshold() / 8 * 7 && page_oldest(p);
     mutex_unlock(&p->writing);
-    return freed || paged;
-}
-
-static void *pager_main(void *arg)
-{
-    struct pager *p = arg;
-
-    mutex_lock(&p->mutex);
-    while (p->wanted || !p->stopping) {
-        if (!p->wanted) {
-            pthread_cond_wait(&p->wake, &p->mutex.m);
-            continue;
-        }
-        p->wanted = false;
-        mutex_unlock(&p->mutex);
-        while (step(p))
-            ;
-        mutex_lock(&p->mutex);
-    }
-    mutex_unlock(&p->mutex);
-    return NULL;
-}
-
-/* Under the mutex. Most nodes never need the thread. */
-static void wake(struct pager *p)
-{
-    p->wanted = true;
-    if (!p->started)
-        p->started = thread_start(&p->thread, "pager", pager_main, p) == 0;
-    pthread_cond_signal(&p->wake);
+    return freed || paged ? SERVICE_AGAIN : SERVICE_IDLE;
 }
 
 bool log_paging_lags(const struct log *l)
@@ -239,7 +209,7 @@ struct segfile *pager_chunk_new(struct log *l, size_t size)
     mutex_lock(&p->mutex);
     list_push_back(&p->resident, &f->lru);
     if (add_resident(p, (int64_t)size))
-        wake(p);
+        (void)service_thread_wake(&p->thread);
     mutex_unlock(&p->mutex);
     return f;
 }
@@ -267,7 +237,7 @@ void pager_chunk_free(struct segfile *f)
     p = f->store->pager;
     mutex_lock(&p->mutex);
     list_push_back(&p->released, &f->lru);
-    wake(p);
+    (void)service_thread_wake(&p->thread);
     mutex_unlock(&p->mutex);
 }
 
@@ -279,7 +249,7 @@ void pager_open(struct log_store *s)
 
     mutex_init(&p->writing);
     mutex_init(&p->mutex);
-    CHECK(pthread_cond_init(&p->wake, NULL) == 0);
+    service_thread_init(&p->thread, "pager", step, p);
     list_init(&p->resident);
     list_init(&p->released);
     page_files_init(&p->files, s);
@@ -292,7 +262,7 @@ void pager_check(struct log_store *s)
 
     mutex_lock(&p->mutex);
     if (add_resident(p, 0))
-        wake(p);
+        (void)service_thread_wake(&p->thread);
     mutex_unlock(&p->mutex);
 }
 
@@ -302,13 +272,9 @@ void pager_close(struct log_store *s)
 
     if (p == NULL)
         return;
-    mutex_lock(&p->mutex);
-    p->stopping = true;
-    pthread_cond_signal(&p->wake);
-    mutex_unlock(&p->mutex);
-    if (p->started)
-        pthread_join(p->thread, NULL);
-    pthread_cond_destroy(&p->wake);
+    service_thread_fini(&p->thread);
+    while (free_released(p))
+        continue;
     mutex_fini(&p->mutex);
     mutex_fini(&p->writing);
     mem_free(p);

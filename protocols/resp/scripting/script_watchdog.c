@@ -3,6 +3,7 @@
 #include "base/diag.h"
 #include "base/futex_lock.h"
 #include "base/mem.h"
+#include "base/service_thread.h"
 #include "base/thread.h"
 #include "io/blocking.h"
 #include "metrics/metrics.h"
@@ -12,18 +13,15 @@
 enum { TICK_MS = 1, IDLE_TICKS = 5 };
 
 struct script_watchdog {
-    struct futex_lock worker; /* held by the thread that acts as the worker */
-    bool released;            /* of the script's thread */
-    bool wanted;              /* atomic: the script's thread waits for the worker */
-    bool asleep;              /* atomic; changed under the mutex */
-    bool stopping;            /* the same */
-    bool started;
+    struct futex_lock worker;     /* held by the thread that acts as the worker */
+    bool released;                /* of the script's thread */
+    bool wanted;                  /* atomic: the script's thread waits for the worker */
+    bool asleep;                  /* atomic: the watchdog needs a wakeup */
+    unsigned idle_ticks;          /* of the watchdog thread */
     uint64_t releases;            /* atomic: shows that scripts make progress */
     struct lua_home *home;        /* borrowed: its owner */
     struct metrics_slot *metrics; /* borrowed: the worker's */
-    struct mutex mutex;
-    pthread_cond_t wake;
-    pthread_t thread;
+    struct service_thread thread;
 };
 
 /* False: the worker is not released. */
@@ -37,43 +35,24 @@ static bool serve(struct script_watchdog *d)
     return true;
 }
 
-/* A script releases the worker and then reads `asleep`; this does the reverse, so one sees the other. */
-static void sleep_until_release(struct script_watchdog *d)
-{
-    mutex_lock(&d->mutex);
-    __atomic_store_n(&d->asleep, true, __ATOMIC_SEQ_CST);
-    if (!d->stopping && __atomic_load_n(&d->worker.word, __ATOMIC_SEQ_CST) != 0)
-        pthread_cond_wait(&d->wake, &d->mutex.m);
-    __atomic_store_n(&d->asleep, false, __ATOMIC_SEQ_CST);
-    mutex_unlock(&d->mutex);
-}
-
-static void wake(struct script_watchdog *d, bool stop)
-{
-    mutex_lock(&d->mutex);
-    __atomic_store_n(&d->stopping, stop, __ATOMIC_RELAXED);
-    __atomic_store_n(&d->asleep, false, __ATOMIC_SEQ_CST);
-    pthread_cond_signal(&d->wake);
-    mutex_unlock(&d->mutex);
-}
-
-static void *watchdog_main(void *arg)
+static uint64_t tick(void *arg)
 {
     struct script_watchdog *d = arg;
-    unsigned idle_ticks = 0;
+    uint64_t releases = __atomic_load_n(&d->releases, __ATOMIC_RELAXED);
 
     worker_set_current(d->home->w->worker);
     metrics_here = d->metrics;
-    while (!__atomic_load_n(&d->stopping, __ATOMIC_RELAXED)) {
-        uint64_t releases = __atomic_load_n(&d->releases, __ATOMIC_RELAXED);
-
-        thread_sleep_ms(TICK_MS);
-        if (releases != __atomic_load_n(&d->releases, __ATOMIC_RELAXED) || serve(d))
-            idle_ticks = 0;
-        else if (++idle_ticks >= IDLE_TICKS)
-            sleep_until_release(d);
+    thread_sleep_ms(TICK_MS);
+    if (releases != __atomic_load_n(&d->releases, __ATOMIC_RELAXED) || serve(d)) {
+        d->idle_ticks = 0;
+    } else if (++d->idle_ticks >= IDLE_TICKS) {
+        /* A script releases the worker and then reads `asleep`; this does the reverse, so one sees
+         * the other. */
+        __atomic_store_n(&d->asleep, true, __ATOMIC_SEQ_CST);
+        if (__atomic_load_n(&d->worker.word, __ATOMIC_SEQ_CST) != 0)
+            return SERVICE_IDLE;
     }
-    return NULL;
+    return SERVICE_AGAIN;
 }
 
 static struct script_watchdog *watchdog_new(struct lua_home *h) NO_THREAD_SAFETY_ANALYSIS
@@ -83,10 +62,8 @@ static struct script_watchdog *watchdog_new(struct lua_home *h) NO_THREAD_SAFETY
     d->home = h;
     d->metrics = metrics_here;
     futex_lock_take(&d->worker);
-    mutex_init(&d->mutex);
-    pthread_cond_init(&d->wake, NULL);
-    d->started = thread_start(&d->thread, "script-watchdog", watchdog_main, d) == 0;
-    if (!d->started)
+    service_thread_init(&d->thread, "script-watchdog", tick, d);
+    if (!service_thread_wake(&d->thread))
         DIAG_EVERY(DIAG_WARN, "cannot start a thread: long Lua library calls will stall a worker",
                    "worker=%u", worker_index(h->w->worker));
     return d;
@@ -105,8 +82,10 @@ void script_release_worker(struct lua_home *h) NO_THREAD_SAFETY_ANALYSIS
     d->released = true;
     __atomic_store_n(&d->releases, d->releases + 1, __ATOMIC_RELAXED);
     futex_lock_release(&d->worker);
-    if (GM_UNLIKELY(__atomic_load_n(&d->asleep, __ATOMIC_SEQ_CST)))
-        wake(d, false);
+    if (GM_UNLIKELY(__atomic_load_n(&d->asleep, __ATOMIC_SEQ_CST))) {
+        __atomic_store_n(&d->asleep, false, __ATOMIC_SEQ_CST);
+        (void)service_thread_wake(&d->thread);
+    }
 }
 
 void script_acquire_worker(struct lua_home *h) NO_THREAD_SAFETY_ANALYSIS
@@ -128,10 +107,6 @@ void script_watchdog_free(struct script_watchdog *d)
 {
     if (d == NULL)
         return;
-    wake(d, true);
-    if (d->started)
-        pthread_join(d->thread, NULL);
-    pthread_cond_destroy(&d->wake);
-    mutex_fini(&d->mutex);
+    service_thread_fini(&d->thread);
     mem_free(d);
 }

@@ -8,16 +8,13 @@
  * Locks: `steps` (the sessions; held during a step), then `watch` (the hold; never held for long). */
 #include "server/admin/admin_backup.h"
 
-#include <time.h>
-
 #include "base/clock.h"
 #include "base/crc32c.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/mutex.h"
 #include "base/rand.h"
-#include "base/thread.h"
+#include "base/service_thread.h"
 #include "cluster/backup/steps.h"
 #include "server/backup_point.h"
 
@@ -41,12 +38,9 @@ struct backups {
     struct mutex steps;
     struct session sessions[SESSIONS];
     struct mutex watch;
-    pthread_cond_t news;
     struct backup_cut *holder GUARDED_BY(watch); /* borrowed; NULL: nothing is held */
     uint64_t hold_until_us GUARDED_BY(watch);
-    bool stopping GUARDED_BY(watch);
-    bool watching; /* the thread is there: from the first backup on */
-    pthread_t thread;
+    struct service_thread thread; /* starts with the first backup */
 };
 
 /* False: it held nothing any more. */
@@ -91,27 +85,23 @@ static void end_forsaken(struct backups *b)
     mutex_unlock(&b->steps);
 }
 
-static void *watch_thread(void *arg)
+static uint64_t enforce_timeouts(void *arg)
 {
     struct backups *b = arg;
+    uint64_t until_us;
 
     MAGIC_CHECK(b, BACKUPS_MAGIC);
     mutex_lock(&b->watch);
-    while (!b->stopping) {
-        uint64_t at = b->holder != NULL ? b->hold_until_us : clock_mono_us() + (uint64_t)LOOK_MS * 1000;
-
-        cond_wait_until(&b->news, &b->watch, at);
-        if (b->holder == NULL) {
-            mutex_unlock(&b->watch);
-            end_forsaken(b);
-            mutex_lock(&b->watch);
-        } else if (clock_mono_us() >= b->hold_until_us) {
-            backup_cut_let_go(b->holder);
-            b->holder = NULL;
-        }
+    if (b->holder != NULL && clock_mono_us() >= b->hold_until_us) {
+        backup_cut_let_go(b->holder);
+        b->holder = NULL;
     }
+    until_us = b->holder != NULL ? b->hold_until_us : 0;
     mutex_unlock(&b->watch);
-    return NULL;
+    if (until_us != 0)
+        return until_us;
+    end_forsaken(b);
+    return clock_mono_us() + (uint64_t)LOOK_MS * 1000;
 }
 
 struct backups *backups_new(struct server *s)
@@ -122,7 +112,7 @@ struct backups *backups_new(struct server *s)
     b->server = s;
     mutex_init(&b->steps);
     mutex_init(&b->watch);
-    cond_init_monotonic(&b->news);
+    service_thread_init(&b->thread, "backup-watch", enforce_timeouts, b);
     return b;
 }
 
@@ -130,15 +120,9 @@ void backups_free(struct backups *b)
 {
     if (b == NULL)
         return;
-    mutex_lock(&b->watch);
-    b->stopping = true;
-    pthread_cond_signal(&b->news);
-    mutex_unlock(&b->watch);
-    if (b->watching)
-        CHECK(pthread_join(b->thread, NULL) == 0);
+    service_thread_fini(&b->thread);
     for (unsigned i = 0; i < SESSIONS; i++)
         end_session(b, &b->sessions[i]);
-    pthread_cond_destroy(&b->news);
     mutex_fini(&b->watch);
     mutex_fini(&b->steps);
     MAGIC_FINI(b, BACKUPS_MAGIC);
@@ -207,10 +191,7 @@ static int begin(struct backups *b, bool tls, struct buf *answer)
     s->phase = BEGUN;
     s->used_us = clock_mono_us();
     s->had_room = log_store_may_grow(b->server->logs);
-    if (!b->watching) {
-        CHECK(thread_start(&b->thread, "backup-watch", watch_thread, b) == 0);
-        b->watching = true;
-    }
+    CHECK(service_thread_wake(&b->thread));
     buf_put_be64(answer, s->handle);
     introduce(b->server, tls, answer);
     return 0;
@@ -239,8 +220,8 @@ static int step_hold(const struct step_call *c)
         backup_cut_let_go(b->holder);
     b->holder = c->session->cut;
     b->hold_until_us = clock_mono_us() + (uint64_t)BACKUP_HOLD_MS * 1000;
-    pthread_cond_signal(&b->news);
     mutex_unlock(&b->watch);
+    (void)service_thread_wake(&b->thread);
     return 0;
 }
 

@@ -1,11 +1,8 @@
 /* The captures in force on this node, and their thread: it enables those of the configuration, makes targets
  * again that were deleted, and takes the snapshots. A node that never had a capture has no such thread. */
-#include <time.h>
-
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
-#include "base/thread.h"
 #include "cluster/topology/commands.h"
 #include "protocols/kafka/session.h"
 #include "protocols/resp/databases.h"
@@ -185,11 +182,6 @@ static void take_set(struct keeper *k, struct capture_set *set)
     k->set = set;
 }
 
-static bool is_stopped(const struct captures *all)
-{
-    return __atomic_load_n(&all->stop, __ATOMIC_ACQUIRE);
-}
-
 static void keep_up(struct keeper *k)
 {
     struct server *s = k->all->server;
@@ -197,7 +189,7 @@ static void keep_up(struct keeper *k)
 
     if (!k->declared)
         k->declared = captures_declare(s, true, &why);
-    for (uint32_t i = 0; i < k->set->count && !is_stopped(k->all); i++)
+    for (uint32_t i = 0; i < k->set->count && !service_thread_is_stopping(&k->all->thread); i++)
         (void)capture_make_targets(s, &k->set->all[i].spec, &why);
     if (why.len != 0)
         DIAG_EVERY(DIAG_WARN, "a capture cannot be set up yet", "reason=\"%.*s\"", (int)why.len,
@@ -205,8 +197,9 @@ static void keep_up(struct keeper *k)
     buf_fini(&why);
 }
 
-static enum snapshot_pace turn(struct keeper *k)
+static uint64_t step(void *arg)
 {
+    struct keeper *k = arg;
     enum snapshot_pace pace = SNAPSHOT_RESTS;
 
     if (k->set != __atomic_load_n(&k->all->set, __ATOMIC_ACQUIRE)) {
@@ -224,48 +217,18 @@ static enum snapshot_pace turn(struct keeper *k)
 
         pace = MAX_OF(pace, own);
     }
-    return pace;
+    if (pace == SNAPSHOT_GOES_ON)
+        return SERVICE_AGAIN;
+    if (k->set->count == 0 && k->declared)
+        return SERVICE_IDLE;
+    return clock_mono_us() + (uint64_t)(pace == SNAPSHOT_WAITS ? WAIT_MS : REST_MS) * 1000;
 }
 
-/* Until there is news, or for so long; 0: however long. */
-static void rest(struct captures *all, long ms)
+static void wake(struct captures *all) REQUIRES(all->lock)
 {
-    uint64_t until_us = clock_mono_us() + (uint64_t)ms * 1000;
-
-    mutex_lock(&all->lock);
-    if (!all->stirred && ms == 0)
-        (void)pthread_cond_wait(&all->news, &all->lock.m);
-    else if (!all->stirred)
-        (void)cond_wait_until(&all->news, &all->lock, until_us);
-    all->stirred = false;
-    mutex_unlock(&all->lock);
-}
-
-static void *run(void *arg)
-{
-    struct keeper k = {.all = arg};
-
-    while (!is_stopped(k.all)) {
-        enum snapshot_pace pace = turn(&k);
-
-        if (pace != SNAPSHOT_GOES_ON)
-            rest(k.all, pace == SNAPSHOT_WAITS ? WAIT_MS : k.set->count == 0 && k.declared ? 0 : REST_MS);
-    }
-    take_set(&k, NULL);
-    return NULL;
-}
-
-static void stir(struct captures *all) REQUIRES(all->lock)
-{
-    bool needed = all->set->count != 0 || all->server->config->kv_captures[0] != '\0';
-
-    if (needed && all->ready && !all->runs && !is_stopped(all)) {
-        all->runs = thread_start(&all->thread, "captures", run, all) == 0;
-        if (!all->runs)
-            diag_error("cannot take snapshots for captures", "reason=\"no thread can be started\"");
-    }
-    all->stirred = true;
-    (void)pthread_cond_broadcast(&all->news);
+    all->needed |= all->set->count != 0 || all->server->config->kv_captures[0] != '\0';
+    if (all->needed && all->ready && !service_thread_wake(&all->thread))
+        diag_error("cannot take snapshots for captures", "reason=\"no thread can be started\"");
 }
 
 /* ---- the server's ---- */
@@ -278,7 +241,7 @@ static void replace_set(struct captures *all, struct listing *l) REQUIRES(all->l
     capture_set_unref(former);
     __atomic_store_n(&kv_taps_in_use, l->count != 0, __ATOMIC_RELAXED);
     partitions_set_tapper(all->server->partitions, &all->tapper);
-    stir(all);
+    wake(all);
 }
 
 void captures_follow(struct server *s)
@@ -318,7 +281,9 @@ int captures_open(struct server *s)
     all->taps = mem_calloc(all->tap_count, sizeof(void *));
     all->set = set_new(&(struct listing){0}, NULL);
     mutex_init(&all->lock);
-    cond_init_monotonic(&all->news);
+    all->keeper = mem_zalloc(sizeof(*all->keeper));
+    all->keeper->all = all;
+    service_thread_init(&all->thread, "captures", step, all->keeper);
     __atomic_store_n(&s->captures, all, __ATOMIC_RELEASE);
     captures_follow(s);
     return 0;
@@ -330,24 +295,16 @@ void captures_start(struct server *s)
 
     mutex_lock(&all->lock);
     all->ready = true;
-    stir(all);
+    wake(all);
     mutex_unlock(&all->lock);
 }
 
 void captures_stop(struct server *s)
 {
-    struct captures *all = s->captures;
-    bool ran;
-
-    if (all == NULL)
+    if (s->captures == NULL)
         return;
-    mutex_lock(&all->lock);
-    __atomic_store_n(&all->stop, true, __ATOMIC_RELEASE);
-    ran = all->runs;
-    stir(all);
-    mutex_unlock(&all->lock);
-    if (ran)
-        CHECK(pthread_join(all->thread, NULL) == 0);
+    service_thread_stop(&s->captures->thread);
+    take_set(s->captures->keeper, NULL);
 }
 
 void captures_free(struct server *s)
@@ -360,7 +317,8 @@ void captures_free(struct server *s)
         capture_tap_free(all->taps[i]);
     mem_free((void *)all->taps);
     capture_set_unref(all->set);
-    (void)pthread_cond_destroy(&all->news);
+    service_thread_fini(&all->thread);
+    mem_free(all->keeper);
     mutex_fini(&all->lock);
     mem_free(all);
 }

@@ -2,8 +2,7 @@
 #ifndef GM_SERVER_CAPTURE_PRIVATE_H
 #define GM_SERVER_CAPTURE_PRIVATE_H
 
-#include <pthread.h>
-
+#include "base/service_thread.h"
 #include "cluster/topology/capture.h"
 #include "kv/stream.h"
 #include "kv/table.h"
@@ -45,10 +44,9 @@ struct captures {
     struct capture_set *set; /* counted; atomic, and replaced under `lock` */
     uint64_t narrow;   /* atomic: the index of a view, twice, plus 1 if it has a topic below RECORD_MAX */
     struct mutex lock; /* behind the partitions' */
-    pthread_cond_t news;
-    bool ready GUARDED_BY(lock), runs GUARDED_BY(lock), stirred GUARDED_BY(lock);
-    bool stop; /* atomic */
-    pthread_t thread;
+    bool ready GUARDED_BY(lock), needed GUARDED_BY(lock); /* the thread starts when both are set */
+    struct service_thread thread;
+    struct keeper *keeper; /* owned; the state of the thread */
 };
 
 /* ---- manager.c ---- */

@@ -3,8 +3,7 @@
  * starts the thread. */
 #include "base/clock.h"
 #include "base/mem.h"
-#include "base/mutex.h"
-#include "base/thread.h"
+#include "base/service_thread.h"
 #include "metrics/text.h"
 #include "server/monitor/monitor.h"
 
@@ -12,11 +11,8 @@ enum { WAIT_US = 700000, SHOWN_US = 300000000, AGAIN_US = 100000 };
 
 struct monitor {
     struct server *server;
-    pthread_t thread;
+    struct service_thread thread;
     struct mutex lock;
-    pthread_cond_t news;
-    uint64_t asked_us GUARDED_BY(lock); /* since when a scrape is without its survey; 0: none is */
-    bool stopping GUARDED_BY(lock);
     struct buf text GUARDED_BY(lock);   /* of the last one */
     uint64_t begun_us GUARDED_BY(lock); /* the same; before the first, when it was asked for */
 };
@@ -48,65 +44,29 @@ static void take_survey(struct server *s, struct monitor_findings *ret)
         put_omitted(ret);
 }
 
-/* False: the node ends. */
-static bool await_turn(struct monitor *v, bool unfinished)
-{
-    uint64_t again_us = clock_mono_us() + AGAIN_US;
-    bool stopping;
-
-    mutex_lock(&v->lock);
-    while (!v->stopping && v->asked_us == 0) {
-        if (!unfinished)
-            pthread_cond_wait(&v->news, &v->lock.m);
-        else if (!cond_wait_until(&v->news, &v->lock, again_us))
-            break;
-    }
-    stopping = v->stopping;
-    mutex_unlock(&v->lock);
-    return !stopping;
-}
-
-static void *survey_main(void *arg)
+static uint64_t collect(void *arg)
 {
     struct monitor *v = arg;
-    struct monitor_findings found = {0};
+    struct monitor_findings found;
+    uint64_t begun_us = clock_mono_us();
 
-    while (await_turn(v, found.unfinished)) {
-        uint64_t begun_us = clock_mono_us();
-
-        take_survey(v->server, &found);
-        mutex_lock(&v->lock);
-        buf_fini(&v->text);
-        v->text = found.text;
-        v->begun_us = begun_us;
-        if (v->asked_us <= begun_us)
-            v->asked_us = 0;
-        pthread_cond_broadcast(&v->news);
-        mutex_unlock(&v->lock);
-    }
-    return NULL;
-}
-
-static void survey_free(struct monitor *v) NO_THREAD_SAFETY_ANALYSIS
-{
+    take_survey(v->server, &found);
+    mutex_lock(&v->lock);
     buf_fini(&v->text);
-    pthread_cond_destroy(&v->news);
-    mutex_fini(&v->lock);
-    mem_free(v);
+    v->text = found.text;
+    v->begun_us = begun_us;
+    mutex_unlock(&v->lock);
+    return found.unfinished ? clock_mono_us() + AGAIN_US : SERVICE_IDLE;
 }
 
-/* NULL: there is no thread to be had now. */
 static struct monitor *survey_new(struct server *s)
 {
     struct monitor *v = mem_alloc(sizeof(*v));
 
     *v = (struct monitor){.server = s, .begun_us = clock_mono_us()};
     mutex_init(&v->lock);
-    cond_init_monotonic(&v->news);
-    if (thread_start(&v->thread, "survey", survey_main, v) == 0)
-        return v;
-    survey_free(v);
-    return NULL;
+    service_thread_init(&v->thread, "survey", collect, v);
+    return v;
 }
 
 void monitor_survey(struct server *s, struct buf *out)
@@ -117,14 +77,12 @@ void monitor_survey(struct server *s, struct buf *out)
     uint64_t age_us;
 
     s->monitor = v;
-    if (v == NULL)
-        return;
+    if (service_thread_flush(&v->thread, 0)) { /* an overdue collection delays no further scrape */
+        if (!service_thread_wake(&v->thread))
+            return;
+        (void)service_thread_flush(&v->thread, clock_mono_us() + WAIT_US);
+    }
     mutex_lock(&v->lock);
-    if (v->asked_us == 0) /* else it is overdue already, and holds up no further scrape */
-        v->asked_us = clock_mono_us();
-    pthread_cond_broadcast(&v->news);
-    while (v->asked_us != 0 && cond_wait_until(&v->news, &v->lock, v->asked_us + WAIT_US))
-        continue;
     age_us = clock_mono_us() - v->begun_us;
     if (age_us < SHOWN_US)
         buf_put_slice(out, buf_slice(&v->text));
@@ -139,11 +97,9 @@ void monitor_stop(struct server *s)
 
     if (v == NULL)
         return;
-    mutex_lock(&v->lock);
-    v->stopping = true;
-    pthread_cond_broadcast(&v->news);
-    mutex_unlock(&v->lock);
-    CHECK(pthread_join(v->thread, NULL) == 0);
-    survey_free(v);
+    service_thread_fini(&v->thread);
+    buf_fini(&v->text);
+    mutex_fini(&v->lock);
+    mem_free(v);
     s->monitor = NULL;
 }

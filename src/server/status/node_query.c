@@ -6,7 +6,7 @@
 #include <semaphore.h>
 
 #include "base/clock.h"
-#include "base/thread.h"
+#include "base/service_thread.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/api/console/console.h"
 #include "server/status/groups.h"
@@ -19,12 +19,10 @@ struct api {
     struct server *server;
     struct bus *bus; /* NULL: a standalone node */
     struct mutex lock;
-    pthread_cond_t news;
     struct list questions GUARDED_BY(lock);
     unsigned waiting GUARDED_BY(lock);
-    bool opens GUARDED_BY(lock);
-    bool stopping GUARDED_BY(lock);
-    pthread_t thread;
+    bool opens; /* atomic: a report left queues unopened */
+    struct service_thread thread;
     struct api_notes *notes; /* owned */
     uint64_t note_due_us;    /* the thread's own */
 };
@@ -51,10 +49,8 @@ struct api_notes *api_notes_of(const struct server *s)
 
 static void open_the_rest(struct api *a)
 {
-    mutex_lock(&a->lock);
-    a->opens = true;
-    pthread_cond_signal(&a->news);
-    mutex_unlock(&a->lock);
+    __atomic_store_n(&a->opens, true, __ATOMIC_RELAXED);
+    (void)service_thread_wake(&a->thread);
 }
 
 static void report_node(struct server *s, struct buf *out)
@@ -118,13 +114,26 @@ static void reply(struct worker *w, void *arg)
     bus_reply(q->bus, q->request, q->err, buf_slice(&q->answer));
 }
 
-static void answer(struct api *a, struct question *q, bool stopping)
+/* False: no question is waiting. */
+static bool answer_next(struct api *a)
 {
-    q->err = stopping ? ERR_CLOSED : report(a, buf_slice(&q->bytes), &q->answer);
+    struct question *q = NULL;
+
+    mutex_lock(&a->lock);
+    if (a->waiting != 0) {
+        q = CONTAINER_OF(list_pop_front(&a->questions), struct question, node);
+        a->waiting--;
+    }
+    mutex_unlock(&a->lock);
+    if (q == NULL)
+        return false;
+    q->err =
+        service_thread_is_stopping(&a->thread) ? ERR_CLOSED : report(a, buf_slice(&q->bytes), &q->answer);
     worker_run(data_worker(a->server), reply, q);
     buf_fini(&q->bytes);
     buf_fini(&q->answer);
     mem_free(q);
+    return true;
 }
 
 /* Returns when the next one is due. */
@@ -139,36 +148,18 @@ static uint64_t note_if_due(struct api *a)
     return a->note_due_us;
 }
 
-static void *reports_main(void *arg)
+static uint64_t step(void *arg)
 {
     struct api *a = arg;
+    uint64_t due_us = note_if_due(a);
+    struct buf unused = {0};
 
-    for (;;) {
-        struct question *q = NULL;
-        struct buf unused = {0};
-        uint64_t due_us = note_if_due(a);
-        bool stopping, opens = false;
-
-        mutex_lock(&a->lock);
-        while (a->waiting == 0 && !a->opens && !a->stopping && cond_wait_until(&a->news, &a->lock, due_us))
-            continue;
-        stopping = a->stopping;
-        if (a->waiting != 0) {
-            q = CONTAINER_OF(list_pop_front(&a->questions), struct question, node);
-            a->waiting--;
-        } else {
-            opens = a->opens;
-            a->opens = false;
-        }
-        mutex_unlock(&a->lock);
-        if (q != NULL)
-            answer(a, q, stopping);
-        else if (stopping)
-            return NULL;
-        else if (opens)
-            (void)report(a, slice_of(&(uint8_t){API_ASK_COUNTS}, 1), &unused);
-        buf_fini(&unused);
-    }
+    if (answer_next(a))
+        return SERVICE_AGAIN;
+    if (__atomic_exchange_n(&a->opens, false, __ATOMIC_RELAXED))
+        (void)report(a, slice_of(&(uint8_t){API_ASK_COUNTS}, 1), &unused);
+    buf_fini(&unused);
+    return due_us;
 }
 
 static void hear_question(void *arg, const struct bus_peer *from, struct bus_request *request,
@@ -181,7 +172,7 @@ static void hear_question(void *arg, const struct bus_peer *from, struct bus_req
     if (request == NULL)
         return;
     mutex_lock(&a->lock);
-    if (!a->stopping && a->waiting < QUESTIONS_MAX &&
+    if (!service_thread_is_stopping(&a->thread) && a->waiting < QUESTIONS_MAX &&
         __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) == SERVER_READY) {
         q = mem_zalloc(sizeof(*q));
         q->bus = a->bus;
@@ -189,7 +180,7 @@ static void hear_question(void *arg, const struct bus_peer *from, struct bus_req
         buf_put_slice(&q->bytes, payload);
         list_push_back(&a->questions, &q->node);
         a->waiting++;
-        pthread_cond_signal(&a->news);
+        (void)service_thread_wake(&a->thread);
     }
     mutex_unlock(&a->lock);
     if (q == NULL)
@@ -205,8 +196,8 @@ struct api *api_new(struct server *s)
     a->bus = s->bus;
     mutex_init(&a->lock);
     list_init(&a->questions);
-    cond_init_monotonic(&a->news);
-    CHECK(thread_start(&a->thread, "reports", reports_main, a) == 0);
+    service_thread_init(&a->thread, "reports", step, a);
+    CHECK(service_thread_wake(&a->thread));
     if (a->bus != NULL)
         bus_handle(a->bus, BUS_REPORT, hear_question, a);
     return a;
@@ -216,11 +207,9 @@ void api_stop(struct api *a)
 {
     if (a == NULL)
         return;
-    mutex_lock(&a->lock);
-    a->stopping = true;
-    pthread_cond_signal(&a->news);
-    mutex_unlock(&a->lock);
-    CHECK(pthread_join(a->thread, NULL) == 0);
+    service_thread_stop(&a->thread);
+    while (answer_next(a))
+        continue;
 }
 
 void api_free(struct api *a)
@@ -228,7 +217,7 @@ void api_free(struct api *a)
     if (a == NULL)
         return;
     api_notes_free(a->notes);
-    pthread_cond_destroy(&a->news);
+    service_thread_fini(&a->thread);
     mutex_fini(&a->lock);
     mem_free(a);
 }
