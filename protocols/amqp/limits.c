@@ -2,7 +2,7 @@
 #include "protocols/amqp/limits.h"
 
 #include "base/mem.h"
-#include "cluster/bus/bus.h"
+#include "cluster/rpc/broadcast.h"
 #include "cluster/topology/policy/parameter.h"
 #include "io/connection_limit.h"
 
@@ -15,8 +15,8 @@ struct amqp_usage {
     struct pmap counts[COUNTED] GUARDED_BY(lock); /* by name, of owned int64_t that are above 0 */
 };
 
-struct question {
-    struct bus_call call;
+struct usage_query {
+    struct broadcast broadcast;
     struct amqp_session *session;
 };
 
@@ -24,9 +24,8 @@ struct amqp_admission {
     struct listener *place; /* counted; may be NULL */
     struct slice vhost;     /* owned */
     int64_t held[COUNTED];
-    int64_t total[COUNTED];     /* with the newcomer, as far as it is known */
-    struct question *questions; /* owned; not NULL: a newcomer waits */
-    unsigned unanswered;
+    int64_t total[COUNTED];    /* with the newcomer, as far as it is known */
+    struct usage_query *query; /* owned; not NULL: an admission waits for the other nodes */
 };
 
 /* Returns the count afterwards. */
@@ -109,33 +108,41 @@ void amqp_usage_free(struct amqp_usage *u)
 
 /* ---- asking the others ---- */
 
-static void answered(struct bus_call *call, int err, struct slice payload)
+static void add_replies(struct broadcast *b)
 {
-    struct amqp_session *s = CONTAINER_OF(call, struct question, call)->session;
-    struct reader r = reader_of(payload);
+    struct amqp_session *s = CONTAINER_OF(b, struct usage_query, broadcast)->session;
 
-    for (size_t what = 0; err == 0 && what < COUNTED; what++)
-        s->admission->total[what] += (int64_t)(reader_be64(&r) & UINT32_MAX);
-    if (--s->admission->unanswered == 0)
-        amqp_session_continue(s);
+    for (unsigned i = 0; i < b->count; i++) {
+        struct reader r = reader_of(buf_slice(&b->targets[i].reply));
+
+        for (size_t what = 0; b->targets[i].answered && what < COUNTED; what++)
+            s->admission->total[what] += (int64_t)(reader_be64(&r) & UINT32_MAX);
+    }
+    amqp_session_continue(s);
 }
 
-static bool ask_node(const struct topo_node *n, void *arg)
+static void query_start(struct amqp_session *s)
 {
-    struct amqp_session *s = arg;
-    struct amqp_admission *a = s->admission;
-    struct question *q = &a->questions[a->unanswered];
-    struct buf request = {0};
+    struct usage_query *q = s->admission->query = mem_alloc(sizeof(*q));
 
-    if (n->id == topology_node_id(s->front->o.topology) || n->state == TOPO_NODE_FENCED)
-        return true;
-    a->unanswered++;
-    *q = (struct question){.call = {.worker = s->aw->worker, .done = answered}, .session = s};
-    buf_put_lslice(&request, a->vhost);
-    buf_put_lslice(&request, s->user);
-    bus_call(s->front->o.bus, n->id, BUS_AMQP_USAGE, buf_slice(&request), ANSWER_WAIT_MS, &q->call);
-    buf_fini(&request);
-    return true;
+    q->session = s;
+    q->broadcast = (struct broadcast){
+        .bus = s->front->o.bus, .type = BUS_AMQP_USAGE, .timeout_ms = ANSWER_WAIT_MS, .done = add_replies};
+    buf_put_lslice(&q->broadcast.request, s->admission->vhost);
+    buf_put_lslice(&q->broadcast.request, s->user);
+    broadcast_add_peers(&q->broadcast, amqp_session_view(s), topology_node_id(s->front->o.topology));
+    (void)broadcast_send(&q->broadcast, s->aw->worker);
+}
+
+/* False: replies are pending. */
+static bool query_finish(struct amqp_admission *a)
+{
+    if (a->query != NULL && a->query->broadcast.pending == 0) {
+        broadcast_fini(&a->query->broadcast);
+        mem_free(a->query);
+        a->query = NULL;
+    }
+    return a->query == NULL;
 }
 
 static int64_t limit_of(struct amqp_session *s, enum counted what)
@@ -173,15 +180,12 @@ static int refuse(struct amqp_session *s, enum counted what, long long limit)
 static int admit(struct amqp_session *s, enum counted first, enum counted last)
 {
     struct amqp_admission *a = s->admission;
-    const struct topology *v = amqp_session_view(s);
-    bool asked = a->questions != NULL, limited = false;
+    bool asked = a->query != NULL, limited = false;
 
-    if (a->unanswered != 0) {
+    if (!query_finish(a)) {
         amqp_session_park(s);
         return AMQP_AGAIN;
     }
-    mem_free(a->questions);
-    a->questions = NULL;
     for (enum counted what = first; what <= last; what++) {
         int64_t limit = limit_of(s, what);
 
@@ -193,14 +197,11 @@ static int admit(struct amqp_session *s, enum counted first, enum counted last)
     }
     if (asked || !limited || s->front->o.bus == NULL || s->aw->left_cluster)
         return 0;
-    a->questions = mem_calloc(v->nodes.count + 1, sizeof(*a->questions));
-    topo_each_node(v, ask_node, s);
-    if (a->unanswered != 0) {
+    query_start(s);
+    if (!query_finish(a)) {
         amqp_session_park(s);
         return AMQP_AGAIN;
     }
-    mem_free(a->questions);
-    a->questions = NULL;
     return 0;
 }
 
@@ -239,13 +240,12 @@ bool amqp_limits_leave(struct amqp_session *s)
 
     if (a == NULL)
         return true;
-    if (a->unanswered != 0)
+    if (!query_finish(a))
         return false;
     for (enum counted what = VHOST_CONNECTIONS; what < COUNTED; what++)
         hold(s, what, -a->held[what]);
     if (a->place != NULL)
         listener_leave_place(a->place);
-    mem_free(a->questions);
     mem_free((void *)a->vhost.data);
     mem_free(a);
     s->admission = NULL;

@@ -23,6 +23,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
+#include "cluster/rpc/broadcast.h"
 #include "protocols/amqp/auto_delete_handoff.h"
 #include "protocols/amqp/remote_private.h"
 #include "queue/consumer_grace.h"
@@ -30,20 +31,10 @@
 enum {
     CLAIMS_US = 10000000, /* a node that lives and does not tell is given up */
     LOOK_MS = 5,
-    RETRY_US = 20000,
     QUEUES_MAX = 4096, /* in one census */
 };
 
 /* ---- the leader's side: everything on the data worker ---------------------------------------- */
-
-struct census_call {
-    struct bus_call call;
-    struct census *census;
-    uint32_t node_id;
-    uint64_t node_epoch;
-    bool busy, told;
-    uint64_t retry_us;
-};
 
 struct census_queue {
     uint64_t id, opened;
@@ -56,9 +47,8 @@ struct census {
     int32_t epoch;
     struct census_queue *queues; /* owned */
     size_t queue_count, queue_cap;
-    struct census_call *calls; /* owned; NULL: not sent yet */
-    unsigned call_count;
-    uint64_t until_us;
+    struct broadcast broadcast;
+    uint64_t until_us; /* 0: not sent yet */
     struct bg_job job; /* tells the queues */
     bool telling;
     bool lacks; /* a node that is absent has not told */
@@ -69,7 +59,6 @@ struct amqp_claims {
     struct amqp_handoffs *handoffs; /* owned */
     struct list censuses;
     struct worker_hook hook;
-    struct io_timer timer;
     bool stopped;
 };
 
@@ -84,7 +73,7 @@ static void census_free(struct census *c)
 {
     list_remove(&c->node);
     mem_free(c->queues);
-    mem_free(c->calls);
+    broadcast_fini(&c->broadcast);
     mem_free(c);
 }
 
@@ -120,14 +109,10 @@ static bool find_absent(const struct topo_node *n, void *found)
     return true;
 }
 
-static void census_look(struct census *c)
+static void all_reported(struct broadcast *b)
 {
-    if (c->telling)
-        return;
-    for (unsigned i = 0; i < c->call_count; i++) {
-        if (!c->calls[i].told)
-            return;
-    }
+    struct census *c = CONTAINER_OF(b, struct census, broadcast);
+
     c->telling = true;
     topo_each_node(topology_view(c->claims->front->o.topology), find_absent, &c->lacks);
     c->job.run = tell_queues;
@@ -136,80 +121,68 @@ static void census_look(struct census *c)
     bg_submit(c->claims->front->o.workers, BG_FREE, &c->job);
 }
 
-static void node_told(struct bus_call *call, int err, struct slice payload)
-{
-    struct census_call *n = CONTAINER_OF(call, struct census_call, call);
-
-    (void)payload;
-    n->busy = false;
-    n->told = err == 0;
-    n->retry_us = worker_now_us(n->census->claims->front->o.data) + RETRY_US;
-    if (n->told)
-        census_look(n->census);
-}
-
-static void ask_node(struct census_call *n)
-{
-    const struct census *c = n->census;
-    const struct amqp_front *f = c->claims->front;
-    struct buf text = {0};
-
-    buf_put_be32(&text, c->partition);
-    buf_put_be32(&text, (uint32_t)c->epoch);
-    buf_put_uvarint(&text, c->queue_count);
-    for (size_t i = 0; i < c->queue_count; i++)
-        buf_put_be64(&text, c->queues[i].id);
-    n->busy = true;
-    n->call.worker = f->o.data;
-    n->call.done = node_told;
-    bus_call(f->o.bus, n->node_id, BUS_QUEUE_CLAIMS, buf_slice(&text), CLAIMS_US / 1000, &n->call);
-    buf_fini(&text);
-}
-
 /* One that has just started serves nobody yet, and what its clients held before is given up. */
 static bool may_hold(const struct topo_node *t)
 {
     return t->state == TOPO_NODE_ACTIVE || t->state == TOPO_NODE_DRAINING;
 }
 
-static bool add_node(const struct topo_node *t, void *arg)
+static bool add_node(const struct topo_node *t, void *broadcast)
 {
-    struct census *c = arg;
-
-    if (!may_hold(t))
-        return true;
-    c->calls = mem_realloc(c->calls, (c->call_count + 1) * sizeof(c->calls[0]));
-    c->calls[c->call_count++] = (struct census_call){.census = c, .node_id = t->id, .node_epoch = t->epoch};
+    if (may_hold(t))
+        broadcast_add(broadcast, t);
     return true;
+}
+
+static bool is_awaited(struct broadcast *b, const struct broadcast_target *n)
+{
+    const struct census *c = CONTAINER_OF(b, struct census, broadcast);
+    const struct amqp_front *f = c->claims->front;
+    const struct topo_node *t = topo_node_find(topology_view(f->o.topology), n->node_id);
+
+    if (worker_now_us(f->o.data) < c->until_us)
+        return t != NULL && t->epoch == n->node_epoch && may_hold(t);
+    DIAG_EVERY(DIAG_WARN, "amqp: a node did not report its clients' unacknowledged deliveries",
+               "node=%u partition=%u epoch=%d queues=%zu", n->node_id, c->partition, c->epoch,
+               c->queue_count);
+    return false;
 }
 
 static void census_send(struct census *c)
 {
     struct amqp_front *f = c->claims->front;
     const struct topology *v = topology_view(f->o.topology);
+    struct broadcast *b = &c->broadcast;
 
     c->epoch = partition_epoch(partitions_get(f->o.partitions, c->partition));
     c->until_us = worker_now_us(f->o.data) + CLAIMS_US;
-    c->calls = mem_zalloc(sizeof(c->calls[0]));
+    *b = (struct broadcast){.bus = f->o.bus,
+                            .type = BUS_QUEUE_CLAIMS,
+                            .timeout_ms = CLAIMS_US / 1000,
+                            .keep_trying = is_awaited,
+                            .done = all_reported};
+    buf_put_be32(&b->request, c->partition);
+    buf_put_be32(&b->request, (uint32_t)c->epoch);
+    buf_put_uvarint(&b->request, c->queue_count);
+    for (size_t i = 0; i < c->queue_count; i++)
+        buf_put_be64(&b->request, c->queues[i].id);
     if (v->level >= FORWARD_CLAIMS_LEVEL)
-        topo_each_node(v, add_node, c);
-    for (unsigned i = 0; i < c->call_count; i++)
-        ask_node(&c->calls[i]);
-    census_look(c);
+        topo_each_node(v, add_node, b);
+    if (!broadcast_send(b, f->o.data))
+        all_reported(b);
 }
 
 static void turn_end(struct worker *w, struct worker_hook *h)
 {
     struct amqp_claims *claims = CONTAINER_OF(h, struct amqp_claims, hook);
 
+    (void)w;
     LIST_FOREACH_SAFE (n, &claims->censuses) {
         struct census *c = LIST_ENTRY(n, struct census, node);
 
-        if (c->calls == NULL)
+        if (c->until_us == 0)
             census_send(c);
     }
-    if (!io_timer_active(&claims->timer))
-        io_timer_start(w, &claims->timer, LOOK_MS, LOOK_MS);
 }
 
 static void take_asked(struct worker *w, struct mail *m)
@@ -220,7 +193,7 @@ static void take_asked(struct worker *w, struct mail *m)
         list_empty(&claims->censuses) ? NULL : LIST_ENTRY(claims->censuses.prev, struct census, node);
 
     if (!claims->stopped) {
-        if (c == NULL || c->calls != NULL || c->partition != a->partition || c->queue_count == QUEUES_MAX) {
+        if (c == NULL || c->until_us != 0 || c->partition != a->partition || c->queue_count == QUEUES_MAX) {
             c = mem_zalloc(sizeof(*c));
             c->claims = claims;
             c->partition = a->partition;
@@ -247,48 +220,6 @@ bool amqp_front_ask_claims(struct amqp_front *f, uint32_t partition, uint64_t qu
     a->mail.deliver = take_asked;
     worker_post(f->o.data, &a->mail);
     return true;
-}
-
-static bool node_ended(const struct topology *v, const struct census_call *n)
-{
-    const struct topo_node *t = topo_node_find(v, n->node_id);
-
-    return t == NULL || t->epoch != n->node_epoch || !may_hold(t);
-}
-
-static void look(struct worker *w, struct io_timer *t)
-{
-    struct amqp_claims *claims = CONTAINER_OF(t, struct amqp_claims, timer);
-    const struct topology *v = topology_view(claims->front->o.topology);
-    uint64_t now = worker_now_us(w);
-
-    if (list_empty(&claims->censuses))
-        io_timer_stop(w, t);
-    LIST_FOREACH_SAFE (at, &claims->censuses) {
-        struct census *c = LIST_ENTRY(at, struct census, node);
-        bool changed = false;
-
-        for (unsigned i = 0; i < c->call_count && !c->telling; i++) {
-            struct census_call *n = &c->calls[i];
-
-            if (n->told)
-                continue;
-            if (now >= c->until_us || node_ended(v, n)) {
-                if (now >= c->until_us)
-                    DIAG_EVERY(DIAG_WARN,
-                               "amqp: a node did not report its clients' unacknowledged deliveries",
-                               "node=%u partition=%u epoch=%d queues=%zu", n->node_id, c->partition, c->epoch,
-                               c->queue_count);
-                bus_call_cancel(&n->call);
-                n->busy = false;
-                n->told = changed = true;
-            } else if (!n->busy && now >= n->retry_us) {
-                ask_node(n);
-            }
-        }
-        if (changed)
-            census_look(c);
-    }
 }
 
 /* ---- the gateway's side: each worker for its clients -------------------------------------------- */
@@ -480,7 +411,6 @@ struct amqp_claims *amqp_claims_new(struct amqp_front *f)
     claims->handoffs = amqp_handoffs_new(f);
     list_init(&claims->censuses);
     claims->hook.run = turn_end;
-    io_timer_init(&claims->timer, look);
     bus_handle(f->o.bus, BUS_QUEUE_CLAIMS, on_claims, claims);
     return claims;
 }
@@ -489,12 +419,10 @@ void amqp_claims_stop(struct amqp_claims *claims)
 {
     claims->stopped = true;
     amqp_handoffs_stop(claims->handoffs);
-    io_timer_stop(claims->front->o.data, &claims->timer);
     LIST_FOREACH_SAFE (at, &claims->censuses) {
         struct census *c = LIST_ENTRY(at, struct census, node);
 
-        for (unsigned i = 0; i < c->call_count; i++)
-            bus_call_cancel(&c->calls[i].call);
+        broadcast_cancel(&c->broadcast);
         if (!c->telling)
             census_free(c);
     }

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/service_thread.h"
+#include "cluster/rpc/broadcast.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/api/console/console.h"
 #include "server/status/groups.h"
@@ -224,86 +225,63 @@ void api_free(struct api *a)
 
 /* ---- asking ---- */
 
-struct asking {
-    struct bus *bus;
-    struct slice question;
-    struct api_reports *reports; /* the first is this node's */
-    struct call {
-        struct bus_call call;
-        struct api_report *report;
-        sem_t *answers;
-    } * calls;
-    sem_t answers;
+struct query {
+    struct broadcast broadcast;
+    sem_t done;
 };
 
-static void hear_answer(struct bus_call *c, int err, struct slice payload)
+static void query_done(struct broadcast *b)
 {
-    struct call *call = CONTAINER_OF(c, struct call, call);
-
-    call->report->answered = err == 0;
-    if (err == 0)
-        buf_put_slice(&call->report->bytes, payload);
-    sem_post(call->answers);
+    sem_post(&CONTAINER_OF(b, struct query, broadcast)->done);
 }
 
-static void ask_others(struct worker *w, void *arg)
+static void query_send(struct worker *w, void *broadcast)
 {
-    struct asking *a = arg;
-
-    for (unsigned i = 1; i < a->reports->count; i++) {
-        a->calls[i] = (struct call){{.worker = w, .done = hear_answer}, &a->reports->of[i], &a->answers};
-        bus_call(a->bus, a->reports->of[i].node, BUS_REPORT, a->question, ANSWER_MS, &a->calls[i].call);
-    }
-}
-
-static bool note_node(const struct topo_node *n, void *arg)
-{
-    struct api_reports *reports = arg;
-
-    if (n->id == reports->of[0].node || n->state == TOPO_NODE_FENCED)
-        return true;
-    reports->of[reports->count++].node = n->id;
-    return true;
-}
-
-/* `only` 0: all nodes. */
-static void ask(struct server *s, uint32_t only, struct buf *question, struct api_reports *ret)
-{
-    struct asking a = {.bus = s->api->bus, .question = buf_slice(question), .reports = ret};
-    const struct topology *v = topology_pin(s->topology);
-    bool others_can = v->level >= REPORT_LEVEL;
-
-    *ret = (struct api_reports){.of = mem_calloc(v->nodes.count + 1, sizeof(*ret->of)), .count = 1};
-    ret->of[0].node = topology_node_id(s->topology);
-    if (a.bus != NULL && only == 0)
-        topo_each_node(v, note_node, ret);
-    else if (a.bus != NULL && topo_node_find(v, only) != NULL)
-        note_node(topo_node_find(v, only), ret);
-    topology_unpin(s->topology);
-    a.calls = mem_calloc(ret->count, sizeof(*a.calls));
-    CHECK(sem_init(&a.answers, 0, 0) == 0);
-    if (others_can && ret->count > 1)
-        worker_run(data_worker(s), ask_others, &a);
-    if (only == 0 || only == ret->of[0].node)
-        ret->whole = ret->of[0].answered = report(s->api, a.question, &ret->of[0].bytes) == 0;
-    for (unsigned i = 1; others_can && i < ret->count; i++)
-        while (sem_wait(&a.answers) < 0)
-            continue;
-    for (unsigned i = 1; i < ret->count; i++)
-        ret->whole = ret->whole && ret->of[i].answered;
-    sem_destroy(&a.answers);
-    mem_free(a.calls);
-    buf_fini(question);
-}
-
-void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *ret)
-{
-    ask(s, 0, question, ret);
+    (void)broadcast_send(broadcast, w);
 }
 
 void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret)
 {
-    ask(s, node, question, ret);
+    struct query q = {.broadcast = {.bus = s->api->bus,
+                                    .type = BUS_REPORT,
+                                    .request = *question,
+                                    .timeout_ms = ANSWER_MS,
+                                    .done = query_done}};
+    struct broadcast *b = &q.broadcast;
+    uint32_t self = topology_node_id(s->topology);
+    const struct topology *v = topology_pin(s->topology);
+    bool others_can = v->level >= REPORT_LEVEL;
+    const struct topo_node *only = topo_node_find(v, node);
+
+    *question = (struct buf){0};
+    if (b->bus != NULL && node == 0)
+        broadcast_add_peers(b, v, self);
+    else if (b->bus != NULL && only != NULL && node != self && only->state != TOPO_NODE_FENCED)
+        broadcast_add(b, only);
+    topology_unpin(s->topology);
+    *ret = (struct api_reports){.of = mem_calloc(b->count + 1, sizeof(*ret->of)), .count = b->count + 1};
+    ret->of[0].node = self;
+    CHECK(sem_init(&q.done, 0, 0) == 0);
+    if (others_can && b->count != 0)
+        worker_run(data_worker(s), query_send, b);
+    if (node == 0 || node == self)
+        ret->whole = ret->of[0].answered = report(s->api, buf_slice(&b->request), &ret->of[0].bytes) == 0;
+    while (others_can && b->count != 0 && sem_wait(&q.done) < 0)
+        continue;
+    for (unsigned i = 0; i < b->count; i++) {
+        struct broadcast_target *t = &b->targets[i];
+
+        ret->of[i + 1] = (struct api_report){t->node_id, t->answered, t->reply};
+        ret->whole = ret->whole && t->answered;
+        t->reply = (struct buf){0};
+    }
+    sem_destroy(&q.done);
+    broadcast_fini(b);
+}
+
+void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *ret)
+{
+    api_ask_node(s, 0, question, ret);
 }
 
 void api_reports_fini(struct api_reports *reports)
