@@ -7,7 +7,6 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "protocols/kafka/cleaner.h"
 
 #define GROUP_TICK_MS 100
 #define UPKEEP_MS 5000 /* upkeep.c counts in these */
@@ -89,7 +88,6 @@ void kafka_front_start(struct kafka_front *f)
     io_timer_init(&f->upkeep_timer, kafka_upkeep_tick);
     io_timer_start(w, &f->group_timer, GROUP_TICK_MS, GROUP_TICK_MS);
     io_timer_start(w, &f->upkeep_timer, UPKEEP_MS, UPKEEP_MS);
-    f->cleaner = kafka_cleaner_start(f);
 }
 
 void kafka_front_stop(struct kafka_front *f)
@@ -97,8 +95,6 @@ void kafka_front_stop(struct kafka_front *f)
     if (f == NULL)
         return;
     atomic_store(&f->stopping, true);
-    kafka_cleaner_stop(f->cleaner);
-    f->cleaner = NULL;
 }
 
 void kafka_front_free(struct kafka_front *f)

@@ -1,7 +1,7 @@
 noinst_LIBRARIES += libkafka.a
 libkafka_a_SOURCES = \
 	%D%/access.c %D%/access.h %D%/admin/acls.c %D%/messages/create_acls.c %D%/messages/delete_acls.c %D%/messages/describe_acls.c \
-	%D%/admin.c %D%/admin.h %D%/api.h %D%/apis.c %D%/apis.def %D%/away.c %D%/cleaner.c %D%/cleaner.h %D%/cluster.c %D%/topic_collision.c %D%/config_table.c %D%/config_table.h %D%/configs.c %D%/admin/credentials.c %D%/cut_off.c \
+	%D%/admin.c %D%/admin.h %D%/api.h %D%/apis.c %D%/apis.def %D%/away.c %D%/cluster.c %D%/topic_collision.c %D%/config_table.c %D%/config_table.h %D%/configs.c %D%/admin/credentials.c %D%/cut_off.c \
 	%D%/describe_producers.c %D%/discovery.c %D%/errors.c %D%/errors.def %D%/fetch.c %D%/fetch.h %D%/fetch_answer.c %D%/fetch_session.c %D%/front.c %D%/front.h \
 	%D%/admin/config_resources.c %D%/admin/describe_partitions.c %D%/admin/elect_leaders.c %D%/listeners.c %D%/listeners.h %D%/admin/log_dirs.c \
 	%D%/admin/node_configs.c %D%/admin/node_configs.h %D%/admin/quorum.c %D%/admin/quota_admin.c %D%/quotas.c %D%/quotas.h %D%/admin/reassignments.c \

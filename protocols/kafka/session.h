@@ -155,7 +155,6 @@ struct kafka_front {
     uint64_t topic_deletions;         /* in the job: the view's, when groups were last looked through */
     bool upkeep_running;   /* on worker 0 */
     unsigned upkeep_count; /* in the job */
-    struct kafka_cleaner *cleaner; /* owned; NULL: it does not run */
     struct metrics_protocol metrics;
 };
 

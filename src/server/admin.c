@@ -13,7 +13,7 @@
 #include "cluster/topology/acl/user_scope.h"
 #include "server/admin/admin_backup.h"
 #include "server/admin/admin_moves.h"
-#include "server/admin/admin_outbox.h"
+#include "server/status/outbox_stats.h"
 #include "server/api/api.h"
 #include "server/capture/capture.h"
 #include "server/status/groups.h"

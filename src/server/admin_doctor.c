@@ -14,7 +14,7 @@
 #include "cluster/replicate/replicate.h"
 #include "server/admin/doctor_access.h"
 #include "server/internal.h"
-#include "server/system_limits.h"
+#include "server/common/system_limits.h"
 
 enum level { OK, WARN, BAD };
 

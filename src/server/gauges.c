@@ -7,7 +7,7 @@
 #include "partition/partition.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
-#include "server/admin/admin_outbox.h"
+#include "server/status/outbox_stats.h"
 #include "server/internal.h"
 #include "server/status/node_stats.h"
 

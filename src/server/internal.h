@@ -14,7 +14,7 @@
 #include "partition/partition.h"
 #include "protocols/http/http.h"
 #include "protocols/resp/admin.h"
-#include "server/budgets.h"
+#include "server/common/budgets.h"
 #include "stream/stream.h"
 
 #define SERVER_LISTENERS_MAX 128
@@ -53,6 +53,7 @@ struct server {
     struct amqp_front *amqp;
     struct relays *relays;
     struct admin *admin;
+    struct kafka_cleaner *cleaner;
     struct server_policies *policies;
     struct captures *captures; /* atomic */
     struct server_audit *audit; /* NULL: off */

@@ -1,33 +1,47 @@
 noinst_LIBRARIES += libserver.a
-libserver_a_SOURCES = \
-	%D%/admin.c %D%/admin_cluster.c %D%/admin_change.c %D%/admin_doctor.c %D%/admin_member.c %D%/admin/admin_recover.c %D%/admin_show.c %D%/budgets.c %D%/budgets.h %D%/change.c %D%/cluster.c %D%/status/corruption.c %D%/gauges.c %D%/internal.h %D%/system_limits.c %D%/system_limits.h %D%/notify.c %D%/notify.h %D%/cluster_options.c \
-	%D%/admin/admin_jobs.c %D%/admin/admin_outbox.c %D%/admin/admin_outbox.h %D%/admin/admin_moves.c %D%/admin/admin_moves.h \
-	%D%/admin/admin_acl.c %D%/admin/admin_policy.c %D%/audit.c %D%/admin/doctor_access.c %D%/admin/doctor_access.h \
-	%D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c \
-	%D%/sink/sink.h %D%/sink/sink_admin.c %D%/sink/sink_apply.c %D%/sink/sink_private.h \
-	%D%/sink/sink_reader.c %D%/sink/sink_store.c %D%/sink/sink_window.c %D%/sink/sinks.c \
-	%D%/admin/admin_groups.c %D%/status/groups.c %D%/status/groups.h %D%/admin/admin_check.c %D%/admin/admin_why.c %D%/status/node_stats.c %D%/status/node_stats.h \
-	%D%/admin/admin_backup.c %D%/admin/admin_backup.h %D%/backup_point.c %D%/backup_point.h %D%/snapshot_sizes.c %D%/snapshot_sizes.h \
-	%D%/policies.c %D%/queues.c %D%/redis_streams.c %D%/redis_streams.h %D%/security.c %D%/server.c %D%/server.h %D%/sweep.c %D%/tls.c %D%/admin/admin_tls.c
-libserver_a_SOURCES += \
-	%D%/monitor/kafka.c %D%/monitor/lag.c %D%/monitor/monitor.h %D%/monitor/page.c \
-	%D%/monitor/rabbitmq.c %D%/monitor/redis.c %D%/monitor/collector.c
-libserver_a_SOURCES += \
-	%D%/capture/capture.h %D%/capture/image.c %D%/capture/manager.c %D%/capture/private.h %D%/capture/record.c \
-	%D%/capture/snapshot.c %D%/capture/deltas.c %D%/capture/tap.c %D%/capture/subcommands.c
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
+libserver_a_SOURCES = \
+	%D%/admin.c %D%/admin_change.c %D%/admin_cluster.c %D%/admin_doctor.c %D%/admin_member.c \
+	%D%/admin_show.c %D%/audit.c %D%/change.c %D%/cleaner.c %D%/cleaner.h %D%/cluster.c \
+	%D%/cluster_options.c %D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c %D%/gauges.c \
+	%D%/internal.h %D%/notify.c %D%/notify.h %D%/policies.c %D%/queues.c %D%/redis_streams.c \
+	%D%/redis_streams.h %D%/security.c %D%/server.c %D%/server.h %D%/snapshot_sizes.c \
+	%D%/snapshot_sizes.h %D%/sweep.c %D%/tls.c
 libserver_a_SOURCES += \
-	%D%/api/api.h %D%/api/binding.c %D%/api/queue_index.c %D%/api/queue_index.h %D%/api/mutations.c %D%/api/clients.c %D%/status/queue_counts.c \
-	%D%/api/console/console.c %D%/api/console/console.h %D%/api/console/console_keys.c %D%/api/console/console_stats.c \
-	%D%/api/console/console_topics.c %D%/api/console/origin_check.c \
-	%D%/api/dispatch.c %D%/api/exchange.c %D%/api/export.c %D%/api/health.c %D%/api/import.c \
-	%D%/api/listing.c %D%/api/listing.h %D%/api/policy_cache.c %D%/api/policy_cache.h %D%/api/json_row.c %D%/api/json_row.h \
-	%D%/api/message.c %D%/api/node.c %D%/api/overview.c \
-	%D%/api/parameter.c %D%/api/permission.c %D%/api/queue.c %D%/status/node_query.c %D%/status/node_query.h \
-	%D%/api/request.c %D%/api/request.h %D%/api/routes.def %D%/api/field_tables.c %D%/api/user.c \
-	%D%/status/exchange_stats.c %D%/status/samples.c %D%/api/rates.c %D%/api/rates.h %D%/api/vhost.c
+	%D%/admin/admin_acl.c %D%/admin/admin_backup.c %D%/admin/admin_backup.h %D%/admin/admin_check.c \
+	%D%/admin/admin_groups.c %D%/admin/admin_jobs.c %D%/admin/admin_moves.c %D%/admin/admin_moves.h \
+	%D%/admin/admin_policy.c %D%/admin/admin_recover.c %D%/admin/admin_tls.c %D%/admin/admin_why.c \
+	%D%/admin/backup_point.c %D%/admin/backup_point.h %D%/admin/doctor_access.c \
+	%D%/admin/doctor_access.h
 libserver_a_SOURCES += \
-	%D%/outbox/draft.c %D%/outbox/outbox.h %D%/outbox/private.h %D%/outbox/relay.c %D%/outbox/topic_append.c
+	%D%/api/api.h %D%/api/binding.c %D%/api/clients.c %D%/api/console.c %D%/api/console.h \
+	%D%/api/console_keys.c %D%/api/console_stats.c %D%/api/console_topics.c %D%/api/dispatch.c \
+	%D%/api/exchange.c %D%/api/export.c %D%/api/field_tables.c %D%/api/health.c %D%/api/import.c \
+	%D%/api/listing.c %D%/api/listing.h %D%/api/message.c %D%/api/mutations.c %D%/api/node.c \
+	%D%/api/origin_check.c %D%/api/overview.c %D%/api/parameter.c %D%/api/permission.c \
+	%D%/api/policy_cache.c %D%/api/policy_cache.h %D%/api/queue.c %D%/api/request.c %D%/api/request.h \
+	%D%/api/routes.def %D%/api/user.c %D%/api/vhost.c
+libserver_a_SOURCES += \
+	%D%/capture/capture.h %D%/capture/deltas.c %D%/capture/image.c %D%/capture/manager.c \
+	%D%/capture/private.h %D%/capture/record.c %D%/capture/snapshot.c %D%/capture/subcommands.c \
+	%D%/capture/tap.c
+libserver_a_SOURCES += \
+	%D%/common/budgets.c %D%/common/budgets.h %D%/common/system_limits.c %D%/common/system_limits.h
+libserver_a_SOURCES += \
+	%D%/monitor/collector.c %D%/monitor/kafka.c %D%/monitor/lag.c %D%/monitor/monitor.h \
+	%D%/monitor/page.c %D%/monitor/rabbitmq.c %D%/monitor/redis.c
+libserver_a_SOURCES += \
+	%D%/outbox/draft.c %D%/outbox/outbox.h %D%/outbox/private.h %D%/outbox/relay.c \
+	%D%/outbox/topic_append.c
+libserver_a_SOURCES += \
+	%D%/sink/sink.h %D%/sink/sink_admin.c %D%/sink/sink_apply.c %D%/sink/sink_private.h \
+	%D%/sink/sink_reader.c %D%/sink/sink_store.c %D%/sink/sink_window.c %D%/sink/sinks.c
+libserver_a_SOURCES += \
+	%D%/status/corruption.c %D%/status/exchange_stats.c %D%/status/groups.c %D%/status/groups.h \
+	%D%/status/json_row.c %D%/status/json_row.h %D%/status/node_query.c %D%/status/node_query.h \
+	%D%/status/node_stats.c %D%/status/node_stats.h %D%/status/outbox_stats.c %D%/status/outbox_stats.h \
+	%D%/status/queue_counts.c %D%/status/queue_index.c %D%/status/queue_index.h %D%/status/rates.c \
+	%D%/status/rates.h %D%/status/samples.c
 
 sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c

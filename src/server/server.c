@@ -38,9 +38,10 @@
 #include "protocols/resp/streams/topic_streams.h"
 #include "server/api/api.h"
 #include "server/capture/capture.h"
+#include "server/cleaner.h"
 #include "server/events.h"
 #include "server/internal.h"
-#include "server/system_limits.h"
+#include "server/common/system_limits.h"
 #include "server/monitor/monitor.h"
 #include "server/notify.h"
 #include "server/outbox/outbox.h"
@@ -696,6 +697,7 @@ static int open_fronts(struct server *s)
     resp_front_set_streams(s->resp, s->streams);
     s->kafka = kafka_front_new(&kafka);
     kafka_front_start(s->kafka);
+    s->cleaner = kafka_cleaner_start(s->kafka);
     if (err == 0)
         err = amqp_front_new(&amqp, &s->amqp);
     if (err == 0) {
@@ -965,6 +967,7 @@ static void stop(struct server *s)
     notify_send("STOPPING=1");
     resp_front_stop(s->resp);
     kafka_front_stop(s->kafka);
+    kafka_cleaner_stop(s->cleaner);
     /* What looks at listeners and partitions from other threads goes first. */
     http_stop(s->http);
     monitor_stop(s);

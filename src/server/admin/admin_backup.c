@@ -16,7 +16,7 @@
 #include "base/rand.h"
 #include "base/service_thread.h"
 #include "cluster/backup/steps.h"
-#include "server/backup_point.h"
+#include "server/admin/backup_point.h"
 
 #define BACKUPS_MAGIC 0x42414b53u
 

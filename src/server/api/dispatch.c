@@ -2,7 +2,7 @@
 #include <netinet/in.h>
 
 #include "base/budget.h"
-#include "server/api/console/console.h"
+#include "server/api/console.h"
 
 enum { WORDS_MAX = 8, BODY_MAX = 1 << 20, LONG_BODY_MAX = 32 << 20, PARSED_A_BYTE = 4 };
 /* Of values in memory, without their texts: in any body, and in definitions. */

@@ -8,7 +8,7 @@
 #ifndef GM_SERVER_API_LISTING_H
 #define GM_SERVER_API_LISTING_H
 
-#include "server/api/json_row.h"
+#include "server/status/json_row.h"
 
 typedef void listing_fill(struct row *row, const void *item, void *arg);
 

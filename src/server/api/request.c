@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "server/api/json_row.h"
+#include "server/status/json_row.h"
 
 struct slice api_slice(const json_t *string)
 {

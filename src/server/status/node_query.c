@@ -9,7 +9,7 @@
 #include "base/service_thread.h"
 #include "cluster/rpc/broadcast.h"
 #include "protocols/amqp/stats/client_list.h"
-#include "server/api/console/console.h"
+#include "server/api/console.h"
 #include "server/status/groups.h"
 #include "server/sink/sink.h"
 #include "server/status/node_stats.h"

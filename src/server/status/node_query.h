@@ -14,10 +14,10 @@
 #ifndef GM_SERVER_STATUS_NODE_QUERY_H
 #define GM_SERVER_STATUS_NODE_QUERY_H
 
-#include "server/api/queue_index.h"
+#include "server/status/queue_index.h"
 #include "server/api/listing.h"
 #include "server/api/policy_cache.h"
-#include "server/api/rates.h"
+#include "server/status/rates.h"
 
 enum api_question {
     API_ASK_COUNTS = 1,

@@ -10,9 +10,9 @@
 #include "io/connection_limit.h"
 #include "metrics/totals.h"
 #include "protocols/resp/admin/write_status.h"
-#include "server/admin/admin_outbox.h"
+#include "server/status/outbox_stats.h"
 #include "server/status/groups.h"
-#include "server/system_limits.h"
+#include "server/common/system_limits.h"
 
 enum { ROWS_MAX = 1000 };
 

@@ -1,7 +1,7 @@
 /* A JSON object that gets only the members that are wanted. It is built in memory, or written as text at
  * once, which is ten times quicker but cannot be looked into afterwards. */
-#ifndef GM_SERVER_API_JSON_ROW_H
-#define GM_SERVER_API_JSON_ROW_H
+#ifndef GM_SERVER_STATUS_JSON_ROW_H
+#define GM_SERVER_STATUS_JSON_ROW_H
 
 #include "base/decimal.h"
 #include "server/api/request.h"

@@ -1,8 +1,8 @@
 /* This node's share of a backup's cut: the logs of the partitions that it leads, kept up to their ends of
  * one moment. cluster/backup/steps.h has the order of the calls. One background thread at a time; an error
  * comes with its reason in `why`. */
-#ifndef GM_SERVER_BACKUP_POINT_H
-#define GM_SERVER_BACKUP_POINT_H
+#ifndef GM_SERVER_ADMIN_BACKUP_POINT_H
+#define GM_SERVER_ADMIN_BACKUP_POINT_H
 
 #include "log/pin.h"
 #include "server/internal.h"

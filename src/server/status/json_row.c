@@ -1,4 +1,4 @@
-#include "server/api/json_row.h"
+#include "server/status/json_row.h"
 
 uint64_t row_rule_out(struct slice columns)
 {

@@ -1,4 +1,4 @@
-#include "server/system_limits.h"
+#include "server/common/system_limits.h"
 
 #include <stdio.h>
 #include <sys/resource.h>

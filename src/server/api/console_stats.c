@@ -1,7 +1,7 @@
 /* The statistics of each node and its counts of messages, from which the console draws its charts. They cost
  * the same however many keys and queues there are. CONSOLE_PULSE has no fields. */
 #include "metrics/metrics.h"
-#include "server/api/console/console.h"
+#include "server/api/console.h"
 #include "server/status/node_stats.h"
 
 static void put(json_t *pulse, const char *name, uint64_t number)

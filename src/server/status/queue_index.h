@@ -1,7 +1,7 @@
 /* Records by the ids of their queues: a table that is filled once. The ids stand in it, so that a
  * search among very many touches no record but its own. */
-#ifndef GM_SERVER_API_QUEUE_INDEX_H
-#define GM_SERVER_API_QUEUE_INDEX_H
+#ifndef GM_SERVER_STATUS_QUEUE_INDEX_H
+#define GM_SERVER_STATUS_QUEUE_INDEX_H
 
 #include "base/slice.h"
 

@@ -1,4 +1,4 @@
-#include "server/api/queue_index.h"
+#include "server/status/queue_index.h"
 
 #include "base/mem.h"
 

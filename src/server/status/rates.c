@@ -1,5 +1,5 @@
 /* `message_stats` and the `…_details` of RabbitMQ's answers. */
-#include "server/api/rates.h"
+#include "server/status/rates.h"
 
 static const char *const names[AMQP_EVENTS] = {
 #define X(NAME, text) text,

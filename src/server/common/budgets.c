@@ -1,4 +1,4 @@
-#include "server/budgets.h"
+#include "server/common/budgets.h"
 
 #include "base/budget.h"
 #include "base/diag.h"

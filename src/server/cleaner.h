@@ -1,6 +1,6 @@
 /* The thread that compacts topics, on leaders and followers: cleaner.c. */
-#ifndef GM_KAFKA_CLEANER_H
-#define GM_KAFKA_CLEANER_H
+#ifndef GM_SERVER_CLEANER_H
+#define GM_SERVER_CLEANER_H
 
 struct kafka_front;
 struct kafka_cleaner;

@@ -11,7 +11,7 @@
 #include "partition/key_reservation.h"
 #include "kv/stream.h"
 #include "protocols/resp/databases.h"
-#include "server/api/console/console.h"
+#include "server/api/console.h"
 
 enum {
     NAME_SHOWN = 1024,

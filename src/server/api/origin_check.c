@@ -2,7 +2,7 @@
  * node, and by DNS rebinding it can make its own name lead here and read the answers. */
 #include <arpa/inet.h>
 
-#include "server/api/console/console.h"
+#include "server/api/console.h"
 
 /* Without port and brackets. */
 static struct slice host_of(struct slice authority)

@@ -9,8 +9,8 @@
  * Data is read on the node that leads it. A question is API_ASK_CONSOLE, an enum console_question
  * and the fields that its file names; its answer is a JSON object. A request of a client that has
  * not logged in has no user: data is NULL. */
-#ifndef GM_SERVER_API_CONSOLE_CONSOLE_H
-#define GM_SERVER_API_CONSOLE_CONSOLE_H
+#ifndef GM_SERVER_API_CONSOLE_H
+#define GM_SERVER_API_CONSOLE_H
 
 #include "protocols/resp/acl/acl_rules.h"
 #include "server/status/node_query.h"

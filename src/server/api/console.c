@@ -1,5 +1,5 @@
 /* /api/console: who asks and what it may, the verbs that only look, and questions to other nodes. */
-#include "server/api/console/console.h"
+#include "server/api/console.h"
 
 #include <semaphore.h>
 

@@ -2,7 +2,7 @@
  *
  * A log's segments are linked before the state beside it. So a checkpoint or snapshot is at least as new as
  * whatever was dropped on its strength; and the log's end is read last, so it is not newer than that. */
-#include "server/backup_point.h"
+#include "server/admin/backup_point.h"
 
 #include <stdlib.h>
 #include <sys/stat.h>

@@ -1,6 +1,6 @@
 /* What the system gives against what the options ask for. Any thread. */
-#ifndef GM_SERVER_SYSTEM_LIMITS_H
-#define GM_SERVER_SYSTEM_LIMITS_H
+#ifndef GM_SERVER_COMMON_SYSTEM_LIMITS_H
+#define GM_SERVER_COMMON_SYSTEM_LIMITS_H
 
 #include "config/config.h"
 

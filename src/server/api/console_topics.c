@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "cluster/topology/redis_stream.h"
 #include "cluster/topology/topic_place.h"
-#include "server/api/console/console.h"
+#include "server/api/console.h"
 #include "stream/scan.h"
 
 enum {

@@ -1,7 +1,7 @@
 /* The cleaner (nice 10): looks at the partitions of compacted topics that this node has a copy of, one after
  * the other, and rests. A pass may take minutes at its bounded rate, hence a thread of its own. Each replica
  * cleans its own log (src/log/clean.h). */
-#include "protocols/kafka/cleaner.h"
+#include "server/cleaner.h"
 
 #include <sys/resource.h>
 #include <unistd.h>

@@ -1,8 +1,8 @@
 /* Counters with their rates a second (protocols/amqp/stats/rates.h). Pure. */
-#ifndef GM_SERVER_API_RATES_H
-#define GM_SERVER_API_RATES_H
+#ifndef GM_SERVER_STATUS_RATES_H
+#define GM_SERVER_STATUS_RATES_H
 
-#include "server/api/json_row.h"
+#include "server/status/json_row.h"
 
 /* Of a channel, a queue, a node, or a sum of such. */
 struct api_events {

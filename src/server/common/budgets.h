@@ -1,6 +1,6 @@
 /* Sets the engines' memory and disk budgets from the options and the free space, and reports them. */
-#ifndef GM_SERVER_BUDGETS_H
-#define GM_SERVER_BUDGETS_H
+#ifndef GM_SERVER_COMMON_BUDGETS_H
+#define GM_SERVER_COMMON_BUDGETS_H
 
 #include <jansson.h>
 

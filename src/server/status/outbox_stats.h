@@ -1,7 +1,7 @@
 /* What waits in the outboxes of the partitions that this node leads. Not on a worker. A partition that is
  * busy for long is left out, so that asking never hangs. */
-#ifndef GM_SERVER_ADMIN_ADMIN_OUTBOX_H
-#define GM_SERVER_ADMIN_ADMIN_OUTBOX_H
+#ifndef GM_SERVER_STATUS_OUTBOX_STATS_H
+#define GM_SERVER_STATUS_OUTBOX_STATS_H
 
 #include "server/internal.h"
 

@@ -1,5 +1,5 @@
 /* See admin_outbox.h. */
-#include "server/admin/admin_outbox.h"
+#include "server/status/outbox_stats.h"
 
 #include "base/clock.h"
 #include "metrics/metrics.h"
