@@ -11,16 +11,13 @@
 #include "base/thread.h"
 #include "cluster/topology/stream_queue.h"
 #include "cluster/topology/acl/user_scope.h"
-#include "server/admin/admin_backup.h"
-#include "server/admin/admin_moves.h"
-#include "server/status/outbox_stats.h"
+#include "server/admin/admin.h"
+#include "server/status/status.h"
 #include "server/api/api.h"
 #include "server/capture/capture.h"
-#include "server/status/groups.h"
 #include "server/internal.h"
 #include "server/redis_streams.h"
 #include "server/sink/sink.h"
-#include "server/status/node_stats.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
 

@@ -6,7 +6,8 @@
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/partition.h"
-#include "server/admin/admin_moves.h"
+#include "server/admin/admin.h"
+#include "server/internal.h"
 
 /* cluster form [--without HOST:PORT ...]: without those seeds. */
 json_t *admin_cluster_form(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)

@@ -12,9 +12,10 @@
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
-#include "server/admin/doctor_access.h"
+#include "server/admin/admin.h"
 #include "server/internal.h"
 #include "server/common/system_limits.h"
+#include "server/status/status.h"
 
 enum level { OK, WARN, BAD };
 
@@ -234,8 +235,8 @@ static void check_partitions(struct server *s, json_t *out)
     }
     damaged = server_damage(s, v, find_damage, out);
     topology_unpin(s->topology);
-    if (__atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE))
-        replication_totals(s->replication, &totals);
+    if (__atomic_load_n(&s->internal->replicating, __ATOMIC_ACQUIRE))
+        replication_totals(s->internal->replication, &totals);
     if (totals.damaged != 0)
         find(out, "partitions", BAD, "each is fetched again from its leader automatically, and the files are moved to damaged/ in the data directory; if it was the last replica eligible to lead: restore its files and restart if you can, then gomsgctl partitions recover PARTITION --accept-loss. Check the disk: smartctl -a, dmesg",
              "the replicas of %u partitions on this node are corrupt", totals.damaged);

@@ -255,7 +255,7 @@ int server_audit_start(struct server *s)
         return 0;
     if (to_file && (fd = open_file(s->config->audit_file)) < 0)
         return ERR_IO;
-    a = s->audit = mem_zalloc(sizeof(*a));
+    a = s->internal->audit = mem_zalloc(sizeof(*a));
     a->server = s;
     a->fd = fd;
     mutex_init(&a->mutex);
@@ -270,22 +270,22 @@ int server_audit_start(struct server *s)
 
 void server_audit_reopen(struct server *s)
 {
-    if (s->audit != NULL)
-        __atomic_store_n(&s->audit->reopen, true, __ATOMIC_RELAXED);
+    if (s->internal->audit != NULL)
+        __atomic_store_n(&s->internal->audit->reopen, true, __ATOMIC_RELAXED);
 }
 
 void server_audit_leave(struct server *s)
 {
-    if (s->audit == NULL)
+    if (s->internal->audit == NULL)
         return;
-    mutex_lock(&s->audit->mutex);
-    s->audit->left = true;
-    mutex_unlock(&s->audit->mutex);
+    mutex_lock(&s->internal->audit->mutex);
+    s->internal->audit->left = true;
+    mutex_unlock(&s->internal->audit->mutex);
 }
 
 void server_audit_stop(struct server *s)
 {
-    struct server_audit *a = s->audit;
+    struct server_audit *a = s->internal->audit;
 
     if (a == NULL)
         return;
@@ -302,5 +302,5 @@ void server_audit_stop(struct server *s)
     mutex_fini(&a->mutex);
     batch_builder_fini(&a->batch);
     mem_free(a);
-    s->audit = NULL;
+    s->internal->audit = NULL;
 }

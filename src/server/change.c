@@ -67,7 +67,7 @@ void server_topology_changed(void *arg, const struct topology_change *c)
         diag_info("virtual host deleted", "name=\"%.*s\"", (int)c->name.len, (const char *)c->name.data);
         break;
     case TOPO_PARTITION_DAMAGED:
-        if (__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
+        if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
             member_partition_damaged(s->member, (uint32_t)c->id, c->partition);
         break;
     case TOPO_USER_CHANGED:
@@ -78,7 +78,7 @@ void server_topology_changed(void *arg, const struct topology_change *c)
         }
         break;
     case TOPO_POLICY_CHANGED:
-        server_policies_changed(s->policies);
+        server_policies_changed(s->internal->policies);
         break;
     case TOPO_CONFIG_CHANGED:
         captures_follow(s);
@@ -137,7 +137,7 @@ void server_queue_letters(void *arg, uint32_t partition, uint64_t queue_id, uint
 {
     struct server *s = arg;
 
-    relays_wake_queue(__atomic_load_n(&s->relays, __ATOMIC_ACQUIRE), partition, queue_id, opened, exclusive);
+    relays_wake_queue(__atomic_load_n(&s->internal->relays, __ATOMIC_ACQUIRE), partition, queue_id, opened, exclusive);
 }
 
 bool server_ask_claims(void *arg, uint32_t partition, uint64_t queue_id, uint64_t opened)

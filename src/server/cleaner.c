@@ -1,8 +1,6 @@
 /* The cleaner (nice 10): looks at the partitions of compacted topics that this node has a copy of, one after
  * the other, and rests. A pass may take minutes at its bounded rate, hence a thread of its own. Each replica
  * cleans its own log (src/log/clean.h). */
-#include "server/cleaner.h"
-
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -15,19 +13,20 @@
 #include "log/clean.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/session.h"
+#include "server/internal.h"
 
 #define AHEAD_US 20000  /* it may run so far ahead of its rate before it sleeps */
 #define LOOK_US 1000000 /* whether the interval has become another one */
 
-struct kafka_cleaner {
-    struct kafka_front *front; /* borrowed */
+struct cleaner {
+    struct server *server; /* borrowed */
     struct service_thread thread;
     uint64_t last_us; /* end of the last round; 0: the thread has not run yet */
     uint64_t paid_us; /* what was read and written so far may take until then */
 };
 
 struct compacted {
-    struct kafka_cleaner *cleaner; /* borrowed */
+    struct cleaner *cleaner; /* borrowed */
     uint64_t id;
     char *name; /* owned */
     uint32_t partitions;
@@ -35,7 +34,7 @@ struct compacted {
 };
 
 struct gathering {
-    struct kafka_cleaner *cleaner;
+    struct cleaner *cleaner;
     struct buf topics; /* struct compacted */
 };
 
@@ -56,16 +55,16 @@ static struct log_clean_rules rules_of(const struct config *cfg, const struct to
 /* False: it is not to be compacted now. */
 static bool look_up_rules(const struct compacted *t, struct log_clean_rules *ret)
 {
-    struct kafka_front *f = t->cleaner->front;
+    struct server *s = t->cleaner->server;
     struct topo_pinned now;
     bool still;
 
-    if (!topo_topic_pin_current(f->options.topology, f->options.partitions, slice_str(t->name), t->id, &now))
+    if (!topo_topic_pin_current(s->topology, s->partitions, slice_str(t->name), t->id, &now))
         return false;
     still = topo_topic_is_compacted(now.topic);
     if (still)
-        *ret = rules_of(f->options.config, now.topic);
-    topology_unpin(f->options.topology);
+        *ret = rules_of(s->config, now.topic);
+    topology_unpin(s->topology);
     return still;
 }
 
@@ -81,8 +80,8 @@ static bool may_go_on(const struct compacted *t)
 static bool pace(void *arg, size_t bytes)
 {
     const struct compacted *t = arg;
-    struct kafka_cleaner *c = t->cleaner;
-    uint64_t now = clock_mono_us(), rate = (uint64_t)CONFIG_GET(c->front->options.config, log_cleaner_rate);
+    struct cleaner *c = t->cleaner;
+    uint64_t now = clock_mono_us(), rate = (uint64_t)CONFIG_GET(c->server->config, log_cleaner_rate);
 
     c->paid_us = MAX_OF(c->paid_us, now - AHEAD_US) + (uint64_t)bytes * 1000000 / rate;
     return service_thread_sleep(&c->thread, c->paid_us > now + AHEAD_US ? c->paid_us : 0) && may_go_on(t);
@@ -100,17 +99,17 @@ static bool gather(const struct topo_topic *t, void *arg)
     return true;
 }
 
-static void clean_partition(struct kafka_front *f, struct compacted *t, uint32_t index)
+static void clean_partition(struct server *s, struct compacted *t, uint32_t index)
 {
-    struct stream_place place = kafka_stream_place(f, t->id, slice_str(t->name), index, 0);
-    struct partition *p = partitions_get(f->options.partitions, place.partition);
+    struct stream_place place = kafka_stream_place(s->kafka, t->id, slice_str(t->name), index, 0);
+    struct partition *p = partitions_get(s->partitions, place.partition);
     enum partition_role role = partition_role(p);
     struct log_clean_result done;
     struct log *l;
     int err;
 
     if ((role != PARTITION_LEADER && role != PARTITION_FOLLOWER) || partition_state(p) != PARTITION_OPEN ||
-        !look_up_rules(t, &t->rules) || stream_open_log(f->options.streams, &place, &l) != 0)
+        !look_up_rules(t, &t->rules) || stream_open_log(s->streams, &place, &l) != 0)
         return;
     t->rules.pace = pace;
     t->rules.arg = t;
@@ -129,18 +128,18 @@ static void clean_partition(struct kafka_front *f, struct compacted *t, uint32_t
                    index, err_name(err));
 }
 
-static void clean_all(struct kafka_cleaner *c)
+static void clean_all(struct cleaner *c)
 {
-    struct kafka_front *f = c->front;
+    struct server *s = c->server;
     struct gathering g = {.cleaner = c};
 
-    topo_each_topic(topology_pin(f->options.topology), gather, &g);
-    topology_unpin(f->options.topology);
+    topo_each_topic(topology_pin(s->topology), gather, &g);
+    topology_unpin(s->topology);
     for (size_t at = 0; at < g.topics.len; at += sizeof(struct compacted)) {
         struct compacted *t = (struct compacted *)(void *)(g.topics.data + at);
 
         for (uint32_t i = 0; i < t->partitions && !service_thread_is_stopping(&c->thread); i++)
-            clean_partition(f, t, i);
+            clean_partition(s, t, i);
         mem_free(t->name);
     }
     buf_fini(&g.topics);
@@ -148,14 +147,14 @@ static void clean_all(struct kafka_cleaner *c)
 
 static uint64_t clean_if_due(void *arg)
 {
-    struct kafka_cleaner *c = arg;
+    struct cleaner *c = arg;
     uint64_t now_us = clock_mono_us(), due_us;
 
     if (c->last_us == 0) {
         setpriority(PRIO_PROCESS, (id_t)gettid(), 10);
         c->last_us = now_us;
     }
-    due_us = c->last_us + (uint64_t)CONFIG_GET(c->front->options.config, log_cleaner_interval_ms) * 1000;
+    due_us = c->last_us + (uint64_t)CONFIG_GET(c->server->config, log_cleaner_interval_ms) * 1000;
     if (now_us < due_us)
         return MIN_OF(due_us, now_us + LOOK_US);
     clean_all(c);
@@ -163,17 +162,17 @@ static uint64_t clean_if_due(void *arg)
     return SERVICE_AGAIN;
 }
 
-struct kafka_cleaner *kafka_cleaner_start(struct kafka_front *f)
+struct cleaner *cleaner_start(struct server *s)
 {
-    struct kafka_cleaner *c = mem_zalloc(sizeof(*c));
+    struct cleaner *c = mem_zalloc(sizeof(*c));
 
-    c->front = f;
+    c->server = s;
     service_thread_init(&c->thread, "cleaner", clean_if_due, c);
     CHECK(service_thread_wake(&c->thread));
     return c;
 }
 
-void kafka_cleaner_stop(struct kafka_cleaner *c)
+void cleaner_stop(struct cleaner *c)
 {
     if (c == NULL)
         return;

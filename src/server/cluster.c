@@ -38,18 +38,13 @@
 
 enum { GIVE_UP_MS = 1000, HAND_OVER_MS = 2000, UNAPPLIED_FEW = 10000, RECORD_BYTES = 2048 };
 
-bool server_is_clustered(const struct server *s)
-{
-    return s->config->cluster_seeds.count > 0;
-}
-
 /* ---- the bus ------------------------------------------------------------------------------------------------------- */
 
 static void peer_up(void *arg, const struct bus_peer *peer)
 {
     struct server *s = arg;
 
-    if (!__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
+    if (!__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         return;
     member_peer_up(s->member, peer);
     kafka_front_peer(s->kafka, peer->node_id, true);
@@ -59,7 +54,7 @@ static void peer_down(void *arg, const struct bus_peer *peer, enum bus_down why)
 {
     struct server *s = arg;
 
-    if (!__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
+    if (!__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         return;
     member_peer_down(s->member, peer, why);
     kafka_front_peer(s->kafka, peer->node_id, false);
@@ -69,7 +64,7 @@ static void peer_silent(void *arg, const struct bus_peer *peer, bool silent)
 {
     struct server *s = arg;
 
-    if (__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
+    if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         kafka_front_peer(s->kafka, peer->node_id, !silent);
 }
 
@@ -197,13 +192,13 @@ void server_endpoints(struct server *s, struct topo_endpoint ret[TOPO_LISTENERS]
     set_endpoint(&ret[TOPO_RESP], c->resp_advertise, port_of(s, "resp", false, &c->resp_listen));
     set_endpoint(&ret[TOPO_KAFKA], c->kafka_advertise, port_of(s, "kafka", false, &c->kafka_listen));
     set_endpoint(&ret[TOPO_AMQP], c->amqp_advertise, port_of(s, "amqp", false, &c->amqp_listen));
-    set_endpoint(&ret[TOPO_HTTP], c->http_advertise, c->http_listen.count == 0 || s->http == NULL ? 0 : http_port(s->http));
+    set_endpoint(&ret[TOPO_HTTP], c->http_advertise, c->http_listen.count == 0 || s->internal->http == NULL ? 0 : http_port(s->internal->http));
     if (c->http_advertise[0] == '\0' && is_local(&c->http_listen) && !is_local(&c->cluster_listen))
         ret[TOPO_HTTP].port = 0; /* others would find nobody there */
     set_tls_endpoint(&ret[TOPO_RESP_TLS], &ret[TOPO_RESP], c->resp_tls_advertise, port_of(s, "resp", true, &c->resp_tls_listen));
     set_tls_endpoint(&ret[TOPO_KAFKA_TLS], &ret[TOPO_KAFKA], c->kafka_tls_advertise, port_of(s, "kafka", true, &c->kafka_tls_listen));
     set_tls_endpoint(&ret[TOPO_AMQP_TLS], &ret[TOPO_AMQP], "", port_of(s, "amqp", true, &c->amqp_tls_listen));
-    set_tls_endpoint(&ret[TOPO_HTTP_TLS], &ret[TOPO_HTTP], "", s->http == NULL ? 0 : http_tls_port(s->http));
+    set_tls_endpoint(&ret[TOPO_HTTP_TLS], &ret[TOPO_HTTP], "", s->internal->http == NULL ? 0 : http_tls_port(s->internal->http));
     if (s->bus != NULL)
         set_endpoint(&ret[TOPO_BUS], c->cluster_advertise, bus_port(s->bus));
 }
@@ -230,7 +225,7 @@ void server_cluster_phase(void *arg, enum topology_phase phase, const char *text
 
     if (phase == TOPOLOGY_FORMING || phase == TOPOLOGY_LOADING)
         notify_send("STATUS=%s", text);
-    CHECK(eventfd_write(s->news_fd, 1) == 0);
+    CHECK(eventfd_write(s->internal->news_fd, 1) == 0);
 }
 
 void server_cluster_applied(void *arg, const struct topology *state, int64_t wall_ms)
@@ -248,10 +243,10 @@ static void spare_full_nodes(struct server *s)
     const struct topology *v = topology_view(s->topology);
     uint32_t me = topology_node_id(s->topology);
 
-    if (v->nodes.root == s->spared_nodes && v->partitions == s->spared_table)
+    if (v->nodes.root == s->internal->spared_nodes && v->partitions == s->internal->spared_table)
         return;
-    s->spared_nodes = v->nodes.root;
-    s->spared_table = v->partitions;
+    s->internal->spared_nodes = v->nodes.root;
+    s->internal->spared_table = v->partitions;
     for (uint32_t i = 0; v->partitions != NULL && i < v->total_partitions && i < partitions_count(s->partitions); i++) {
         const struct topo_partition *record = topo_partition_at(v, i);
         bool full = false, lagging = record != NULL && record->adding_count != 0;
@@ -277,10 +272,10 @@ void server_cluster_published(void *arg)
     captures_follow(s); /* before this view makes the node a leader */
     spare_full_nodes(s);
     server_set_snapshot_sizes(s);
-    if (__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
+    if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         member_topology_changed(s->member);
-    if (__atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE))
-        replication_topology_changed(s->replication);
+    if (__atomic_load_n(&s->internal->replicating, __ATOMIC_ACQUIRE))
+        replication_topology_changed(s->internal->replication);
 }
 
 void server_cluster_leading(void *arg, bool leading, uint64_t term)
@@ -311,26 +306,26 @@ static uint64_t unapplied(struct server *s)
     uint32_t self = topology_node_id(s->topology);
     uint64_t now = clock_mono_us();
 
-    if (s->unapplied < UNAPPLIED_FEW && s->unapplied_us != 0 && now - s->unapplied_us < 1000000)
-        return s->unapplied;
-    s->unapplied_us = now;
-    s->unapplied = 0;
+    if (s->internal->unapplied < UNAPPLIED_FEW && s->internal->unapplied_us != 0 && now - s->internal->unapplied_us < 1000000)
+        return s->internal->unapplied;
+    s->internal->unapplied_us = now;
+    s->internal->unapplied = 0;
     for (uint32_t i = 0; i < partitions_count(s->partitions); i++) {
         const struct topo_partition *record = topo_partition_at(v, i);
         struct partition *p = partitions_get(s->partitions, i);
 
         if (record == NULL || !topo_is_replica(record, self) || partition_state(p) != PARTITION_OPEN)
             continue;
-        s->unapplied += records_lacking(p);
+        s->internal->unapplied += records_lacking(p);
     }
-    return s->unapplied;
+    return s->internal->unapplied;
 }
 
 /* Full below the reserve, and until there is some room above it: leaderships are not moved to and fro. */
 static bool disk_is_full(struct server *s)
 {
-    s->disk_full = !log_store_may_grow(s->logs) || (s->disk_full && log_store_disk_left(s->logs) < (uint64_t)s->config->log_disk_reserve / 4);
-    return s->disk_full;
+    s->internal->disk_full = !log_store_may_grow(s->logs) || (s->internal->disk_full && log_store_disk_left(s->logs) < (uint64_t)s->config->log_disk_reserve / 4);
+    return s->internal->disk_full;
 }
 
 static void condition(void *arg, struct member_condition *ret)
@@ -339,7 +334,7 @@ static void condition(void *arg, struct member_condition *ret)
     uint32_t raft_ms = topology_disk_busy_ms(s->topology);
 
     ret->sync_age_ms = MAX_OF(log_store_sync_age_ms(s->logs), raft_ms); /* one disk, two who write to it */
-    ret->replication_age_ms = __atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE) ? replication_age_ms(s->replication) : 0;
+    ret->replication_age_ms = __atomic_load_n(&s->internal->replicating, __ATOMIC_ACQUIRE) ? replication_age_ms(s->internal->replication) : 0;
     ret->disk_full = disk_is_full(s);
     ret->disk_free = log_store_disk_free(s->logs);
     ret->unapplied = unapplied(s);
@@ -357,21 +352,16 @@ static void hand_over(void *arg, uint32_t partition, uint32_t to)
     struct server *s = arg;
 
     server_events_handover(s, partition);
-    if (__atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE))
-        replication_hand_over(s->replication, partition, to);
+    if (__atomic_load_n(&s->internal->replicating, __ATOMIC_ACQUIRE))
+        replication_hand_over(s->internal->replication, partition, to);
 }
 
 static void seeds(void *arg, struct buf *out)
 {
     struct server *s = arg;
 
-    if (__atomic_load_n(&s->replicating, __ATOMIC_ACQUIRE))
-        replication_put_seeds(s->replication, out);
-}
-
-bool server_has_majority(const struct server *s)
-{
-    return !server_is_clustered(s) || partitions_lease_ok(s->partitions);
+    if (__atomic_load_n(&s->internal->replicating, __ATOMIC_ACQUIRE))
+        replication_put_seeds(s->internal->replication, out);
 }
 
 static void lease_ended(void *arg)
@@ -379,7 +369,7 @@ static void lease_ended(void *arg)
     struct server *s = arg;
 
     diag_warn("this node cannot reach a majority of the cluster: it refuses writes", "hint=\"are the other nodes running, and does the network reach them? gomsgctl doctor\"");
-    if (__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
+    if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         kafka_front_lease_ended(s->kafka);
 }
 
@@ -403,7 +393,7 @@ static void timing(void *arg, struct member_timing *ret)
 
 void server_set_timing(struct server *s)
 {
-    struct replication *r = __atomic_load_n(&s->replication, __ATOMIC_ACQUIRE);
+    struct replication *r = __atomic_load_n(&s->internal->replication, __ATOMIC_ACQUIRE);
 
     if (r == NULL)
         return;
@@ -517,14 +507,14 @@ int server_start_cluster(struct server *s)
         .role_changed = role_changed,
         .arg = s,
     };
-    int err = replication_new(&o, &s->replication);
+    int err = replication_new(&o, &s->internal->replication);
 
     if (err == 0)
         err = make_member(s);
     if (err < 0)
         return err;
     server_set_timing(s);
-    resp_front_set_replication(s->resp, s->replication);
+    resp_front_set_replication(s->resp, s->internal->replication);
     bus_handle(s->bus, BUS_PUBSUB, hear_pubsub, s);
     topology_set_unclean(s->topology, log_store_power_lost(s->logs));
     bus_show_metrics(s->bus);
@@ -532,7 +522,7 @@ int server_start_cluster(struct server *s)
     if (err < 0)
         return err;
     member_start(s->member);
-    __atomic_store_n(&s->members_run, true, __ATOMIC_RELEASE);
+    __atomic_store_n(&s->internal->members_run, true, __ATOMIC_RELEASE);
     return 0;
 }
 
@@ -550,20 +540,20 @@ int server_cluster_news(struct server *s)
         return strncmp(g.text, TOPO_REMOVED_TEXT, strlen(TOPO_REMOVED_TEXT)) == 0 ? ERR_FENCED : ERR_FOREIGN;
     }
     topology_cluster_id(s->topology, cluster);
-    if (!s->recovering && memcmp(cluster, none, 16) != 0) {
-        if (!s->cluster_known) {
+    if (!s->internal->recovering && memcmp(cluster, none, 16) != 0) {
+        if (!s->internal->cluster_known) {
             err = log_store_set_cluster(s->logs, cluster);
             if (err < 0) {
                 diag_error("the cluster's id cannot be written", "err=\"%s\"", err_text(err));
                 return err;
             }
             partitions_set_cluster(s->partitions, cluster);
-            s->cluster_known = true;
+            s->internal->cluster_known = true;
         }
         server_recover(s);
     }
-    s->member_of_cluster = g.phase == TOPOLOGY_MEMBER;
-    if (s->member_of_cluster)
+    s->internal->member_of_cluster = g.phase == TOPOLOGY_MEMBER;
+    if (s->internal->member_of_cluster)
         log_store_power_loss_told(s->logs);
     return 0;
 }
@@ -574,9 +564,9 @@ void server_cluster_ready(struct server *s)
     struct topo_endpoint endpoints[TOPO_LISTENERS];
 
     resp_front_users_changed(s->resp, true);
-    replication_start(s->replication);
-    __atomic_store_n(&s->replicating, true, __ATOMIC_RELEASE);
-    replication_topology_changed(s->replication); /* what was published in between */
+    replication_start(s->internal->replication);
+    __atomic_store_n(&s->internal->replicating, true, __ATOMIC_RELEASE);
+    replication_topology_changed(s->internal->replication); /* what was published in between */
     member_serve(s->member);
     server_endpoints(s, endpoints);
     topology_set_endpoints(s->topology, endpoints);
@@ -591,15 +581,15 @@ static void take_turn(struct worker *w, void *arg)
 void server_leave_cluster(struct server *s)
 {
     /* Clients are told where to go on by those who lead then, instead of by a failure. */
-    if (s->replicating)
-        replication_leave(s->replication, HAND_OVER_MS);
+    if (s->internal->replicating)
+        replication_leave(s->internal->replication, HAND_OVER_MS);
     server_events_stop(s); /* its clients hear who leads now */
     if (s->topology != NULL)
         topology_give_up_leading(s->topology, GIVE_UP_MS);
-    if (s->members_run)
+    if (s->internal->members_run)
         member_stop(s->member);
-    if (s->replicating)
-        replication_stop(s->replication);
+    if (s->internal->replicating)
+        replication_stop(s->internal->replication);
     amqp_front_leave_cluster(s->amqp);
     kafka_front_end_rpcs(s->kafka);
     topology_leave(s->topology);

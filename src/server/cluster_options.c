@@ -157,17 +157,17 @@ void server_follow_shared(struct server *s)
     const struct topology *v = topology_view(s->topology);
     uint64_t now = clock_mono_us();
 
-    if (v->configs.root != s->shared_root || v->replication_factor != s->shared_factor ||
-        v->min_insync != s->shared_min_insync) {
-        s->shared_root = v->configs.root;
-        s->shared_factor = v->replication_factor;
-        s->shared_min_insync = v->min_insync;
-        s->shared_settled_us = 0;
+    if (v->configs.root != s->internal->shared_root || v->replication_factor != s->internal->shared_factor ||
+        v->min_insync != s->internal->shared_min_insync) {
+        s->internal->shared_root = v->configs.root;
+        s->internal->shared_factor = v->replication_factor;
+        s->internal->shared_min_insync = v->min_insync;
+        s->internal->shared_settled_us = 0;
         each_shared(s, follow);
     }
     if (topology_is_leading(s->topology) && v->partitions != NULL &&
-        (s->shared_settled_us == 0 || now - s->shared_settled_us > SETTLE_AGAIN_US)) {
-        s->shared_settled_us = now;
+        (s->internal->shared_settled_us == 0 || now - s->internal->shared_settled_us > SETTLE_AGAIN_US)) {
+        s->internal->shared_settled_us = now;
         each_shared(s, settle);
     }
 }

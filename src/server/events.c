@@ -191,31 +191,31 @@ void server_events_start(struct server *s)
     ev->channel = ev->own_queues = ev->shared_queues = topo_events_end();
     events_leaders_init(&ev->leaders, s);
     CHECK(thread_start(&ev->thread, "events", run, ev) == 0);
-    __atomic_store_n(&s->events, ev, __ATOMIC_RELEASE);
+    __atomic_store_n(&s->internal->events, ev, __ATOMIC_RELEASE);
 }
 
 void server_events_stop(struct server *s)
 {
-    if (s->events == NULL)
+    if (s->internal->events == NULL)
         return;
-    __atomic_store_n(&s->events->stopping, true, __ATOMIC_RELEASE);
+    __atomic_store_n(&s->internal->events->stopping, true, __ATOMIC_RELEASE);
     topo_events_wake();
-    CHECK(pthread_join(s->events->thread, NULL) == 0);
+    CHECK(pthread_join(s->internal->events->thread, NULL) == 0);
 }
 
 void server_events_free(struct server *s)
 {
-    if (s->events != NULL)
-        events_leaders_fini(&s->events->leaders);
-    mem_free(s->events);
-    s->events = NULL;
+    if (s->internal->events != NULL)
+        events_leaders_fini(&s->internal->events->leaders);
+    mem_free(s->internal->events);
+    s->internal->events = NULL;
     topo_events_close();
 }
 
 /* Several at once are one beginning to a client. */
 void server_events_handover(struct server *s, uint32_t partition)
 {
-    struct server_events *ev = __atomic_load_n(&s->events, __ATOMIC_ACQUIRE);
+    struct server_events *ev = __atomic_load_n(&s->internal->events, __ATOMIC_ACQUIRE);
 
     if (ev == NULL)
         return;

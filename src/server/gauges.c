@@ -7,9 +7,8 @@
 #include "partition/partition.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
-#include "server/status/outbox_stats.h"
+#include "server/status/status.h"
 #include "server/internal.h"
-#include "server/status/node_stats.h"
 
 static double up(void *arg)
 {
@@ -252,8 +251,8 @@ static double kafka_connections(void *arg)
         struct server *s = arg;                           \
         struct replication_totals t = {0};                \
                                                           \
-        if (s->replication != NULL)                       \
-            replication_totals(s->replication, &t);       \
+        if (s->internal->replication != NULL)                       \
+            replication_totals(s->internal->replication, &t);       \
         return (double)t.member / (unit);                 \
     }
 REPLICATION(partitions_led, led, 1)
@@ -398,7 +397,7 @@ static void put_lag(struct server *s, struct buf *out, const char *name, struct 
 {
     struct replica_info replicas[TOPO_REPLICAS_MAX];
     bool seconds = strstr(name, "seconds") != NULL;
-    unsigned n = s->replication == NULL ? 0 : replication_replicas(s->replication, partition_index(p), replicas, TOPO_REPLICAS_MAX);
+    unsigned n = s->internal->replication == NULL ? 0 : replication_replicas(s->internal->replication, partition_index(p), replicas, TOPO_REPLICAS_MAX);
 
     for (unsigned i = 0; i < MIN_OF(n, (unsigned)TOPO_REPLICAS_MAX); i++) {
         buf_printf(out, "%s{partition=\"%u\",node=\"%u\"} ", name, partition_index(p), replicas[i].node_id);

@@ -2,68 +2,24 @@
 #ifndef GM_SERVER_INTERNAL_H
 #define GM_SERVER_INTERNAL_H
 
-#include <jansson.h>
-#include <stdbool.h>
-
-#include "cluster/bus/bus.h"
-#include "cluster/login/login.h"
-#include "cluster/topology/topology.h"
-#include "config/config.h"
-#include "io/listener.h"
-#include "log/log.h"
-#include "partition/partition.h"
 #include "protocols/http/http.h"
-#include "protocols/resp/admin.h"
-#include "server/common/budgets.h"
-#include "stream/stream.h"
+#include "server/common/context.h"
 
-#define SERVER_LISTENERS_MAX 128
-
-enum server_state { SERVER_STARTING, SERVER_RECOVERING, SERVER_READY, SERVER_STOPPING };
-
-
-struct server_listener {
-    struct listener *listener; /* owned */
-    const char *protocol;      /* "resp", "kafka", "amqp", "ctl" */
-    bool tls;
-};
-
-struct server {
-    struct config *config; /* borrowed */
+/* The state that the subfolders do not see. */
+struct server_internal {
+    struct server *server;   /* borrowed */
     const char *config_file; /* borrowed; NULL: none */
-    struct workers *workers;
-    struct bus *bus; /* NULL: a node alone, as the next */
     struct replication *replication;
-    struct member *member;
     bool replicating, members_run; /* atomic: they were started */
-    struct topology_store *topology;
-    struct logins *logins;
-    struct log_store *logs;
-    struct partitions *partitions;
-    struct stream_table *streams;
     struct http *http;
-    uint16_t http_ports[2]; /* plain and with TLS, 0: none; they outlive `http` */
-    struct api *api;        /* the management API's part in the cluster */
-    struct monitor *monitor; /* what /metrics has to wait for */
-    struct tls *tls; /* NULL: the node has no certificate */
     struct kv_forms forms; /* CONFIG SET changes them */
     uint32_t heeded;       /* atomic: RESP connections that are told of changes */
-    struct resp_front *resp;
-    struct kafka_front *kafka;
-    struct amqp_front *amqp;
+    struct cleaner *cleaner;
     struct relays *relays;
-    struct admin *admin;
-    struct kafka_cleaner *cleaner;
     struct server_policies *policies;
-    struct captures *captures; /* atomic */
     struct server_audit *audit; /* NULL: off */
     struct server_events *events; /* NULL until the node is ready */
-    struct server_listener listeners[SERVER_LISTENERS_MAX];
-    unsigned listener_count; /* atomic: grows while the node serves */
-    enum server_state state; /* atomic */
-    uint64_t started_us;
     uint64_t recovery_us;
-    uint32_t recovered;      /* atomic: partitions done */
     int lock_fd;             /* data_dir/gomsgd.pid */
     int recovered_fd;        /* eventfd: recovery is over */
     int news_fd;             /* eventfd: the topology's phase changed */
@@ -81,18 +37,12 @@ struct server {
     uint64_t memory_there; /* what the machine or the cgroup has */
     struct io_timer memory_timer;
     bool told_memory; /* worker 0's: that memory is short */
-    struct server_budgets budgets;
-    struct sinks *sinks; /* topics that set keys */
 };
 
 void server_recover(struct server *s); /* begins it; once */
-/* What probes and systemd are told; *ret_state: in words. Any thread. */
-bool server_is_ready(struct server *s, const char **ret_state);
 const char *server_state_text(const struct server *s); /* "starting", "recovering", …, "without a majority"; any thread */
 
 /* ---- cluster.c: what a node of a cluster does beside; all on the main thread unless it says otherwise ------------------------- */
-bool server_is_clustered(const struct server *s);
-bool server_has_majority(const struct server *s); /* this node's lease runs, or it is alone; any thread */
 bool server_has_only_copy(void *arg, uint32_t partition); /* partitions_options.only_copy */
 int server_open_bus(struct server *s);
 void server_set_timing(struct server *s); /* replication's, of the configuration; any thread */
@@ -111,6 +61,10 @@ void server_cluster_phase(void *arg, enum topology_phase phase, const char *text
 void server_cluster_published(void *arg);
 void server_cluster_applied(void *arg, const struct topology *state, int64_t wall_ms);
 void server_cluster_leading(void *arg, bool leading, uint64_t term);
+
+/* ---- cleaner.c: the thread that compacts topics ---- */
+struct cleaner *cleaner_start(struct server *s);
+void cleaner_stop(struct cleaner *c); /* aborts a running pass; NULL is fine */
 
 /* ---- policies.c ---------------------------------------------------------------------------------------------------------- */
 struct server_policies *server_policies_new(struct server *s);
@@ -143,13 +97,6 @@ void server_audit_reopen(struct server *s);
 void server_audit_leave(struct server *s); /* the topic gets no more: before the partitions stop */
 void server_audit_stop(struct server *s);
 
-/* ---- corruption.c ----------------------------------------------------------------------------------------------------------- */
-typedef void server_damage_fn(void *arg, const char *what); /* a sentence; `fn` may call nothing of a log */
-/* Tells of what is out of service since its data is damaged and there is no other copy; how many there are. `v`: pinned. */
-unsigned server_damage(struct server *s, const struct topology *v, server_damage_fn *fn, void *arg);
-
-bool server_partition_is_lost(const struct server *s, const struct topology *v, uint32_t partition);
-
 /* ---- admin.c: the thread behind GOMSG -------------------------------------------------------------------------------- */
 struct admin;
 struct admin *admin_new(struct server *s);
@@ -161,9 +108,6 @@ void admin_submit(void *arg, struct resp_admin_call *call);
 /* Whether a verb has this name in rules ("cluster.drain", "*"), or one that begins so. ret may be NULL. */
 bool admin_has_verb(struct slice name, bool is_prefix, enum access_verb *ret);
 
-/* A verb's handler: on the admin thread, which may block. Returns the answer (owned), or NULL with the error's text in `why`. */
-typedef json_t *admin_handler(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
-
 /* admin_show.c */
 json_t *admin_status(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_partitions(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -172,8 +116,6 @@ json_t *admin_topics(struct server *s, unsigned argc, const struct slice *argv, 
 json_t *admin_queues(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_connections(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_version(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
-/* admin_recover.c */
-json_t *admin_cluster_recover(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 /* admin_cluster.c */
 json_t *admin_cluster_form(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_cluster_group(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -189,13 +131,6 @@ json_t *admin_cluster_undrain(struct server *s, unsigned argc, const struct slic
 json_t *admin_cluster_remove(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 /* admin_doctor.c */
 json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
-/* admin_acl.c */
-admin_handler admin_acl_list, admin_acl_add, admin_acl_delete, admin_acl_explain;
-admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_permission_clear_topic;
-/* admin_policy.c */
-admin_handler admin_policy_list, admin_policy_set, admin_policy_clear, admin_policy_explain;
-admin_handler admin_operator_policy_list, admin_operator_policy_set, admin_operator_policy_clear;
-admin_handler admin_limit_list, admin_limit_change, admin_vhost_queue_type;
 /* admin_change.c */
 json_t *admin_config_get(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_config_set(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
@@ -217,8 +152,6 @@ json_t *admin_user_delete(struct server *s, unsigned argc, const struct slice *a
 json_t *admin_shutdown(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_snapshot(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 
-json_t *admin_json_slice(struct slice s); /* a JSON string; bytes that are not UTF-8 become U+FFFD */
-
 /* ---- change.c: what a change of the topology means for the engines ------------------------------------------------------- */
 void server_topology_changed(void *arg, const struct topology_change *change); /* a topology_options.changed; arg is the server */
 
@@ -239,15 +172,8 @@ void server_listen_failed(const char *protocol, bool tls, const char *address, i
 int server_open_tls(struct server *s);
 void server_reload_tls(struct server *s);
 void server_register_tls_gauges(struct server *s);
-/* admin_tls.c */
-json_t *admin_check_certificates(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
-void server_check_tls(struct server *s, json_t *out); /* the doctor's findings */
 
 /* ---- gauges.c ------------------------------------------------------------------------------------------------------------- */
 void server_register_gauges(struct server *s);
-
-/* Connections of a protocol, over its listeners. Any thread. */
-uint32_t server_connections(struct server *s, const char *protocol);
-
 
 #endif

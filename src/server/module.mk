@@ -2,17 +2,16 @@ noinst_LIBRARIES += libserver.a
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 libserver_a_SOURCES = \
 	%D%/admin.c %D%/admin_change.c %D%/admin_cluster.c %D%/admin_doctor.c %D%/admin_member.c \
-	%D%/admin_show.c %D%/audit.c %D%/change.c %D%/cleaner.c %D%/cleaner.h %D%/cluster.c \
-	%D%/cluster_options.c %D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c %D%/gauges.c \
-	%D%/internal.h %D%/notify.c %D%/notify.h %D%/policies.c %D%/queues.c %D%/redis_streams.c \
-	%D%/redis_streams.h %D%/security.c %D%/server.c %D%/server.h %D%/snapshot_sizes.c \
-	%D%/snapshot_sizes.h %D%/sweep.c %D%/tls.c
+	%D%/admin_show.c %D%/audit.c %D%/change.c %D%/cleaner.c %D%/cluster.c %D%/cluster_options.c \
+	%D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c %D%/gauges.c %D%/internal.h \
+	%D%/notify.c %D%/notify.h %D%/policies.c %D%/queues.c %D%/redis_streams.c %D%/redis_streams.h \
+	%D%/security.c %D%/server.c %D%/server.h %D%/snapshot_sizes.c %D%/snapshot_sizes.h %D%/sweep.c \
+	%D%/tls.c
 libserver_a_SOURCES += \
-	%D%/admin/admin_acl.c %D%/admin/admin_backup.c %D%/admin/admin_backup.h %D%/admin/admin_check.c \
-	%D%/admin/admin_groups.c %D%/admin/admin_jobs.c %D%/admin/admin_moves.c %D%/admin/admin_moves.h \
-	%D%/admin/admin_policy.c %D%/admin/admin_recover.c %D%/admin/admin_tls.c %D%/admin/admin_why.c \
-	%D%/admin/backup_point.c %D%/admin/backup_point.h %D%/admin/doctor_access.c \
-	%D%/admin/doctor_access.h
+	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_backup.c %D%/admin/admin_check.c \
+	%D%/admin/admin_groups.c %D%/admin/admin_jobs.c %D%/admin/admin_moves.c %D%/admin/admin_policy.c \
+	%D%/admin/admin_recover.c %D%/admin/admin_tls.c %D%/admin/admin_why.c %D%/admin/backup_point.c \
+	%D%/admin/backup_point.h %D%/admin/doctor_access.c
 libserver_a_SOURCES += \
 	%D%/api/api.h %D%/api/binding.c %D%/api/clients.c %D%/api/console.c %D%/api/console.h \
 	%D%/api/console_keys.c %D%/api/console_stats.c %D%/api/console_topics.c %D%/api/dispatch.c \
@@ -26,7 +25,8 @@ libserver_a_SOURCES += \
 	%D%/capture/private.h %D%/capture/record.c %D%/capture/snapshot.c %D%/capture/subcommands.c \
 	%D%/capture/tap.c
 libserver_a_SOURCES += \
-	%D%/common/budgets.c %D%/common/budgets.h %D%/common/system_limits.c %D%/common/system_limits.h
+	%D%/common/budgets.c %D%/common/budgets.h %D%/common/context.c %D%/common/context.h \
+	%D%/common/json.c %D%/common/system_limits.c %D%/common/system_limits.h
 libserver_a_SOURCES += \
 	%D%/monitor/collector.c %D%/monitor/kafka.c %D%/monitor/lag.c %D%/monitor/monitor.h \
 	%D%/monitor/page.c %D%/monitor/rabbitmq.c %D%/monitor/redis.c
@@ -38,10 +38,10 @@ libserver_a_SOURCES += \
 	%D%/sink/sink_reader.c %D%/sink/sink_store.c %D%/sink/sink_window.c %D%/sink/sinks.c
 libserver_a_SOURCES += \
 	%D%/status/corruption.c %D%/status/exchange_stats.c %D%/status/groups.c %D%/status/groups.h \
-	%D%/status/json_row.c %D%/status/json_row.h %D%/status/node_query.c %D%/status/node_query.h \
-	%D%/status/node_stats.c %D%/status/node_stats.h %D%/status/outbox_stats.c %D%/status/outbox_stats.h \
-	%D%/status/queue_counts.c %D%/status/queue_index.c %D%/status/queue_index.h %D%/status/rates.c \
-	%D%/status/rates.h %D%/status/samples.c
+	%D%/status/json_row.c %D%/status/json_row.h %D%/status/node_info.c %D%/status/node_query.c \
+	%D%/status/node_query.h %D%/status/node_stats.c %D%/status/outbox_stats.c %D%/status/queue_counts.c \
+	%D%/status/queue_index.c %D%/status/queue_index.h %D%/status/rates.c %D%/status/rates.h \
+	%D%/status/samples.c %D%/status/status.h
 
 sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c

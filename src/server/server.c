@@ -38,7 +38,6 @@
 #include "protocols/resp/streams/topic_streams.h"
 #include "server/api/api.h"
 #include "server/capture/capture.h"
-#include "server/cleaner.h"
 #include "server/events.h"
 #include "server/internal.h"
 #include "server/common/system_limits.h"
@@ -48,6 +47,7 @@
 #include "server/sink/sink.h"
 #include "server/redis_streams.h"
 #include "server/snapshot_sizes.h"
+#include "server/status/status.h"
 
 static const char *state_name(enum server_state state)
 {
@@ -101,16 +101,16 @@ static int lock_data_dir(struct server *s)
         diag_error("the data directory cannot be created", "dir=%s option=node.data_dir err=\"%s\"", s->config->node_data_dir, err_text(err));
         goto done;
     }
-    s->lock_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
-    if (s->lock_fd < 0) {
+    s->internal->lock_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
+    if (s->internal->lock_fd < 0) {
         int errnum = errno;
 
         err = err_from_errno(errnum);
         diag_error("the data directory cannot be used", "file=%s option=node.data_dir err=\"%s\"", path, strerror(errnum));
         goto done;
     }
-    if (flock(s->lock_fd, LOCK_EX | LOCK_NB) < 0) {
-        if (pread(s->lock_fd, text, sizeof(text) - 1, 0) < 0)
+    if (flock(s->internal->lock_fd, LOCK_EX | LOCK_NB) < 0) {
+        if (pread(s->internal->lock_fd, text, sizeof(text) - 1, 0) < 0)
             text[0] = '\0';
         diag_error("the data directory is in use by another gomsgd", "dir=%s pid=%.*s", s->config->node_data_dir,
                    (int)strcspn(text, "\n"), text);
@@ -119,7 +119,7 @@ static int lock_data_dir(struct server *s)
     }
     log_spare_give(s->config->node_data_dir);
     snprintf(text, sizeof(text), "%ld\n", (long)getpid());
-    if (ftruncate(s->lock_fd, 0) < 0 || pwrite(s->lock_fd, text, strlen(text), 0) < 0)
+    if (ftruncate(s->internal->lock_fd, 0) < 0 || pwrite(s->internal->lock_fd, text, strlen(text), 0) < 0)
         err = err_from_errno(errno);
 done:
     mem_free(path);
@@ -221,7 +221,7 @@ static void elect(void *arg, uint32_t partition, bool unclean)
 {
     struct server *s = arg;
 
-    if (__atomic_load_n(&s->members_run, __ATOMIC_ACQUIRE))
+    if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         member_elect(s->member, partition, unclean);
 }
 
@@ -257,18 +257,6 @@ static int on_first_worker(struct server *s, int (*fn)(struct server *s))
 
     workers_run_each(s->workers, run_on_first, &o);
     return o.err;
-}
-
-uint32_t server_connections(struct server *s, const char *protocol)
-{
-    unsigned count = __atomic_load_n(&s->listener_count, __ATOMIC_ACQUIRE);
-    uint32_t n = 0;
-
-    for (unsigned i = 0; i < count; i++) {
-        if (strcmp(s->listeners[i].protocol, protocol) == 0)
-            n += listener_connections(s->listeners[i].listener);
-    }
-    return n;
 }
 
 /* The front is there before the first partition is. */
@@ -337,7 +325,7 @@ enum { MEMORY_LOOK_MS = 100 };
  * not take more says so first. */
 static void look_at_memory(struct worker *w, struct io_timer *t)
 {
-    struct server *s = CONTAINER_OF(t, struct server, memory_timer);
+    struct server *s = CONTAINER_OF(t, struct server_internal, memory_timer)->server;
     uint64_t used, limit = budget_limit();
     bool is_short;
 
@@ -345,16 +333,16 @@ static void look_at_memory(struct worker *w, struct io_timer *t)
     budget_look();
     used = budget_used();
     is_short = budget_is_short();
-    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_RECOVERING && used > s->memory_there / 16 * 15) {
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_RECOVERING && used > s->internal->memory_there / 16 * 15) {
         diag_error("the data does not fit in memory; the node exits", "recovered=%u of=%u used_mib=%llu there_mib=%llu",
-                   __atomic_load_n(&s->recovered, __ATOMIC_RELAXED), partitions_count(s->partitions), MIB(used), MIB(s->memory_there));
+                   __atomic_load_n(&s->recovered, __ATOMIC_RELAXED), partitions_count(s->partitions), MIB(used), MIB(s->internal->memory_there));
         _exit(EXIT_FAILURE); /* as if killed now, which costs nothing that was acknowledged */
     }
     if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY)
         budgets_update(s);
-    if (is_short == s->told_memory)
+    if (is_short == s->internal->told_memory)
         return;
-    s->told_memory = is_short;
+    s->internal->told_memory = is_short;
     if (is_short)
         DIAG_EVERY(DIAG_WARN, "memory is low: writes that add data are refused", "used_mib=%llu limit_mib=%llu option=node.memory_limit", MIB(used), MIB(limit));
     else
@@ -397,7 +385,7 @@ static bool is_about_to_lead(struct server *s)
 {
     bool only;
 
-    if (!server_is_clustered(s) || clock_mono_us() > s->started_us + s->recovery_us + FIRST_LEAD_US)
+    if (!server_is_clustered(s) || clock_mono_us() > s->started_us + s->internal->recovery_us + FIRST_LEAD_US)
         return false;
     only = topology_pin(s->topology)->nodes.count == 1;
     topology_unpin(s->topology);
@@ -407,7 +395,7 @@ static bool is_about_to_lead(struct server *s)
     return false;
 }
 
-bool server_is_ready(struct server *s, const char **ret_state)
+static bool server_is_ready(struct server *s, const char **ret_state)
 {
     enum server_state state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
 
@@ -470,15 +458,15 @@ static int open_http(struct server *s)
     o.admit = api_admit;
     o.serve = api_serve;
     o.spill_dir = s->config->node_data_dir;
-    err = http_start(&o, &s->http);
+    err = http_start(&o, &s->internal->http);
     if (err < 0) {
         server_listen_failed("http", tls_failed, tls_failed || o.address == NULL ? o.tls_address : o.address, err);
         return err;
     }
-    s->http_ports[0] = http_port(s->http);
-    s->http_ports[1] = http_tls_port(s->http);
-    say_http("http", o.address, http_port(s->http));
-    say_http("http_tls", o.tls_address, http_tls_port(s->http));
+    s->http_ports[0] = http_port(s->internal->http);
+    s->http_ports[1] = http_tls_port(s->internal->http);
+    say_http("http", o.address, http_port(s->internal->http));
+    say_http("http_tls", o.tls_address, http_tls_port(s->internal->http));
     return 0;
 }
 
@@ -569,10 +557,10 @@ static int open_engines(struct server *s)
         .left_arg = s,
         .kv = {.lapsed = server_key_lapsed,
                .lapsed_arg = s,
-               .shared = &s->forms,
+               .shared = &s->internal->forms,
                .changed = server_key_changed,
                .changed_arg = s,
-               .heeded = &s->heeded,
+               .heeded = &s->internal->heeded,
                .created = server_key_created,
                .created_arg = s},
     };
@@ -581,11 +569,11 @@ static int open_engines(struct server *s)
 
     static const uint8_t none[16];
 
-    kv_forms_default(&s->forms);
+    kv_forms_default(&s->internal->forms);
     if (identity_load(s->config->node_data_dir, &id) == 0)
         logs.level = id.level;
     topology_cluster_id(s->topology, logs.cluster_id);
-    s->cluster_known = memcmp(logs.cluster_id, none, 16) != 0;
+    s->internal->cluster_known = memcmp(logs.cluster_id, none, 16) != 0;
     memcpy(partitions.cluster_id, logs.cluster_id, 16);
     err = log_store_open(&logs, s->workers, &s->logs);
     if (err < 0) {
@@ -645,7 +633,7 @@ static int open_fronts(struct server *s)
         .workers = s->workers,
         .partitions = s->partitions,
         .config = s->config,
-        .config_file = s->config_file,
+        .config_file = s->internal->config_file,
         .store = s->logs,
         .admin = admin_submit,
         .cluster_mode = server_is_clustered(s),
@@ -655,8 +643,8 @@ static int open_fronts(struct server *s)
         .cast_arg = s,
         .links = server_is_clustered(s) ? server_list_links : NULL,
         .links_arg = s,
-        .forms = &s->forms,
-        .heeded = &s->heeded,
+        .forms = &s->internal->forms,
+        .heeded = &s->internal->heeded,
         .refused = server_refused_resp,
         .refused_arg = s,
     };
@@ -687,7 +675,9 @@ static int open_fronts(struct server *s)
     };
     int err;
 
-    s->api = api_new(s);
+    s->queries = node_queries_new(s);
+    node_queries_register(s->queries, API_ASK_CONSOLE, console_report);
+    node_queries_register(s->queries, API_ASK_SINKS, sinks_report);
     s->sinks = sinks_new(s);
     s->admin = admin_new(s);
     resp.admin_arg = s->admin;
@@ -697,12 +687,12 @@ static int open_fronts(struct server *s)
     resp_front_set_streams(s->resp, s->streams);
     s->kafka = kafka_front_new(&kafka);
     kafka_front_start(s->kafka);
-    s->cleaner = kafka_cleaner_start(s->kafka);
+    s->internal->cleaner = cleaner_start(s);
     if (err == 0)
         err = amqp_front_new(&amqp, &s->amqp);
     if (err == 0) {
         set_outbox_limits(s);
-        __atomic_store_n(&s->relays, relays_new(s->amqp), __ATOMIC_RELEASE);
+        __atomic_store_n(&s->internal->relays, relays_new(s->amqp), __ATOMIC_RELEASE);
     }
     return err;
 }
@@ -751,13 +741,13 @@ static void recovery_done(void *arg)
     struct server *s = arg;
 
     __atomic_store_n(&s->recovered, partitions_count(s->partitions), __ATOMIC_RELAXED);
-    CHECK(eventfd_write(s->recovered_fd, 1) == 0);
+    CHECK(eventfd_write(s->internal->recovered_fd, 1) == 0);
 }
 
 void server_recover(struct server *s)
 {
-    CHECK(!s->recovering);
-    s->recovering = true;
+    CHECK(!s->internal->recovering);
+    s->internal->recovering = true;
     partitions_recover(s->partitions, recovery_progress, recovery_done, s);
 }
 
@@ -794,7 +784,7 @@ static int become_ready(struct server *s)
         err = on_first_worker(s, open_kafka_and_amqp);
     if (err < 0)
         return err;
-    relays_start(s->relays);
+    relays_start(s->internal->relays);
     server_events_start(s);
     sinks_start(s->sinks);
     captures_start(s);
@@ -802,9 +792,9 @@ static int become_ready(struct server *s)
         resp_front_settings_changed(s->resp); /* what came in a snapshot, or before this node was in a cluster */
         server_cluster_ready(s);
     }
-    s->recovery_us = clock_mono_us() - s->started_us;
+    s->internal->recovery_us = clock_mono_us() - s->started_us;
     __atomic_store_n(&s->state, SERVER_READY, __ATOMIC_RELEASE);
-    diag_info("ready", "start_ms=%llu partitions=%u", (unsigned long long)(s->recovery_us / 1000), partitions_count(s->partitions));
+    diag_info("ready", "start_ms=%llu partitions=%u", (unsigned long long)(s->internal->recovery_us / 1000), partitions_count(s->partitions));
     return 0;
 }
 
@@ -815,11 +805,11 @@ static bool tell_ready(struct server *s)
 {
     const char *state;
 
-    if (s->told_ready || !s->served)
+    if (s->internal->told_ready || !s->internal->served)
         return true;
     if (!server_is_ready(s, &state))
         return false;
-    s->told_ready = true;
+    s->internal->told_ready = true;
     notify_send("READY=1\nSTATUS=serving");
     return true;
 }
@@ -866,7 +856,7 @@ static int serve(struct server *s, int signals, const char *file, int argc, char
     int timeout = watchdog == 0 ? -1 : (int)MAX_OF(watchdog / 1000, 1u);
 
     for (;;) {
-        struct pollfd fds[3] = {{signals, POLLIN, 0}, {s->recovered_fd, POLLIN, 0}, {s->news_fd, POLLIN, 0}};
+        struct pollfd fds[3] = {{signals, POLLIN, 0}, {s->internal->recovered_fd, POLLIN, 0}, {s->internal->news_fd, POLLIN, 0}};
         struct signalfd_siginfo info;
         eventfd_t unused;
         int n = poll(fds, 3, tell_ready(s) ? timeout : READY_LOOK_MS);
@@ -875,20 +865,20 @@ static int serve(struct server *s, int signals, const char *file, int argc, char
             return err_from_errno(errno);
         if (watchdog != 0)
             notify_send("WATCHDOG=1");
-        if (fds[1].revents != 0 && eventfd_read(s->recovered_fd, &unused) == 0)
-            s->recovery_over = true;
-        if (fds[2].revents != 0 && eventfd_read(s->news_fd, &unused) == 0) {
+        if (fds[1].revents != 0 && eventfd_read(s->internal->recovered_fd, &unused) == 0)
+            s->internal->recovery_over = true;
+        if (fds[2].revents != 0 && eventfd_read(s->internal->news_fd, &unused) == 0) {
             int err = server_cluster_news(s);
 
             if (err < 0)
                 return err;
         }
-        if (s->recovery_over && !s->served && (s->member_of_cluster || !server_is_clustered(s))) {
+        if (s->internal->recovery_over && !s->internal->served && (s->internal->member_of_cluster || !server_is_clustered(s))) {
             int err = become_ready(s);
 
             if (err < 0)
                 return err;
-            s->served = true;
+            s->internal->served = true;
         }
         if (fds[0].revents == 0 || read(signals, &info, sizeof(info)) != sizeof(info))
             continue;
@@ -946,10 +936,10 @@ static int start(struct server *s)
         return err;
     server_register_gauges(s);
     server_register_tls_gauges(s);
-    s->memory_there = budget_of_system();
+    s->internal->memory_there = budget_of_system();
     budget_set((uint64_t)s->config->node_memory_limit);
-    io_timer_init(&s->memory_timer, look_at_memory);
-    io_timer_start(workers_get(s->workers, 0), &s->memory_timer, MEMORY_LOOK_MS, MEMORY_LOOK_MS);
+    io_timer_init(&s->internal->memory_timer, look_at_memory);
+    io_timer_start(workers_get(s->workers, 0), &s->internal->memory_timer, MEMORY_LOOK_MS, MEMORY_LOOK_MS);
     err = workers_start(s->workers);
     if (err < 0)
         return err;
@@ -967,20 +957,20 @@ static void stop(struct server *s)
     notify_send("STOPPING=1");
     resp_front_stop(s->resp);
     kafka_front_stop(s->kafka);
-    kafka_cleaner_stop(s->cleaner);
+    cleaner_stop(s->internal->cleaner);
     /* What looks at listeners and partitions from other threads goes first. */
-    http_stop(s->http);
+    http_stop(s->internal->http);
     monitor_stop(s);
     metrics_gauges_clear();
     admin_stop(s->admin);
-    api_stop(s->api);
-    server_policies_stop(s->policies);
+    node_queries_stop(s->queries);
+    server_policies_stop(s->internal->policies);
     captures_stop(s);
     if (s->workers != NULL)
         on_first_worker(s, close_listeners);
     server_audit_leave(s);
     sinks_stop(s->sinks);
-    relays_stop(s->relays);
+    relays_stop(s->internal->relays);
     server_leave_cluster(s);
     partitions_stop(s->partitions);
     if (s->amqp != NULL) /* AMQP has no redirect: these words of RabbitMQ's send clients to another node */
@@ -989,17 +979,18 @@ static void stop(struct server *s)
         workers_stop(s->workers);
     partitions_join(s->partitions);
     admin_free(s->admin);
-    api_free(s->api);
+    node_queries_free(s->queries);
+    api_fini(s);
     sinks_free(s->sinks);
     topology_close(s->topology);
     if (s->workers != NULL) /* the last changes may have begun jobs, which use the fronts */
         bg_await(s->workers);
-    server_policies_free(s->policies);
+    server_policies_free(s->internal->policies);
     server_events_free(s);
     server_audit_stop(s);
-    replication_free(s->replication); /* what it proposed was answered, or never will be */
+    replication_free(s->internal->replication); /* what it proposed was answered, or never will be */
     member_free(s->member);
-    relays_free(s->relays);
+    relays_free(s->internal->relays);
     amqp_front_free(s->amqp);
     if (s->kafka != NULL)
         kafka_front_free(s->kafka);
@@ -1015,8 +1006,8 @@ static void stop(struct server *s)
         listener_unref(s->listeners[i].listener);
     workers_free(s->workers);
     tls_free(s->tls);
-    if (s->lock_fd >= 0)
-        close(s->lock_fd);
+    if (s->internal->lock_fd >= 0)
+        close(s->internal->lock_fd);
 }
 
 static void warn_of_limit(void *arg, const char *finding, const char *advice)
@@ -1027,33 +1018,45 @@ static void warn_of_limit(void *arg, const char *finding, const char *advice)
 
 int server_run(struct config *config, const char *file, int argc, char **argv)
 {
-    struct server s = {.config = config, .config_file = file, .lock_fd = -1, .started_us = clock_mono_us()};
+    static const struct server_ops ops = {
+        .is_ready = server_is_ready,
+        .state_text = server_state_text,
+        .has_subcommand = admin_has_verb,
+        .submit = admin_submit,
+        .cluster_health = admin_cluster_health,
+        .cluster_remove = admin_cluster_remove,
+        .doctor = admin_doctor,
+        .user_delete = admin_user_delete,
+    };
+    struct server_internal internal = {.config_file = file, .lock_fd = -1};
+    struct server s = {.ops = &ops, .config = config, .internal = &internal, .started_us = clock_mono_us()};
     uint8_t seed[16];
     int signals, err;
 
+    internal.server = &s;
     diag_set_level((enum diag_level)config->diag_level);
     raise_file_limit();
     clock_calibrate();
     rand_secure(seed, sizeof(seed));
     hash_seed(seed);
     signals = open_signals();
-    s.recovered_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    s.news_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    CHECK(signals >= 0 && s.recovered_fd >= 0 && s.news_fd >= 0);
+    internal.recovered_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    internal.news_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    CHECK(signals >= 0 && internal.recovered_fd >= 0 && internal.news_fd >= 0);
     if (config->node_name[0] == '\0') {
         mem_free(config->node_name);
         config->node_name = own_host_name();
     }
     diag_info("starting", "version=%s pid=%ld data_dir=%s", PACKAGE_VERSION, (long)getpid(), config->node_data_dir);
     limits_check(config, warn_of_limit, NULL);
-    s.policies = server_policies_new(&s);
+    internal.policies = server_policies_new(&s);
     err = start(&s);
     if (err == 0)
         err = serve(&s, signals, file, argc, argv);
     stop(&s);
     close(signals);
-    close(s.recovered_fd);
-    close(s.news_fd);
+    close(internal.recovered_fd);
+    close(internal.news_fd);
     diag_info("stopped", "code=%s", err_name(err));
     return err;
 }

@@ -9,7 +9,7 @@
 #include "cluster/topology/precondition.h"
 #include "cluster/topology/state.h"
 #include "protocols/resp/acl/acl_rules.h"
-#include "server/internal.h"
+#include "server/admin/admin.h"
 
 #define EVERYTHING SLICE_LIT(".*")
 /* An empty pattern of topics, which RabbitMQ reads as ^$. A rule needs a name, and tools such as Terraform
@@ -240,7 +240,7 @@ static const char *edit(const struct topology *v, bool add, const struct topo_ru
 }
 
 /* A rule that never applies is a mistake, and a denial of that kind a dangerous one. */
-static bool makes_sense(const struct topo_rule *r, uint32_t besides, struct buf *why)
+static bool makes_sense(const struct server *s, const struct topo_rule *r, uint32_t besides, struct buf *why)
 {
     uint32_t known = rule_kinds[r->kind].operations | besides;
     struct rule_hosts hosts;
@@ -250,7 +250,7 @@ static bool makes_sense(const struct topo_rule *r, uint32_t besides, struct buf 
         rule_write_operations(why, known);
     } else if (!rule_hosts_read(r->host, &hosts)) {
         buf_put_str(why, "a host must be an address, or a range such as 10.0.0.0/8 or 2001:db8::/32");
-    } else if (r->kind == RULE_VERB && !admin_has_verb(r->name, r->form == RULE_PREFIX, NULL)) {
+    } else if (r->kind == RULE_VERB && !s->ops->has_subcommand(r->name, r->form == RULE_PREFIX, NULL)) {
         buf_put_str(why,
                     "there is no such subcommand; its words are joined by dots, as in verb:cluster.drain");
     }
@@ -268,7 +268,7 @@ static json_t *change(struct server *s, bool add, unsigned argc, const struct sl
     if (argc - deny < 3) {
         buf_put_str(why, "a rule is USER OPERATION RESOURCE");
     } else if (rule_parse(argv + deny, argc - deny, false, &space, &rule, why) &&
-               (!add || makes_sense(&rule, MAY_ALL, why))) {
+               (!add || makes_sense(s, &rule, MAY_ALL, why))) {
         const char *wrong;
 
         rule.deny = deny;
@@ -326,7 +326,7 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
     struct topo_rule r;
     json_t *answer;
 
-    if (!rule_parse(argv, argc, true, NULL, &r, why) || !makes_sense(&r, 0, why))
+    if (!rule_parse(argv, argc, true, NULL, &r, why) || !makes_sense(s, &r, 0, why))
         return NULL;
     /* Without "from" the client is on some other machine, which no rule names. */
     (void)rule_hosts_read(slice_eq(r.host, RULE_ANY) ? SLICE_LIT("::") : r.host, &hosts);
@@ -338,7 +338,7 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
                                  .host = hosts.address};
     q.local = peer_ip_is_local(q.host) && CONFIG_GET(s->config, security_trust_loopback);
     if (r.kind == RULE_VERB)
-        (void)admin_has_verb(r.name, false, &q.verb);
+        (void)s->ops->has_subcommand(r.name, false, &q.verb);
     v = topology_pin(s->topology);
     (void)acl_rules_of(&line, v, r.user);
     acl_rules_bind(&line, v, r.user);

@@ -1,4 +1,4 @@
-/* See admin_backup.h.
+/* `GOMSG backup`: the steps of cluster/backup/steps.h, and the backups in progress on this node.
  *
  *     begun --hold--> held --cut--> cut --resume--> resumed --finish--> finished
  *
@@ -6,7 +6,7 @@
  * hold that lasts too long, and sessions that nobody uses or whose links keep a filling disk from being freed.
  *
  * Locks: `steps` (the sessions; held during a step), then `watch` (the hold; never held for long). */
-#include "server/admin/admin_backup.h"
+#include "server/admin/admin.h"
 
 #include "base/clock.h"
 #include "base/crc32c.h"

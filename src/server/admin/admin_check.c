@@ -3,8 +3,9 @@
 #include <stdarg.h>
 
 #include "base/clock.h"
+#include "server/admin/admin.h"
 #include "server/status/groups.h"
-#include "server/status/node_stats.h"
+#include "server/status/status.h"
 
 enum { REASONS_MAX = 20, NODE_STATS_LEVEL = 5 /* from which every node answers for its statistics */ };
 
@@ -33,13 +34,13 @@ static json_t *unless_failed(json_t *rows, const char *finding)
 json_t *admin_check_alive(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     (void)argc, (void)argv, (void)why;
-    return judge(NULL, true, "the node answers, and is %s", server_state_text(s));
+    return judge(NULL, true, "the node answers, and is %s", s->ops->state_text(s));
 }
 
 json_t *admin_check_ready(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     const char *state;
-    bool ready = server_is_ready(s, &state);
+    bool ready = s->ops->is_ready(s, &state);
 
     (void)argc, (void)argv, (void)why;
     return judge(NULL, ready, "the node is %s", state);
@@ -188,7 +189,7 @@ json_t *admin_check_quorum_critical(struct server *s, unsigned argc, const struc
 
 json_t *admin_check_healthy(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    json_t *health = admin_cluster_health(s, argc, argv, why), *reason;
+    json_t *health = s->ops->cluster_health(s, argc, argv, why), *reason;
     bool healthy = node_stats_flag(health, "healthy");
     json_t *rows = judge(NULL, healthy, "the cluster is %s", healthy ? "healthy" : "not healthy");
     size_t i;

@@ -5,7 +5,8 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "protocols/kafka/coordinator/group_list.h"
-#include "server/api/request.h"
+#include "server/admin/admin.h"
+#include "server/status/status.h"
 #include "server/status/groups.h"
 
 enum { RESET_PLACES_MAX = 20000, GROUP_ID_MAX = 1024 };

@@ -7,7 +7,7 @@
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
 #include "config/size.h"
-#include "server/admin/admin_moves.h"
+#include "server/admin/admin.h"
 
 enum { THROTTLE_MIN = 64 << 10, MOVES_LEVEL = 5 };
 
@@ -203,7 +203,7 @@ json_t *admin_cluster_forget(struct server *s, unsigned argc, const struct slice
     bool may = node_arg(v, argv[0], &n, why) && !is_missed(v, n, why);
 
     topology_unpin(s->topology);
-    return may ? admin_cluster_remove(s, argc, argv, why) : NULL;
+    return may ? s->ops->cluster_remove(s, argc, argv, why) : NULL;
 }
 
 /* ---- balance and throttle ---- */

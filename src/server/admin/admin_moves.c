@@ -1,6 +1,6 @@
 /* GOMSG cluster moves and plan: what moves and what will, as any node works it out from its view. The leaders
  * are asked how far the copies are. */
-#include "server/admin/admin_moves.h"
+#include "server/admin/admin.h"
 
 #include "base/mem.h"
 #include "cluster/member/move_forecast.h"

@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "cluster/topology/precondition.h"
 #include "protocols/amqp/policy.h"
-#include "server/internal.h"
+#include "server/admin/admin.h"
 
 /* RabbitMQ's text has a heading and blank lines. */
 static void keep_reason(struct buf *why)

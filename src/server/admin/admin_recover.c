@@ -10,7 +10,7 @@
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/topology/commands.h"
-#include "server/internal.h"
+#include "server/admin/admin.h"
 
 enum { STEP_MS = 100, PATIENCE_MS = 20000 };
 

@@ -5,7 +5,7 @@
 
 #include "base/clock.h"
 #include "io/tls.h"
-#include "server/internal.h"
+#include "server/admin/admin.h"
 
 enum { DAY_S = 86400, WARN_DAYS = 30, LINKS_MAX = 256 };
 

@@ -5,8 +5,9 @@
 
 #include "cluster/bus/bus.h"
 #include "protocols/amqp/stats/client_list.h"
+#include "server/admin/admin.h"
 #include "server/status/groups.h"
-#include "server/status/node_stats.h"
+#include "server/status/status.h"
 
 enum {
     NAMED_MAX = 5,  /* groups, and queues */
@@ -80,7 +81,7 @@ static void tell_damage(void *q, const char *what)
 
 static void look_at_writes(struct inquiry *q)
 {
-    json_t *findings = admin_doctor(q->server, 0, NULL, NULL), *row;
+    json_t *findings = q->server->ops->doctor(q->server, 0, NULL, NULL), *row;
     size_t i;
 
     json_array_foreach (findings, i, row) {
@@ -446,14 +447,14 @@ static bool has_refusal(struct server *s)
 static void tell_not_ready(struct inquiry *q)
 {
     struct server *s = q->server;
-    json_t *health = admin_cluster_health(s, 0, NULL, NULL), *reason;
+    json_t *health = s->ops->cluster_health(s, 0, NULL, NULL), *reason;
     size_t i;
 
     q->subject = "nodes";
     tell(q, "bad",
          has_refusal(s) ? "a connection between nodes is refused; gomsgctl doctor says what to do"
                         : "wait; gomsgctl status shows the progress",
-         "this node is %s and serves no clients; partitions recovered: %u", server_state_text(s),
+         "this node is %s and serves no clients; partitions recovered: %u", s->ops->state_text(s),
          __atomic_load_n(&s->recovered, __ATOMIC_RELAXED));
     json_array_foreach (json_object_get(health, "reasons"), i, reason)
         tell(q, "bad", "gomsgctl doctor checks the connections to the other nodes", "%s",

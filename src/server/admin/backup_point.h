@@ -5,7 +5,7 @@
 #define GM_SERVER_ADMIN_BACKUP_POINT_H
 
 #include "log/pin.h"
-#include "server/internal.h"
+#include "server/common/context.h"
 
 struct backup_cut;
 

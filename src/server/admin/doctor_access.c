@@ -1,4 +1,4 @@
-#include "server/admin/doctor_access.h"
+#include "server/admin/admin.h"
 
 #include "cluster/topology/acl/key_bridge.h"
 #include "cluster/topology/acl/user_scope.h"

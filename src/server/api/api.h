@@ -3,13 +3,10 @@
 #define GM_SERVER_API_API_H
 
 #include "protocols/http/call.h"
-#include "server/internal.h"
+#include "server/common/context.h"
 
-/* On the main thread: made before bus_start; stopped when no request is served any more, while
- * the workers and the bus run; freed behind the workers. NULL is fine. */
-struct api *api_new(struct server *s);
-void api_stop(struct api *a);
-void api_free(struct api *a);
+void api_fini(struct server *s);                                                /* after the last request */
+int console_report(struct server *s, struct reader *question, struct buf *out); /* a node_query_fn */
 
 /* http_options.admit and .serve; arg is the server. */
 bool api_admit(void *arg, struct http_call *call);

@@ -6,7 +6,6 @@
 #include "protocols/amqp/stats/client_list.h"
 #include "protocols/amqp/policy.h"
 #include "server/api/listing.h"
-#include "server/status/node_query.h"
 
 enum { NAME_MAX_BYTES = 300 };
 

@@ -152,7 +152,7 @@ static void run_verb(struct api_request *r, struct slice *argv, unsigned argc)
 
     memcpy(v.call.host, r->host, sizeof(v.call.host));
     CHECK(sem_init(&v.done, 0, 0) == 0);
-    admin_submit(r->server->admin, &v.call);
+    r->server->ops->submit(r->server->admin, &v.call);
     while (sem_wait(&v.done) < 0)
         continue;
     sem_destroy(&v.done);
@@ -165,19 +165,19 @@ static void run_verb(struct api_request *r, struct slice *argv, unsigned argc)
     buf_fini(&v.call.answer);
 }
 
-static const struct verb *find_verb(struct slice name)
+static const struct verb *find_verb(const struct server *s, struct slice name)
 {
     enum access_verb kind;
 
     for (const struct verb *v = verbs; v < verbs + ARRAY_LEN(verbs); v++)
         if (slice_eq(name, slice_str(v->name)))
-            return admin_has_verb(name, false, &kind) && kind == ACCESS_LOOKS ? v : NULL;
+            return s->ops->has_subcommand(name, false, &kind) && kind == ACCESS_LOOKS ? v : NULL;
     return NULL;
 }
 
 void api_console_verb(struct api_request *r)
 {
-    const struct verb *v = find_verb(r->path.name);
+    const struct verb *v = find_verb(r->server, r->path.name);
     struct slice argv[3], argument = http_call_parameter(r->call, "argument");
     unsigned argc = 0;
     size_t first;
@@ -344,15 +344,12 @@ int console_report(struct server *s, struct reader *question, struct buf *out)
     };
     unsigned kind = reader_u8(question);
     json_t *answer;
-    size_t len;
 
     if (kind == 0 || kind >= ARRAY_LEN(reporters))
         return ERR_UNSUPPORTED;
     answer = reporters[kind](s, question);
     if (answer == NULL)
         return ERR_NOT_LEADER;
-    len = json_dumpb(answer, NULL, 0, JSON_COMPACT);
-    buf_advance(out, json_dumpb(answer, (char *)buf_reserve(out, len), len, JSON_COMPACT));
-    json_decref(answer);
+    node_query_put_json(out, answer);
     return 0;
 }

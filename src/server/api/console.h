@@ -13,7 +13,7 @@
 #define GM_SERVER_API_CONSOLE_H
 
 #include "protocols/resp/acl/acl_rules.h"
-#include "server/status/node_query.h"
+#include "server/api/request.h"
 
 /* ---- origin_check.c ---- */
 /* False: its Host is a name that anybody's DNS may have pointed at this node. */
@@ -43,7 +43,6 @@ json_t *console_ask_leader(struct server *s, uint32_t partition, struct buf *que
 json_t *console_ask_all(struct server *s, struct buf *question, bool *ret_whole); /* a list */
 /* Answers with what a leader said, which it takes; "refused", "absent" and "failed" are errors. */
 void console_pass_on(struct api_request *r, json_t *answer);
-int console_report(struct server *s, struct reader *question, struct buf *out);
 
 /* This node's answers. NULL: it does not lead what was asked for, or the question is malformed. */
 typedef json_t *console_reporter(struct server *s, struct reader *question);

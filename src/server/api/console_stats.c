@@ -2,7 +2,6 @@
  * the same however many keys and queues there are. CONSOLE_PULSE has no fields. */
 #include "metrics/metrics.h"
 #include "server/api/console.h"
-#include "server/status/node_stats.h"
 
 static void put(json_t *pulse, const char *name, uint64_t number)
 {

@@ -7,6 +7,7 @@
 #include "cluster/topology/redis_stream.h"
 #include "cluster/topology/topic_place.h"
 #include "server/api/console.h"
+#include "server/api/listing.h"
 #include "stream/scan.h"
 
 enum {

@@ -1,7 +1,6 @@
 /* /api/exchanges. */
 #include "protocols/amqp/policy.h"
 #include "server/api/listing.h"
-#include "server/status/node_query.h"
 
 struct exchanges {
     struct listing listing;

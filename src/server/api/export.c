@@ -2,7 +2,8 @@
  * and none of the exchanges that every vhost has. That of one vhost does not name it. */
 #include "cluster/topology/policy/parameter.h"
 #include "protocols/amqp/stats/client_list.h"
-#include "server/status/node_query.h"
+#include "server/admin/admin.h"
+#include "server/api/request.h"
 
 struct exporting {
     struct api_request *request;

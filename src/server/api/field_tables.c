@@ -1,7 +1,7 @@
 /* AMQP's field tables as JSON and back. Whole numbers become 64 bits wide, as in RabbitMQ. */
 #include <math.h>
 
-#include "server/status/json_row.h"
+#include "server/api/request.h"
 
 enum { PLAIN_MEMBERS_MAX = 16 };
 

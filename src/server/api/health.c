@@ -2,7 +2,8 @@
 #include "base/clock.h"
 #include "io/connection_limit.h"
 #include "io/tls.h"
-#include "server/status/node_stats.h"
+#include "server/admin/admin.h"
+#include "server/api/request.h"
 
 /* `failure` NULL: it passes. Takes `more`, which may be NULL. */
 static void verdict(struct api_request *r, const char *failure, json_t *more)
@@ -197,22 +198,6 @@ void api_check_certificates(struct api_request *r)
 }
 
 /* ---- may this node be stopped? ---- */
-
-json_t *api_critical_partitions(struct server *s)
-{
-    uint32_t self = topology_node_id(s->topology);
-    const struct topology *v = topology_pin(s->topology);
-    json_t *critical = json_array();
-
-    for (uint32_t i = 0; i < v->total_partitions; i++) {
-        const struct topo_partition *p = topo_partition_at(v, i);
-
-        if (p != NULL && topo_is_insync(p, self) && topo_insync(p).count <= topo_partition_min_insync(v, p))
-            json_array_append_new(critical, json_integer(i));
-    }
-    topology_unpin(s->topology);
-    return critical;
-}
 
 /* The in-sync sets do not show a node that has just died, nor the loss of a majority. */
 static void judge_as_the_verb(struct api_request *r)

@@ -8,7 +8,7 @@
 #ifndef GM_SERVER_API_LISTING_H
 #define GM_SERVER_API_LISTING_H
 
-#include "server/status/json_row.h"
+#include "server/api/request.h"
 
 typedef void listing_fill(struct row *row, const void *item, void *arg);
 

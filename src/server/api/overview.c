@@ -1,7 +1,6 @@
 /* /api/overview, and the small routes by which tools find out what they talk to. */
 #include "protocols/amqp/stats/client_list.h"
 #include "server/api/listing.h"
-#include "server/status/node_query.h"
 
 /* RabbitMQ's flags for features that clients see: NServiceBus does not start without stream_queue. */
 static const char *const rabbitmq_flags[] = {

@@ -180,15 +180,6 @@ void api_limit_change(struct api_request *r)
 
 /* ---- the cluster's name ---- */
 
-#define CLUSTER_NAME SLICE_LIT("cluster_name")
-
-json_t *api_cluster_name(const struct topology *v)
-{
-    const struct topo_parameter *p = topo_parameter_find(v, PARAMETER_GLOBAL, SLICE_LIT(""), CLUSTER_NAME);
-
-    return p != NULL && json_is_string(p->json) ? parameter_value(p) : json_string("gomsg");
-}
-
 void api_cluster_name_get(struct api_request *r)
 {
     json_t *name = api_cluster_name(api_pin(r));

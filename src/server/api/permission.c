@@ -1,6 +1,7 @@
 /* /api/permissions and /api/topic-permissions. The latter are rules of the table (docs/security/authorization.md),
  * which the verbs of gomsgctl read and write. */
 #include "cluster/topology/commands.h"
+#include "server/admin/admin.h"
 #include "server/api/listing.h"
 
 json_t *api_permission_json(const struct topo_permission *p)

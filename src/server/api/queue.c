@@ -3,7 +3,7 @@
 #include "protocols/amqp/policy.h"
 #include "queue/queue.h"
 #include "server/api/listing.h"
-#include "server/status/node_query.h"
+#include "server/api/policy_cache.h"
 
 enum { AHEAD = PMAP_AT_ONCE, ROWS_A_PIN = 32 * AHEAD, NAME_AHEAD = 64, NODES_KEPT = 16, PLACES_KEPT = 256 };
 
@@ -351,7 +351,7 @@ static bool needs_counts(struct slice sort)
 void api_queues(struct api_request *r)
 {
     bool counted = !api_flag(r, "disable_stats") || api_flag(r, "enable_queue_totals"), by_counts;
-    struct queues qs = {.matches = api_notes_swap_matches(api_notes_of(r->server), NULL)};
+    struct queues qs = {.matches = __atomic_exchange_n(&r->server->policy_cache, NULL, __ATOMIC_ACQ_REL)};
     uint64_t *ids = NULL;
     size_t count = 0;
 
@@ -371,7 +371,7 @@ void api_queues(struct api_request *r)
     }
     mem_free(ids);
     listing_fini(&qs.listing);
-    api_matches_free(api_notes_swap_matches(api_notes_of(r->server), qs.matches));
+    api_matches_free(__atomic_exchange_n(&r->server->policy_cache, qs.matches, __ATOMIC_ACQ_REL));
     queues_fini(&qs);
 }
 
@@ -469,4 +469,9 @@ void api_queue_purge(struct api_request *r)
                          &(struct amqp_queue_purge){.queue = r->path.queue});
     if (api_amqp(r, &method))
         api_answer(r, 204, NULL);
+}
+
+void api_fini(struct server *s)
+{
+    api_matches_free(s->policy_cache);
 }

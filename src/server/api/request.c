@@ -4,13 +4,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "server/status/json_row.h"
-
-struct slice api_slice(const json_t *string)
-{
-    return slice_of(json_string_value(string), json_string_length(string));
-}
-
 bool api_is(const struct api_request *r, const char *method)
 {
     return strcmp(r->call->method, method) == 0;

@@ -5,7 +5,6 @@
  *   changes    proposals to the topology, and AMQP methods by a visit
  *   listing    rows with columns, order and pages
  *   tables     AMQP's field tables as JSON
- *   reports    what the nodes say of themselves; counts: of their queues
  *   the rest   handlers, a file a subject
  *
  * A handler runs on a thread that may block. It pins the view while it reads, never while it waits
@@ -18,6 +17,7 @@
 #include "cluster/topology/acl/audit.h"
 #include "protocols/amqp/internal_session.h"
 #include "server/api/api.h"
+#include "server/status/status.h"
 
 #define SHOWN(s) (int)MIN_OF((s).len, (size_t)255), (s).len == 0 ? "" : (const char *)(s).data
 
@@ -68,7 +68,6 @@ static inline json_t *api_text(struct slice s)
 {
     return admin_json_slice(s);
 }
-struct slice api_slice(const json_t *string); /* data NULL: it is none */
 bool api_is(const struct api_request *r, const char *method);
 bool api_flag(const struct api_request *r, const char *parameter); /* of the query: "true" */
 bool api_sees(const struct api_request *r, const struct topology *v, struct slice vhost);
@@ -160,8 +159,6 @@ json_t *api_parameter_json(const struct topo_parameter *p, bool in_own_form);
 struct row;
 void api_binding_put(struct row *row, const struct topology *v, const struct topo_binding *b,
                      bool with_vhost);
-json_t *api_cluster_name(const struct topology *v);
-json_t *api_node_name(const struct topology *v, uint32_t node); /* JSON's null: there is none */
 json_t *api_consumers_of(struct api_request *r, uint64_t queue_id);
 /* Adds the numbers of connections, channels and consumers that the user may see. */
 void api_count_clients(struct api_request *r, json_t *totals);

@@ -281,7 +281,7 @@ void api_user_delete(struct api_request *r)
 {
     if (!api_user_exists(r, r->path.user))
         api_not_found(r);
-    else if (api_verb(r, "user.delete", admin_user_delete, 1, &r->path.user))
+    else if (api_verb(r, "user.delete", r->server->ops->user_delete, 1, &r->path.user))
         api_answer(r, 204, NULL);
 }
 
@@ -294,7 +294,7 @@ void api_users_delete(struct api_request *r)
     for (size_t i = 0; i < json_array_size(names); i++) {
         struct slice name = api_slice(json_array_get(names, i));
 
-        if (api_user_exists(r, name) && !api_verb(r, "user.delete", admin_user_delete, 1, &name))
+        if (api_user_exists(r, name) && !api_verb(r, "user.delete", r->server->ops->user_delete, 1, &name))
             return;
     }
     api_answer(r, 204, NULL);

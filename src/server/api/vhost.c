@@ -3,7 +3,6 @@
 #include "cluster/topology/precondition.h"
 #include "cluster/topology/policy/parameter.h"
 #include "server/api/listing.h"
-#include "server/status/node_query.h"
 
 #define PROTECTED "protected_from_deletion"
 

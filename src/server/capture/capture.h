@@ -12,7 +12,7 @@
 #ifndef GM_SERVER_CAPTURE_CAPTURE_H
 #define GM_SERVER_CAPTURE_CAPTURE_H
 
-#include "server/internal.h"
+#include "server/common/context.h"
 
 /* When there are topology and partitions, before these are recovered. ERR_INVALID, and says why: the option
  * is wrong. */

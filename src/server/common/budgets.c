@@ -6,7 +6,7 @@
 #include "metrics/metrics.h"
 #include "partition/memory_accounting.h"
 #include "protocols/resp/admin/maxmemory.h"
-#include "server/internal.h"
+#include "server/common/context.h"
 
 enum {
     BUDGETS_LEVEL = 8, /* clusters formed earlier keep their defaults: no reserve, replicas in maxmemory */

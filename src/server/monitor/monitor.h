@@ -8,7 +8,7 @@
 #ifndef GM_SERVER_MONITOR_MONITOR_H
 #define GM_SERVER_MONITOR_MONITOR_H
 
-#include "server/internal.h"
+#include "server/common/context.h"
 
 /* ---- page.c ---- */
 void monitor_render(void *arg, struct buf *out); /* an http_options.metrics; arg is the server */

@@ -6,7 +6,7 @@
 #include "metrics/text.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "protocols/amqp/stats/publish_counters.h"
-#include "server/status/node_query.h"
+#include "server/status/status.h"
 #include "server/monitor/monitor.h"
 
 static double counted(enum metric id)

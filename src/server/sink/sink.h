@@ -15,7 +15,7 @@
 #ifndef GM_SERVER_SINK_H
 #define GM_SERVER_SINK_H
 
-#include "server/internal.h"
+#include "server/common/context.h"
 
 /* On the main thread. */
 struct sinks *sinks_new(struct server *s); /* before the workers and the bus start */

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "server/internal.h"
+#include "server/status/status.h"
 
 struct walk {
     const struct server *s;

@@ -3,7 +3,7 @@
  * and what it says now. */
 #include <stdlib.h>
 
-#include "server/status/node_query.h"
+#include "server/status/status.h"
 
 struct flow {
     uint64_t exchange_id, in, out;

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "protocols/kafka/coordinator/group_list.h"
-#include "server/status/node_query.h"
+#include "server/status/status.h"
 
 enum question { ASK_ALL, ASK_ONE, ASK_ENDS };
 

@@ -6,7 +6,7 @@
 #ifndef GM_SERVER_STATUS_GROUPS_H
 #define GM_SERVER_STATUS_GROUPS_H
 
-#include "server/internal.h"
+#include "server/common/context.h"
 
 /* {"whole": false if a coordinator or a leader did not answer, "unasked": partitions whose groups
  *  are missing, "groups": [{"name", "type": "classic", "consumer" or "share", "protocol", "state",
@@ -45,8 +45,5 @@ bool groups_read_head(struct reader *census, struct groups_head *ret); /* false:
 /* *ret_member counts from 1; 0: none has it. */
 bool groups_read_place(struct reader *census, const struct groups_head *group, struct groups_place *ret,
                        uint64_t *ret_member);
-
-/* admin_groups.c */
-admin_handler admin_groups, admin_groups_members, admin_groups_lag, admin_groups_reset, admin_groups_delete;
 
 #endif

@@ -4,7 +4,7 @@
 #define GM_SERVER_STATUS_JSON_ROW_H
 
 #include "base/decimal.h"
-#include "server/api/request.h"
+#include "server/common/context.h"
 
 struct row {
     json_t *object;
@@ -83,7 +83,7 @@ ROW_INLINE void row_put_text(struct row *row, const char *name, struct slice tex
     uint8_t *at;
 
     if (row->text == NULL || !row_text_is_plain(text)) {
-        row_put(row, name, api_text(text));
+        row_put(row, name, admin_json_slice(text));
         return;
     }
     at = row_begin_member(row, name, text.len + 2);

@@ -9,16 +9,15 @@
 #include "base/service_thread.h"
 #include "cluster/rpc/broadcast.h"
 #include "protocols/amqp/stats/client_list.h"
-#include "server/api/console.h"
 #include "server/status/groups.h"
-#include "server/sink/sink.h"
-#include "server/status/node_stats.h"
+#include "server/status/status.h"
 
 enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, REPORT_LEVEL = 3, READY_AGAIN_US = 500000 };
 
-struct api {
+struct node_queries {
     struct server *server;
     struct bus *bus; /* NULL: a standalone node */
+    node_query_fn *handlers[API_QUESTIONS];
     struct mutex lock;
     struct list questions GUARDED_BY(lock);
     unsigned waiting GUARDED_BY(lock);
@@ -43,68 +42,81 @@ static struct worker *data_worker(const struct server *s)
 
 struct api_notes *api_notes_of(const struct server *s)
 {
-    return s->api->notes;
+    return s->queries->notes;
 }
 
 /* ---- answering ---- */
 
-static void open_the_rest(struct api *a)
+void node_query_put_json(struct buf *out, json_t *answer)
 {
-    __atomic_store_n(&a->opens, true, __ATOMIC_RELAXED);
-    (void)service_thread_wake(&a->thread);
+    size_t len = json_dumpb(answer, NULL, 0, JSON_COMPACT);
+
+    buf_advance(out, json_dumpb(answer, (char *)buf_reserve(out, len), len, JSON_COMPACT));
+    json_decref(answer);
 }
 
-static void report_node(struct server *s, struct buf *out)
+static int report_counts(struct server *s, struct reader *question, struct buf *out)
 {
-    json_t *facts = api_node_facts(s);
-    size_t len = json_dumpb(facts, NULL, 0, JSON_COMPACT);
-
-    buf_advance(out, json_dumpb(facts, (char *)buf_reserve(out, len), len, JSON_COMPACT));
-    json_decref(facts);
-}
-
-static int report(struct api *a, struct slice question, struct buf *out)
-{
-    struct server *s = a->server;
-    struct reader r = reader_of(question);
-    enum api_question kind = reader_u8(&r);
-    enum amqp_client_list_depth depth = kind == API_ASK_CENSUS ? reader_u8(&r) : AMQP_CLIENT_LIST_COUNTS;
-    struct amqp_choice which = {0};
-
-    if (kind == API_ASK_CENSUS || kind == API_ASK_CLOSE) {
-        which.name = reader_lslice(&r);
-        which.user = reader_lslice(&r);
+    if (api_counts_report(s, question, out)) {
+        __atomic_store_n(&s->queries->opens, true, __ATOMIC_RELAXED);
+        (void)service_thread_wake(&s->queries->thread);
     }
+    return 0;
+}
+
+static int report_clients(struct server *s, struct reader *question, struct buf *out)
+{
+    enum amqp_client_list_depth depth = reader_u8(question);
+    struct slice name = reader_lslice(question), user = reader_lslice(question);
+
+    if (question->bad)
+        return ERR_MALFORMED;
+    amqp_client_list_take(s->amqp, &(struct amqp_choice){.name = name, .user = user}, depth, out);
+    return 0;
+}
+
+static int close_clients(struct server *s, struct reader *question, struct buf *out)
+{
+    struct slice name = reader_lslice(question), user = reader_lslice(question);
+
+    if (question->bad)
+        return ERR_MALFORMED;
+    buf_put_uvarint(out, amqp_client_list_close(s->amqp, &(struct amqp_choice){.name = name, .user = user},
+                                                reader_lslice(question)));
+    return 0;
+}
+
+static int report_node(struct server *s, struct reader *question, struct buf *out)
+{
+    (void)question;
+    node_query_put_json(out, api_node_facts(s));
+    return 0;
+}
+
+static int report_node_stats(struct server *s, struct reader *question, struct buf *out)
+{
+    (void)question;
+    node_query_put_json(out, server_own_node_stats(s));
+    return 0;
+}
+
+static int report_exchanges(struct server *s, struct reader *question, struct buf *out)
+{
+    (void)question;
+    api_notes_of_flows(s->queries->notes, s, out);
+    return 0;
+}
+
+static int report(struct node_queries *a, struct slice question, struct buf *out)
+{
+    struct reader r = reader_of(question);
+    unsigned kind = reader_u8(&r);
+
     if (r.bad)
         return ERR_MALFORMED;
-    switch (kind) {
-    case API_ASK_COUNTS:
-        if (api_counts_report(s, &r, out))
-            open_the_rest(a);
-        return 0;
-    case API_ASK_CENSUS:
-        amqp_client_list_take(s->amqp, &which, depth, out);
-        return 0;
-    case API_ASK_CLOSE:
-        buf_put_uvarint(out, amqp_client_list_close(s->amqp, &which, reader_lslice(&r)));
-        return 0;
-    case API_ASK_CONSOLE:
-        return console_report(s, &r, out);
-    case API_ASK_FLOWS:
-        api_notes_of_flows(a->notes, s, out);
-        return 0;
-    case API_ASK_GROUPS:
-        return server_groups_report(s, &r, out);
-    case API_ASK_SINKS:
-        return sinks_report(s, &r, out);
-    case API_ASK_NODE_STATS:
-        server_node_stats_report(s, out);
-        return 0;
-    case API_ASK_NODE:
-        report_node(s, out);
-        return 0;
-    }
-    return ERR_UNSUPPORTED;
+    if (kind >= API_QUESTIONS || a->handlers[kind] == NULL)
+        return ERR_UNSUPPORTED;
+    return a->handlers[kind](a->server, &r, out);
 }
 
 static void reply(struct worker *w, void *arg)
@@ -116,7 +128,7 @@ static void reply(struct worker *w, void *arg)
 }
 
 /* False: no question is waiting. */
-static bool answer_next(struct api *a)
+static bool answer_next(struct node_queries *a)
 {
     struct question *q = NULL;
 
@@ -138,7 +150,7 @@ static bool answer_next(struct api *a)
 }
 
 /* Returns when the next one is due. */
-static uint64_t note_if_due(struct api *a)
+static uint64_t note_if_due(struct node_queries *a)
 {
     if (clock_mono_us() >= a->note_due_us) {
         bool ready = __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) == SERVER_READY;
@@ -151,7 +163,7 @@ static uint64_t note_if_due(struct api *a)
 
 static uint64_t step(void *arg)
 {
-    struct api *a = arg;
+    struct node_queries *a = arg;
     uint64_t due_us = note_if_due(a);
     struct buf unused = {0};
 
@@ -166,7 +178,7 @@ static uint64_t step(void *arg)
 static void hear_question(void *arg, const struct bus_peer *from, struct bus_request *request,
                           struct slice payload)
 {
-    struct api *a = arg;
+    struct node_queries *a = arg;
     struct question *q = NULL;
 
     (void)from;
@@ -188,13 +200,20 @@ static void hear_question(void *arg, const struct bus_peer *from, struct bus_req
         bus_reply(a->bus, request, ERR_BUSY, SLICE_NONE);
 }
 
-struct api *api_new(struct server *s)
+struct node_queries *node_queries_new(struct server *s)
 {
-    struct api *a = mem_zalloc(sizeof(*a));
+    struct node_queries *a = mem_zalloc(sizeof(*a));
 
     a->server = s;
     a->notes = api_notes_new();
     a->bus = s->bus;
+    node_queries_register(a, API_ASK_COUNTS, report_counts);
+    node_queries_register(a, API_ASK_CENSUS, report_clients);
+    node_queries_register(a, API_ASK_CLOSE, close_clients);
+    node_queries_register(a, API_ASK_NODE, report_node);
+    node_queries_register(a, API_ASK_FLOWS, report_exchanges);
+    node_queries_register(a, API_ASK_GROUPS, server_groups_report);
+    node_queries_register(a, API_ASK_NODE_STATS, report_node_stats);
     mutex_init(&a->lock);
     list_init(&a->questions);
     service_thread_init(&a->thread, "reports", step, a);
@@ -204,7 +223,13 @@ struct api *api_new(struct server *s)
     return a;
 }
 
-void api_stop(struct api *a)
+void node_queries_register(struct node_queries *a, enum api_question kind, node_query_fn *handler)
+{
+    CHECK(a->handlers[kind] == NULL);
+    a->handlers[kind] = handler;
+}
+
+void node_queries_stop(struct node_queries *a)
 {
     if (a == NULL)
         return;
@@ -213,7 +238,7 @@ void api_stop(struct api *a)
         continue;
 }
 
-void api_free(struct api *a)
+void node_queries_free(struct node_queries *a)
 {
     if (a == NULL)
         return;
@@ -242,7 +267,7 @@ static void query_send(struct worker *w, void *broadcast)
 
 void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret)
 {
-    struct query q = {.broadcast = {.bus = s->api->bus,
+    struct query q = {.broadcast = {.bus = s->queries->bus,
                                     .type = BUS_REPORT,
                                     .request = *question,
                                     .timeout_ms = ANSWER_MS,
@@ -265,7 +290,7 @@ void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct 
     if (others_can && b->count != 0)
         worker_run(data_worker(s), query_send, b);
     if (node == 0 || node == self)
-        ret->whole = ret->of[0].answered = report(s->api, buf_slice(&b->request), &ret->of[0].bytes) == 0;
+        ret->whole = ret->of[0].answered = report(s->queries, buf_slice(&b->request), &ret->of[0].bytes) == 0;
     while (others_can && b->count != 0 && sem_wait(&q.done) < 0)
         continue;
     for (unsigned i = 0; i < b->count; i++) {

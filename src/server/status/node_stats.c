@@ -1,5 +1,5 @@
-/* See node_stats.h. */
-#include "server/status/node_stats.h"
+/* Node statistics for gomsgctl top, stat, why and check. The reader computes rates from the counters. */
+#include "server/status/status.h"
 
 #include <stdlib.h>
 #include <time.h>
@@ -10,7 +10,6 @@
 #include "io/connection_limit.h"
 #include "metrics/totals.h"
 #include "protocols/resp/admin/write_status.h"
-#include "server/status/outbox_stats.h"
 #include "server/status/groups.h"
 #include "server/common/system_limits.h"
 
@@ -121,15 +120,6 @@ json_t *server_own_node_stats(struct server *s)
     json_object_set_new(row, "engines", budgets_json(s));
     json_object_set_new(row, "queue_memory_alarm", json_boolean(engine_memory_is_short(ENGINE_QUEUES)));
     return row;
-}
-
-void server_node_stats_report(struct server *s, struct buf *out)
-{
-    json_t *row = server_own_node_stats(s);
-    size_t len = json_dumpb(row, NULL, 0, JSON_COMPACT);
-
-    buf_advance(out, json_dumpb(row, (char *)buf_reserve(out, len), len, JSON_COMPACT));
-    json_decref(row);
 }
 
 /* ---- all nodes ---- */

@@ -1,5 +1,5 @@
-/* See admin_outbox.h. */
-#include "server/status/outbox_stats.h"
+/* The backlog of the outboxes of the partitions that this node leads. */
+#include "server/status/status.h"
 
 #include "base/clock.h"
 #include "metrics/metrics.h"

@@ -8,7 +8,8 @@
 
 #include "base/clock.h"
 #include "cluster/topology/stream_queue.h"
-#include "server/status/node_query.h"
+#include "protocols/amqp/table.h"
+#include "server/status/status.h"
 
 enum { OPEN_FOR_US = 100000, AGAIN_US = 2000, AHEAD = 32, IDLE_MS = 1000 };
 enum {

@@ -2,6 +2,7 @@
 #ifndef GM_SERVER_STATUS_RATES_H
 #define GM_SERVER_STATUS_RATES_H
 
+#include "protocols/amqp/amqp.h"
 #include "server/status/json_row.h"
 
 /* Of a channel, a queue, a node, or a sum of such. */

@@ -2,7 +2,7 @@
  * reports thread makes the notes; any thread reads them. A note has only queues that are open. */
 #include "base/clock.h"
 #include "protocols/amqp/stats/rates.h"
-#include "server/status/node_query.h"
+#include "server/status/status.h"
 
 /* Very many queues are noted less often, so that it takes a 500th of the time. */
 enum { REST_FACTOR = 500, REST_MAX_US = 60000000 };
@@ -21,7 +21,6 @@ struct api_notes {
     struct mutex lock;                          /* taken under a partition's */
     struct api_note *of[2] GUARDED_BY(lock);    /* counted; the latest first */
     struct amqp_samples *node GUARDED_BY(lock); /* owned */
-    struct api_matches *matches;                /* owned, atomic; NULL while a request has them */
 };
 
 static struct api_note *note_new(uint64_t at_us)
@@ -59,7 +58,6 @@ void api_notes_free(struct api_notes *n)
     mem_free(n->node);
     mutex_unlock(&n->lock);
     mutex_fini(&n->lock);
-    api_matches_free(n->matches);
     mem_free(n);
 }
 
@@ -150,11 +148,6 @@ uint64_t api_samples_recall(struct api_samples *past, struct api_noted *now, str
         }
     }
     return 0;
-}
-
-struct api_matches *api_notes_swap_matches(struct api_notes *n, struct api_matches *matches)
-{
-    return __atomic_exchange_n(&n->matches, matches, __ATOMIC_ACQ_REL);
 }
 
 json_t *api_notes_of_node(struct api_notes *n, struct server *s)

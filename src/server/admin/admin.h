@@ -1,0 +1,42 @@
+/* Subcommands of GOMSG that server/admin.c dispatches to this folder. They may block. */
+#ifndef GM_SERVER_ADMIN_ADMIN_H
+#define GM_SERVER_ADMIN_ADMIN_H
+
+#include "server/common/context.h"
+
+/* admin_acl.c */
+admin_handler admin_acl_list, admin_acl_add, admin_acl_delete, admin_acl_explain;
+admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_permission_clear_topic;
+/* admin_policy.c */
+admin_handler admin_policy_list, admin_policy_set, admin_policy_clear, admin_policy_explain;
+admin_handler admin_operator_policy_list, admin_operator_policy_set, admin_operator_policy_clear;
+admin_handler admin_limit_list, admin_limit_change, admin_vhost_queue_type;
+/* admin_groups.c */
+admin_handler admin_groups, admin_groups_members, admin_groups_lag, admin_groups_reset, admin_groups_delete;
+admin_handler admin_why; /* admin_why.c */
+/* admin_check.c */
+admin_handler admin_check_alive, admin_check_ready, admin_check_in_service, admin_check_healthy;
+admin_handler admin_check_alarms, admin_check_local_alarms, admin_check_quorum_critical;
+admin_handler admin_check_data, admin_check_listener, admin_check_lag, admin_check_backlog;
+admin_handler admin_cluster_recover;    /* admin_recover.c */
+admin_handler admin_check_certificates; /* admin_tls.c */
+/* admin_moves.c */
+admin_handler admin_cluster_moves, admin_cluster_plan;
+/* admin_jobs.c */
+admin_handler admin_cluster_decommission, admin_cluster_replace, admin_cluster_forget;
+admin_handler admin_cluster_rebalance, admin_cluster_cancel_moves, admin_cluster_throttle_moves;
+/* A node that was to retire is not removed after all. 0 also where it was not. */
+int admin_end_retirement(struct server *s, uint32_t node);
+
+/* These append findings of `gomsgctl doctor`. */
+void server_check_tls(struct server *s, json_t *out);
+void doctor_check_access(struct server *s, json_t *out); /* users with fewer rights since feature level 8 */
+
+/* ---- admin_backup.c ---- */
+struct backups *backups_new(struct server *s);
+/* Ends those under way; while partitions and logs are there, and no step runs. NULL is fine. */
+void backups_free(struct backups *b);
+/* On one thread, which may block. argv[0] is the step. `answer` gets the bytes, or the error's text. */
+int backups_step(struct backups *b, unsigned argc, const struct slice *argv, struct buf *answer);
+
+#endif

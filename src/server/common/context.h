@@ -1,0 +1,82 @@
+/* What the subfolders of src/server receive from the server: its components, and callbacks for the few
+ * operations of the top folder that they need. server.c fills it in and owns the components. */
+#ifndef GM_SERVER_COMMON_CONTEXT_H
+#define GM_SERVER_COMMON_CONTEXT_H
+
+#include <jansson.h>
+
+#include "cluster/bus/bus.h"
+#include "cluster/login/login.h"
+#include "cluster/topology/topology.h"
+#include "config/config.h"
+#include "io/listener.h"
+#include "log/log.h"
+#include "partition/partition.h"
+#include "protocols/resp/admin.h"
+#include "server/common/budgets.h"
+#include "stream/stream.h"
+
+#define SERVER_LISTENERS_MAX 128
+
+enum server_state { SERVER_STARTING, SERVER_RECOVERING, SERVER_READY, SERVER_STOPPING };
+
+struct server_listener {
+    struct listener *listener; /* owned */
+    const char *protocol;      /* "resp", "kafka", "amqp", "ctl" */
+    bool tls;
+};
+
+/* Runs a subcommand and may block. Returns the result (owned), or NULL with the error text in `why`. */
+typedef json_t *admin_handler(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+
+/* Any thread; the handlers may block. See also server/internal.h. */
+struct server_ops {
+    bool (*is_ready)(struct server *s, const char **ret_state); /* as /readyz reports it */
+    const char *(*state_text)(const struct server *s);
+    bool (*has_subcommand)(struct slice name, bool is_prefix, enum access_verb *ret);
+    void (*submit)(void *admin, struct resp_admin_call *call);
+    admin_handler *cluster_health, *cluster_remove, *doctor, *user_delete;
+};
+
+struct server {
+    const struct server_ops *ops;
+    struct config *config; /* borrowed */
+    struct workers *workers;
+    struct bus *bus;       /* NULL on a standalone node */
+    struct member *member; /* NULL on a standalone node */
+    struct topology_store *topology;
+    struct logins *logins;
+    struct log_store *logs;
+    struct partitions *partitions;
+    struct stream_table *streams;
+    struct tls *tls; /* NULL: the node has no certificate */
+    struct resp_front *resp;
+    struct kafka_front *kafka;
+    struct amqp_front *amqp;
+    struct server_listener listeners[SERVER_LISTENERS_MAX];
+    unsigned listener_count; /* atomic: grows while the node serves */
+    uint16_t http_ports[2];  /* plain and TLS; 0: none */
+    enum server_state state; /* atomic */
+    uint32_t recovered;      /* atomic: the number of recovered partitions */
+    uint64_t started_us;
+    struct server_budgets budgets;
+    /* Each of these is opaque outside its own module. */
+    struct server_internal *internal;
+    struct admin *admin;
+    struct api_matches *policy_cache; /* atomic; NULL while a request uses it */
+    struct captures *captures;        /* atomic */
+    struct monitor *monitor;
+    struct node_queries *queries;
+    struct sinks *sinks;
+};
+
+/* Any thread. */
+bool server_is_clustered(const struct server *s);
+bool server_has_majority(const struct server *s); /* the node has a lease, or is standalone */
+uint32_t server_connections(struct server *s, const char *protocol);
+
+/* ---- json.c ---- */
+json_t *admin_json_slice(struct slice s);     /* a JSON string; bytes that are not UTF-8 become U+FFFD */
+struct slice api_slice(const json_t *string); /* data NULL: it is not a string */
+
+#endif
