@@ -1,4 +1,4 @@
-"""The files of protocols/amqp call only those before them in the order that session.h gives."""
+"""Includes follow the layers of ARCHITECTURE.md; calls in protocols/amqp follow session.h."""
 
 import os
 import re
@@ -13,6 +13,133 @@ from node import run_tests  # noqa: E402
 
 HEADER = TOP / "protocols" / "amqp" / "session.h"
 ROW = re.compile(r"^ \*     [a-z]+   +([a-z_ ]+?)(?: \*/)?$", re.MULTILINE)
+INCLUDE = re.compile(r'^\s*#\s*include "(.+?)"', re.MULTILINE)
+
+# Lowest first. A layer may include the layers named here, and whatever those may include.
+LAYERS = {
+    "src/base": "",
+    "src/config": "base",
+    "src/metrics": "base",
+    "src/sasl": "base",
+    "src/io": "base",
+    "src/log": "io",
+    "src/rdb": "base",
+    "src/kv": "log",
+    "src/stream": "kv",
+    "src/queue": "log",
+    "src/partition": "stream queue",
+    "cluster/bus": "io metrics",
+    "cluster/raft": "base",
+    "cluster/topology": "bus raft partition",
+    "cluster/rpc": "topology",
+    "cluster/replicate": "topology",
+    "cluster/member": "replicate",
+    "cluster/backup": "topology",
+    "cluster/login": "topology sasl",
+    "protocols/resp": "config rdb replicate login",
+    "protocols/kafka": "config rpc login",
+    "protocols/amqp": "rpc login",
+    "protocols/http": "io",
+    "src/server": "member backup resp kafka amqp http",
+    "src/ctl": "rdb backup kafka amqp",
+    "src": "server",
+}
+ENGINES = ("src/kv", "src/stream", "src/queue")
+
+# Each subfolder, with the headers and tables that other folders may include.
+PUBLIC = {
+    "cluster/topology/acl": "access audit key_bridge rule user_scope",
+    "cluster/topology/events": "events",
+    "cluster/topology/policy": "parameter policy",
+    "protocols/resp/acl": "acl acl_rules",
+    "protocols/resp/admin": "latency maxmemory monitor parameters pause saves stats topology_events write_status",
+    "protocols/resp/replication": "dump migrate propagate replica_feed role write_throttle",
+    "protocols/resp/scripting": "busy debugger functions lua_state nested_loop script",
+    "protocols/resp/streams": "topic_key topic_streams",
+    "protocols/kafka/admin": "broker_configs group_configs",
+    "protocols/kafka/coordinator": "group_list rpc share txn",
+    "protocols/kafka/messages": "",
+    "protocols/amqp/backpressure": "alarm block_publisher body_room",
+    "protocols/amqp/deadletter": "death_headers header_trim letters",
+    "protocols/amqp/exchanges": "event_exchange jms_selector plugins recent_history trace",
+    "protocols/amqp/stats": "client_list events exchange_counters publish_counters rates",
+    "protocols/amqp/streams": "stream stream_call stream_private stream_record",
+    "src/ctl/bench": "bench",
+    "src/ctl/client": "amqp client http kafka kafka_reader redis_cluster socket",
+    "src/ctl/migrate": "transfer",
+    "src/ctl/migrate/kafka": "kafka_move",
+    "src/ctl/migrate/rabbitmq": "rabbit",
+    "src/ctl/migrate/redis": "export follow import",
+    "src/ctl/top": "watch",
+    # Lowest first.
+    "src/server/common": "context system_limits",
+    "src/server/outbox": "outbox",
+    "src/server/status": "groups node_query status",
+    "src/server/sink": "sink",
+    "src/server/capture": "capture",
+    "src/server/monitor": "monitor",
+    "src/server/admin": "admin",
+    "src/server/api": "api",
+}
+SERVER_ORDER = [name for name in PUBLIC if name.startswith("src/server/")] + ["src/server"]
+
+
+def sources() -> list[Path]:
+    paths = (path for root in ("src", "cluster", "protocols") for path in (TOP / root).rglob("*"))
+    return sorted(path.relative_to(TOP) for path in paths if path.suffix in (".c", ".h", ".def"))
+
+
+def includes() -> list[tuple[Path, Path]]:
+    """(file, a file of another folder that it includes)"""
+    files = set(sources())
+    pairs = []
+    for user in sorted(files):
+        for name in INCLUDE.findall((TOP / user).read_text()):
+            header = Path(name) if Path(name) in files else Path("src", name)
+            assert header in files, f"{user}: {name} is not a path from the top or from src"
+            if header.parent != user.parent:
+                pairs.append((user, header))
+    return pairs
+
+
+def layer_of(path: Path) -> str:
+    return "/".join(path.parent.parts[:2])
+
+
+def every_folder_is_listed() -> None:
+    difference = {str(path.parent) for path in sources()} ^ {*LAYERS, *PUBLIC}
+    assert not difference, f"not listed, or without source files: {sorted(difference)}"
+
+
+def the_architecture_page_lists_the_layers_in_order() -> None:
+    section = (TOP / "ARCHITECTURE.md").read_text().split("## Layers")[1].split("\n## ")[0]
+    heads = " ".join(re.findall(r"^ *\* (`.+?`):", section, re.MULTILINE))
+    listed = re.findall(r"`(.+?)`", heads)
+    assert [name for name in listed if name not in PUBLIC] + ["src"] == list(LAYERS), listed
+    assert [name for name in listed if name in PUBLIC] == SERVER_ORDER[:-1], listed
+
+
+def layers_include_only_lower_layers() -> None:
+    allowed: dict[str, set[str]] = {}
+    for layer, lower in LAYERS.items():
+        allowed[Path(layer).name] = {layer}.union(*(allowed[name] for name in lower.split()))
+    for user, header in includes():
+        layer, other = layer_of(user), layer_of(header)
+        assert other in allowed[Path(layer).name], f"{user} includes {header}"
+        assert layer not in ENGINES or other != "src/io", f"the engine {user} includes {header}"
+
+
+def server_folders_have_no_cycle() -> None:
+    for user, header in includes():
+        if layer_of(user) == layer_of(header) == "src/server":
+            lower = SERVER_ORDER[: SERVER_ORDER.index(str(user.parent))]
+            assert str(header.parent) in lower, f"{user} includes {header}"
+
+
+def only_public_headers_are_included_from_outside() -> None:
+    for user, header in includes():
+        if str(header.parent) not in LAYERS:
+            assert header.stem in PUBLIC[str(header.parent)].split(), f"{user} includes {header}"
 
 
 def archive() -> Path:
@@ -44,4 +171,13 @@ def each_file_calls_those_before_it() -> None:
 
 
 if __name__ == "__main__":
-    run_tests([each_file_calls_those_before_it])
+    run_tests(
+        [
+            every_folder_is_listed,
+            the_architecture_page_lists_the_layers_in_order,
+            layers_include_only_lower_layers,
+            server_folders_have_no_cycle,
+            only_public_headers_are_included_from_outside,
+            each_file_calls_those_before_it,
+        ]
+    )
