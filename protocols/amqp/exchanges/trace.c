@@ -3,7 +3,8 @@
 
 #include "base/diag.h"
 #include "base/mem.h"
-#include "protocols/amqp/streams/stream_private.h"
+#include "protocols/amqp/remote_private.h"
+#include "protocols/amqp/streams/stream.h"
 
 #define WAITING_MAX (32u << 20) /* bytes a worker */
 #define QUEUE_NAMES_MAX 4096    /* bytes of routed_queues: the headers have to fit into a frame */
