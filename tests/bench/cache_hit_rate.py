@@ -12,6 +12,7 @@ import contextlib
 import itertools
 import random
 import re
+import site
 import subprocess
 import sys
 import tempfile
@@ -19,7 +20,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "integration"))
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 sys.dont_write_bytecode = True
 from node import eventually, free_port
 from noisy_neighbour import deployment

@@ -10,17 +10,18 @@ the courier's included. Run it in a build directory. Not part of any check: it m
 
 import argparse
 import json
-import os
+import site
 import statistics
 import subprocess
 import sys
 import time
+from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration"))
-from node import Node, eventually  # noqa: E402
-from wire import Resp  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from node import Node, eventually
+from wire import Resp
 
 CASES = {
     "no capture": "",

@@ -3,14 +3,15 @@
 
     ../tests/bench/isolation.py [--nodes 1 3] [--noisy redis kafka amqp] [--seconds 4] [--separate]
 
-Run it in the build directory. The loads are those of tests/integration/noisy_neighbour_test.py.
+Run it in the build directory. The loads are those of tests/integration/ops/noisy_neighbour_test.py.
 """
 
 import argparse
+import site
 import sys
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "integration"))
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 sys.dont_write_bytecode = True
 from noisy_neighbour import NOISES, RESOURCES, enter_mount_namespace, run
 

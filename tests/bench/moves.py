@@ -11,20 +11,21 @@ Not part of any check: it measures. The exit code is 1 when a write failed.
 """
 import argparse
 import os
+import site
 import statistics
 import sys
 import threading
 import time
+from pathlib import Path
 from typing import Any
 
-HERE = os.path.dirname(os.path.abspath(__file__))
 sys.dont_write_bytecode = True
-sys.path[:0] = [os.path.join(HERE, "..", "fault"), os.path.join(HERE, "..", "integration")]
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 os.environ.setdefault("build", os.getcwd())
-from history import OK  # noqa: E402
-from load_resp import RespCluster, tag_of_partition  # noqa: E402
-from moving import addresses, ids, join  # noqa: E402
-from rig import Cluster, Node, eventually  # noqa: E402
+from history import OK
+from load_resp import RespCluster, tag_of_partition
+from moving import addresses, ids, join
+from rig import Cluster, Node, eventually
 
 TAG = "{%s}" % tag_of_partition(0, 32)
 

@@ -11,14 +11,14 @@ partition left a GET waiting from its first answer on. Run it in a build directo
 import argparse
 import os
 import random
+import site
 import statistics
 import sys
 import threading
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
 sys.dont_write_bytecode = True
-sys.path[:0] = [os.path.join(HERE, "..", "fault"), os.path.join(HERE, "..", "integration")]
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from load_resp import slot_of  # noqa: E402
 from rig import Cluster, QUEUE_PARTITIONS, eventually, partition_of_queue  # noqa: E402
 from wire import Amqp, Resp  # noqa: E402

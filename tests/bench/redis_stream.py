@@ -6,16 +6,17 @@
 The two take turns; a row has the medians of requests a second and of the server's time for one.
 """
 
+import site
 import statistics
 import subprocess
 import sys
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "integration"))
-from access_wire import Admin  # noqa: E402
-from node import Node  # noqa: E402
-from wire import Resp  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from access_clients import Admin
+from node import Node
+from wire import Resp
 
 ADD = "XADD KEY * key k value " + "x" * 100
 # name, requests, pipeline, command; the groups read what the adds have left

@@ -4,14 +4,16 @@
 In the build directory: build=$PWD ../tests/bench/sink.py [RECORDS]
 """
 
+import site
 import statistics
 import sys
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "integration"))
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from kafka_records import keyed
 from node import Node, eventually
-from sink_test import Sunk, keyed
+from sinks import Sunk
 from wire import Resp
 
 PARTITIONS, BATCH, SAMPLES = 4, 5000, 300

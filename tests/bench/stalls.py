@@ -9,20 +9,20 @@ Run it in a build directory. Not part of any check: it measures.
 """
 import argparse
 import multiprocessing
-import os
+import site
 import statistics
 import struct
 import sys
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
-HERE = os.path.dirname(os.path.abspath(__file__))
 sys.dont_write_bytecode = True
-sys.path[:0] = [os.path.join(HERE, "..", "integration")]
-from amqp_cluster import publish_bytes  # noqa: E402
-from node import Node  # noqa: E402
-from wire import Amqp, Kafka, Resp, batch, longstr, shortstr  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from amqp_cluster import publish_bytes
+from node import Node
+from wire import Amqp, Kafka, Resp, batch, longstr, shortstr
 
 MB = 1 << 20
 FAN = 10000

@@ -13,20 +13,22 @@ import argparse
 import contextlib
 import os
 import re
+import site
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration"))
-from cluster_form_test import Cluster  # noqa: E402
-from node import Node, eventually, free_port  # noqa: E402
-from wire import Resp  # noqa: E402
-from write_cost_test import MIB, disk_held  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from local_cluster import Cluster
+from node import Node, eventually, free_port
+from node_state import MIB, disk_held
+from wire import Resp
 
 Command = tuple[Any, ...]
 ROUNDS = 5

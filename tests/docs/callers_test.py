@@ -1,7 +1,7 @@
 """Every function that a file offers to others is called by one: else it is static, or gone."""
 
-import os
 import re
+import site
 import subprocess
 import sys
 from collections import defaultdict
@@ -9,8 +9,8 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
-sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
-from node import run_tests  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from runner import run_tests
 
 ROW = re.compile(r"^(\S+)\.o:[0-9a-f ]* (\w) (\S+)$", re.MULTILINE)
 # Made by rows of tables, called by the like or not: AMQP's codec has both directions of each method.

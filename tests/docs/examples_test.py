@@ -3,18 +3,19 @@
 import os
 import re
 import shlex
+import site
 import subprocess
 import sys
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
-sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
-sys.path.append(os.path.join(TOP, "compat-tests", "lib"))
-from node import BUILD, SHORT, Node, eventually, run_tests, skip_program  # noqa: E402
-from packages import Packages  # noqa: E402
-from redis_data_test import Redis  # noqa: E402
-from wire import Amqp, Resp  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from node import BUILD, SHORT, Node, eventually
+from packages import Packages
+from redis_peer import Redis
+from runner import run_tests, skip_program
+from wire import Amqp, Resp
 
 EXAMPLES = TOP / "docs" / "examples"
 LONG = "--long" in sys.argv

@@ -1,15 +1,15 @@
 """Includes follow the layers of ARCHITECTURE.md; calls in protocols/amqp follow session.h."""
 
-import os
 import re
+import site
 import subprocess
 import sys
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
-sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
-from node import run_tests  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from runner import run_tests
 
 HEADER = TOP / "protocols" / "amqp" / "session.h"
 ROW = re.compile(r"^ \*     [a-z]+   +([a-z_ ]+?)(?: \*/)?$", re.MULTILINE)

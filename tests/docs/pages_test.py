@@ -1,20 +1,20 @@
 """Links and files that the pages name are there, and served commands and versions agree."""
 
-import os
 import re
+import site
 import sys
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
-sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
-from node import run_tests  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from runner import run_tests
 
 PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/**/*.md"), TOP / "compat-tests" / "README.md"])
 REDIS = (TOP / "docs" / "redis" / "compatibility.md").read_text()
 KAFKA = (TOP / "docs" / "kafka" / "compatibility.md").read_text()
 FILES = r"`((?:src|protocols|cluster|tests|compat-tests|conf|man)/[\w./-]+)`"
-TESTS = r"`(\w+_test\.py|unit-\w+): (\w+)(?:…)?`"  # "crash_test.py: a_name…", "unit-kv: a_name"
+TESTS = r"`([\w/]+_test\.py|unit-\w+): (\w+)(?:…)?`"  # "crash_test.py: a_name…", "unit-kv: a_name"
 VERSIONS = r"\| ([A-Z]\w+) \| (\d+(?: to \d+)?) (?=\|)"  # a cell of the table of Kafka's APIs
 
 

@@ -1,7 +1,7 @@
 """Every rule that code and pages cite ("rule 17", "P21", "R1 to R5") has its row in docs/internals/rules.md."""
 
-import os
 import re
+import site
 import sys
 import tempfile
 from collections import defaultdict
@@ -9,8 +9,8 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
-sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
-from node import run_tests  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from runner import run_tests
 
 PAGE = TOP / "docs/internals/rules.md"
 FOLDERS = ("src", "protocols", "cluster", "tests")

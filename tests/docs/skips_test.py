@@ -1,6 +1,7 @@
 """A skipped test is counted as skipped, and CI fails on one that .ci/expected-skips does not list."""
 
 import os
+import site
 import subprocess
 import sys
 import tempfile
@@ -8,11 +9,11 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
-sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
-from node import run_tests  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from runner import run_tests
 
 PROGRAM = """
-from node import need_program, report_skip, run_tests, unsanitized
+from runner import need_program, report_skip, run_tests, unsanitized
 def passes(): need_program("sh")
 def fails(): assert False
 def lacks_tool(): need_program("gomsg-no-such-tool")
@@ -24,7 +25,7 @@ run_tests([passes, fails, lacks_tool, partial, *unsanitized("it keeps freed memo
 
 def run(*names, short=""):
     """The exit code and the output of these tests of PROGRAM."""
-    env = dict(os.environ, PYTHONPATH=str(TOP / "tests/integration"), GOMSG_TEST_SHORT=short)
+    env = dict(os.environ, PYTHONPATH=f"{TOP}/tests/lib:{TOP}/tests/integration", GOMSG_TEST_SHORT=short)
     done = subprocess.run([sys.executable, "-B", "-c", PROGRAM, *names], env=env, capture_output=True, text=True)
     return done.returncode, done.stdout
 

@@ -6,13 +6,14 @@ import copy
 import itertools
 import os
 import random
+import site
 import sys
 
-sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration")]
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 import checkers as c  # noqa: E402
 from history import FAIL, INFINITE, OK, UNKNOWN, Op  # noqa: E402
 from logs import Batch  # noqa: E402
-from node import run_tests  # noqa: E402
+from runner import run_tests  # noqa: E402
 
 SEED = next((int(a.split("=", 1)[1]) for a in sys.argv[1:] if a.startswith("--seed=")), 20261)
 HISTORIES = 300

@@ -1,12 +1,16 @@
 """Keys expire in due time after a wall clock that was wrong has been set right."""
 
+import site
 import sys
 import time
 import urllib.request
+from pathlib import Path
 
-from rig import Cluster, Skip, eventually  # isort: skip (it makes the next one found)
-from node import run_tests, skip_program
-from sink_test import INCR, keyed
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from kafka_records import keyed
+from rig import Cluster, eventually
+from runner import Skip, run_tests, skip_program
+from sinks import INCR
 
 ONE_WORKER = {"node.threads": 1}
 

@@ -15,6 +15,7 @@ import json
 import os
 import random
 import re
+import site
 import statistics
 import subprocess
 import sys
@@ -23,7 +24,7 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.dont_write_bytecode = True
-sys.path[:0] = [HERE, os.path.join(HERE, "..", "integration")]
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from load_kafka import KafkaCluster  # noqa: E402
 from load_resp import slot_of  # noqa: E402
 from rig import BUILD, Cluster, QUEUE_PARTITIONS, eventually, partition_of_queue  # noqa: E402

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """The short round of faults as a test of `make check`. Times are told, not judged, but for what would mean that nothing comes back at all."""
 import os
+import site
 import sys
 
-sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration")]
-from node import skip_program  # noqa: E402
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from runner import skip_program  # noqa: E402
 from rounds import main  # noqa: E402
 
 if __name__ == "__main__":

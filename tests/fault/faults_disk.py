@@ -7,7 +7,7 @@ import time
 
 import disks
 import power
-from cluster_damage_test import cut_power
+from corruption import cut_power
 from faults import proven_fault
 from faults_kills import died
 from probes import (

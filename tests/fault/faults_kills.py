@@ -8,8 +8,8 @@ import time
 
 import disks
 from checkers import leaderships
-from compaction_test import EAGER, create, keyed, read
 from faults import minority_refuses, proven_fault
+from kafka_records import EAGER, create, keyed, read
 from load_resp import slot_of
 from probes import (
     PATIENT_S,

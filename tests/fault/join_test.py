@@ -5,11 +5,11 @@ Each misfit is refused, or kept from leading, with words that tell what is wrong
 """
 import os
 import re
-import sys
+import site
 import time
 
-sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration")]
-from node import run_tests, skip_program  # noqa: E402
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from runner import run_tests, skip_program  # noqa: E402
 from rig import Cluster, Node, eventually  # noqa: E402
 from wire import RespError  # noqa: E402
 

@@ -1,12 +1,12 @@
 """The load itself, against one node alone: all three protocols find what they wrote, across kill -9 too; and what is planted in what they learned is found."""
 import os
-import sys
+import site
 import time
 
-sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration")]
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from history import OK, History  # noqa: E402
 from load import Load  # noqa: E402
-from node import run_tests  # noqa: E402
+from runner import run_tests  # noqa: E402
 from rig import Cluster  # noqa: E402
 
 

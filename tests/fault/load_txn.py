@@ -1,16 +1,16 @@
-"""Kafka's transactions: the bank and the lists of tests/integration/cluster_txn_test.py (C9).
+"""Kafka's transactions: the bank and the lists of tests/integration/kafka/txn_failover_test.py (C9).
 
 These clients try the nodes in turn, so their time to recover says nothing and C7 leaves them out.
 """
 
 import time
 
-from cluster_txn_test import ACCOUNTS, Teller, check
 from history import OK, UNKNOWN, Op
+from kafka_txn import Brokers, Consumer
 from load import Client
 from rig import eventually
+from txn_bank import ACCOUNTS, Teller, check
 from txn_lists import LISTS, Appender, check_lists
-from txn_wire import Brokers, Consumer
 
 
 class Worker(Client):

@@ -3,12 +3,9 @@ import argparse
 import signal
 import sys
 import time
-import traceback
 from collections.abc import Callable, Collection
 
-from rig import Skip
-
-SKIPPED = 77
+from runner import named, run_tests
 
 
 def main(doc: str, rows: Collection[str], columns: Collection[str], run: Callable[[str, str, int], None]) -> int:
@@ -22,20 +19,5 @@ def main(doc: str, rows: Collection[str], columns: Collection[str], run: Callabl
     if o.list or not cells:
         print("rows: %s\nfaults: %s" % (" ".join(rows), " ".join(columns)))
         return 0 if o.list else 2
-    passed = failed = skipped = 0
     print("seed %d" % o.seed, flush=True)
-    for row, column in cells:
-        name, begin = row + ":" + column, time.monotonic()
-        try:
-            run(row, column, o.seed)
-            passed += 1
-            print("ok %s (%.1f s)" % (name, time.monotonic() - begin), flush=True)
-        except Skip as why:
-            skipped += 1
-            print("skip %s - %s" % (name, why), flush=True)
-        except Exception:
-            failed += 1
-            traceback.print_exc(file=sys.stdout)
-            print("not ok %s (%.1f s)" % (name, time.monotonic() - begin), flush=True)
-    print("%d passed, %d failed, %d skipped" % (passed, failed, skipped))
-    return 1 if failed else 0 if passed else SKIPPED
+    return run_tests([named(f"{row}:{column}", run, row, column, o.seed) for row, column in cells], argv=[])

@@ -12,7 +12,7 @@ import subprocess
 from pathlib import Path
 
 import rig  # isort: skip (it makes the next one found)
-from node import report_skip
+from runner import report_skip
 
 SIZE = 4 << 30  # sparse
 # No commits by the clock, no flushes at a rename: nothing is durable by luck that need not be.

@@ -18,6 +18,7 @@ import random
 import re
 import shutil
 import signal
+import site
 import socket
 import subprocess
 import sys
@@ -25,10 +26,11 @@ import tempfile
 import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [p for p in (HERE, os.path.join(HERE, "..", "integration")) if p not in sys.path]
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 import netns  # noqa: E402
 from checkers import check_deaths, check_lines, leaderships  # noqa: E402
-from node import Skip, stop_process  # noqa: E402
+from runner import Skip  # noqa: E402
+from node import stop_process  # noqa: E402
 from wire import Kafka, Resp, RespError  # noqa: E402
 
 BUILD = os.environ.get("build") or os.path.abspath(os.path.join(HERE, "..", "..", "build"))

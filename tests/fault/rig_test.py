@@ -1,12 +1,13 @@
 """The rig itself: that cuts cut, heals heal, nodes start, pause, die and are counted, and that nothing is left behind. Needs no working cluster."""
 import os
+import site
 import subprocess
 import sys
 import time
 
-sys.path[:0] = [os.path.dirname(os.path.abspath(__file__)), os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration")]
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 import netns  # noqa: E402
-from node import report_skip, run_tests  # noqa: E402
+from runner import report_skip, run_tests  # noqa: E402
 from rig import Cluster, need  # noqa: E402
 
 LISTENER = "import socket,sys\ns=socket.create_server(('0.0.0.0',7000))\nprint('up',flush=True)\nwhile True:\n c,_=s.accept()\n c.sendall(b'x')\n c.close()"

@@ -19,7 +19,7 @@ from faults import Own, Round, pick
 from history import History
 from load import Load
 from logs import read_logs
-from node import print_totals, report_skip
+from runner import print_totals, report_skip
 from rig import BUILD, PATIENCE, Cluster, eventually
 
 CONFIG = {
@@ -271,5 +271,3 @@ def main(argv=None):
     judge.summary()
     print_totals(judge.passed, judge.failed)
     return 1 if judge.failed or not judge.passed else 0
-
-

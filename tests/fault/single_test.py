@@ -2,17 +2,18 @@
 
 import contextlib
 import os
-import sys
+import site
 import time
+from pathlib import Path
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(HERE, "..", "integration")]
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 import disks
 from load import hung_up
 from load_resp import RespCluster, slot_of
-from node import run_tests, thread_held
+from node import thread_held
 from probes import amqp, counts_nowhere, metric, row_of, verb
 from rig import Cluster, eventually
+from runner import run_tests
 from wire import AmqpClosed, Stream
 
 

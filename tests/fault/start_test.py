@@ -1,10 +1,12 @@
 """A node that is slow to start is called by the others at every step of it."""
 
 import re
+import site
 from pathlib import Path
 
-from rig import Cluster, Skip, eventually  # isort: skip (it makes the next one found)
-from node import run_tests, skip_program
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from rig import Cluster, eventually
+from runner import Skip, run_tests, skip_program
 
 
 def uuid(node):

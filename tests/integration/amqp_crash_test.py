@@ -8,13 +8,16 @@ acknowledged, the disk is given back.
 """
 import os
 import random
+import site
 import struct
 import sys
 import threading
 import time
 
-from node import PATIENCE, SHORT, Node, eventually, run_tests
-from wire import Amqp, AmqpClosed, longstr, shortstr
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from node import Node, PATIENCE, SHORT, eventually
+from runner import run_tests
+from wire import Amqp, AmqpClosed, shortstr
 
 QUEUES = {"small": 24, "middle": 1024, "large": 20000}
 

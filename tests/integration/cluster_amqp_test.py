@@ -1,14 +1,17 @@
 """AMQP in a cluster of three real nodes: a client reaches any node, the queue is led by another; publishes, deliveries, acknowledgements and questions go over the bus, and on through a failover."""
 import os
 import select
+import site
 import struct
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, publish_bytes, queue_led_by, roles
-from node import PATIENCE, THREADS, eventually, run_tests
+from node import PATIENCE, THREADS, eventually
+from runner import run_tests
 from rig import partition_of_queue
 from wire import Amqp, AmqpClosed, Notified, longstr, shortstr
 

@@ -2,13 +2,13 @@
 import os
 import re
 import signal
-import sys
+import site
 import urllib.request
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "fault"))
-from cluster_damage_test import cut_power  # noqa: E402
-from node import PATIENCE, SHORT, eventually, run_tests  # noqa: E402
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from corruption import cut_power  # noqa: E402
+from node import PATIENCE, SHORT, eventually  # noqa: E402
+from runner import run_tests  # noqa: E402
 from rig import Cluster  # noqa: E402
 from wire import Amqp, AmqpClosed  # noqa: E402
 

@@ -1,106 +1,20 @@
 """Damage below the sync mark in a cluster (rule 4, D6): the copy is put aside and fetched anew from its leader, whoever led; nothing that was acknowledged is lost, and the last copy waits for people."""
 import glob
 import os
-import re
+import site
 import struct
 import subprocess
 import sys
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster_form_test import Cluster
-from cluster_replicate_test import UNKNOWN, Client, equal
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from corruption import ARGS, DamageCluster, KEYS, N, check, cut_power, fill, flip, on_some, whole
+from replicated_keys import Client, UNKNOWN, equal
 from damage_test import tail_of
-from node import BUILD, eventually, run_tests
-from stream_queue_test import STREAM, consume, take
-from wire import Amqp, AmqpClosed, Kafka, RespError, batch, crc32c
-
-
-class DamageCluster(Cluster):
-    def form(self, order=None):
-        super().form(order)
-        for m in self.members:
-            eventually(lambda: "protocol=amqp" in m.log())
-            for p, port in re.findall(r'msg="listening" protocol=(\w+) address=\S+:(\d+)', m.log()):
-                m.ports[p] = int(port)
-
-
-ARGS = ("--cluster.total_partitions=4", "--log.fsync_interval=20ms", "--kv.ack=quorum")
-KEYS = ["key:%d" % i for i in range(60)]
-N = 30
-
-
-def on_some(cluster, what):
-    """The first answer that is not None, of the members that live."""
-    def once():
-        for m in cluster.members:
-            if not m.alive():
-                continue
-            try:
-                r = what(m)
-            except (OSError, EOFError, AssertionError, AmqpClosed, RespError):
-                continue
-            if r is not None:
-                return r
-        return None
-    found = []
-    eventually(lambda: (found.append(once()), found[-1] is not None)[1], timeout=40, every=0.1)
-    return found[-1]
-
-
-def fill(cluster):
-    client = Client(cluster)
-    for k in KEYS:
-        while client.call(k, "SET", k, "value of " + k) is UNKNOWN:
-            pass
-    client.close()
-    on_some(cluster, lambda m: True if Kafka(m.ports["kafka"]).create_topic("t", 1, factor=-1) in (0, 36) else None)
-    for i in range(N):
-        on_some(cluster, lambda m, i=i: True if Kafka(m.ports["kafka"]).produce("t", 0, batch([b"r%d" % i]))[0] == 0 else None)
-
-    def publish(m):
-        a = Amqp(m.ports["amqp"])
-        a.declare("q")
-        a.confirm_select()
-        for i in range(N):
-            a.publish("q", b"m%d" % i)
-        got = 0
-        while got < N:
-            ok, tag, multiple = a.confirmed()
-            assert ok
-            got = tag if multiple else got + 1
-        return True
-    on_some(cluster, publish)
-
-
-def check(cluster, keys=True, topic=True, queue=True):
-    if keys:
-        client = Client(cluster)
-        for k in KEYS:
-            assert client.get(k) == ("value of " + k).encode(), k
-        client.close()
-    if topic:
-        def read(m):
-            got = [v for _, v in Kafka(m.ports["kafka"]).read_all("t", 0)]
-            return got if len(got) >= N else None
-        got = on_some(cluster, read)
-        assert list(dict.fromkeys(got)) == [b"r%d" % i for i in range(N)], got
-    if queue:
-        def get(m):
-            a = Amqp(m.ports["amqp"])
-            first = a.get("q")
-            if first is None:
-                a.close()
-                return None
-            got = [first[3]]
-            while len(got) < N:
-                one = a.get("q")
-                if one is None:
-                    break
-                got.append(one[3])
-            a.close()  # what was not acknowledged is there again
-            return got
-        assert sorted(set(on_some(cluster, get))) == sorted(b"m%d" % i for i in range(N))
+from node import BUILD, eventually
+from runner import run_tests
+from stream_queues import STREAM, consume, take
+from wire import Amqp, AmqpClosed, Kafka, RespError, batch
 
 
 def files(member, kind):
@@ -111,28 +25,6 @@ def files(member, kind):
 def written(path):
     with open(path, "rb") as f:
         return f.read(tail_of(path)[1])
-
-
-def flip(path, at=100):
-    with open(path, "r+b") as f:
-        f.seek(at)
-        b = f.read(1)
-        f.seek(at)
-        f.write(bytes([b[0] ^ 0x40]))
-
-
-def whole(cluster):
-    """Every partition has all its replicas in sync, as each node sees it, and no copy is damaged."""
-    def look():
-        try:
-            for m in cluster.members:
-                rows = m.gomsg("cluster", "partitions")
-                if len(rows) != 4 or any(r["health"] != "ok" for r in rows) or m.metric("gomsg_replicas_damaged") != 0:
-                    return False
-        except (OSError, EOFError, AssertionError, RespError, KeyError):
-            return False
-        return True
-    eventually(look, timeout=60, every=0.1)
 
 
 def synced(cluster):
@@ -504,17 +396,6 @@ def the_word_opens_a_partition_whose_best_copy_is_damaged():
         client = Client(c)
         assert [k for k in KEYS if client.call(k, "GET", "{%s}later" % k) != b"v"] == []
         client.close()
-
-
-def cut_power(member):
-    """What a node finds on its disk after a power cut: a ledger of another boot. What was not synced is taken for lost, whatever the files hold."""
-    with open(os.path.join(member.data, "ledger"), "r+b") as f:
-        size = struct.unpack(">I", f.read(4))[0]
-        f.seek(8)
-        head = bytearray(f.read(size))
-        head[18] ^= 0xFF  # behind kind, version and cluster id
-        f.seek(4)
-        f.write(struct.pack(">I", crc32c(bytes(head))) + head)
 
 
 def a_power_cut_is_not_forgotten_before_the_cluster_knows():

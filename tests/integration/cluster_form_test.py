@@ -1,112 +1,17 @@
 """Forming a cluster and keeping it (rule 22): seeds in any order, one missing, restarts, the controller killed, a fourth node, and everybody who does not belong."""
-import contextlib
-import json
 import os
-import re
 import select
 import shutil
 import signal
+import site
 import socket
-import threading
 import time
 
-from node import Node, StartError, eventually, free_port, run_tests
-from wire import Amqp, Resp, RespError
-
-TIMERS = []  # the defaults
-
-
-class Member(Node):
-    def __init__(self, cluster, name, bus, *args, seeds=None):
-        super().__init__(*args)
-        self.cluster, self.name, self.bus = cluster, name, bus
-        self.seeds = cluster.seeds if seeds is None else seeds
-
-    def command(self):
-        return super().command() + ["--node.name=" + self.name, "--node.threads=1", "--cluster.listen=127.0.0.1:%d" % self.bus,
-                                    "--cluster.seeds=" + ",".join(self.seeds), "--cluster.total_partitions=8"] + TIMERS + self.args
-
-    @property
-    def address(self):
-        return "127.0.0.1:%d" % self.bus
-
-    def begin(self):
-        return self.start(wait="resp")
-
-    def ready(self):
-        try:
-            return json.loads(self.http("/readyz"))
-        except OSError as e:
-            return json.loads(e.read().decode()) if hasattr(e, "read") else {}
-
-    def state(self):
-        return self.ready().get("cluster", "")
-
-    def is_ready(self):
-        return self.ready().get("ready", False)
-
-    def gomsg(self, *words):
-        c = Resp(self.ports["resp"])
-        answer = c.call("GOMSG", *words)
-        return json.loads(answer)
-
-    def status(self):
-        return self.gomsg("cluster", "group")
-
-
-class Cluster:
-    def __init__(self, n=3, *args, start=True):
-        ports = [free_port() for _ in range(n + 2)]
-        self.seeds = ["127.0.0.1:%d" % p for p in ports[:n]]
-        self.spare = ports[n:]
-        self.members = [Member(self, "n%d" % (i + 1), ports[i], *args) for i in range(n)]
-        if start:
-            self.form()
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, kind, value, trace):
-        with contextlib.ExitStack() as each:  # also behind one that fails
-            for m in reversed(self.members):
-                each.callback(m.__exit__, kind, value, trace)
-
-    def add(self, name, *args, seeds=None):
-        m = Member(self, name, self.spare.pop(0), *args, seeds=seeds)
-        self.members.append(m)
-        return m
-
-    def form(self, order=None):
-        for i in order or range(len(self.members)):
-            self.members[i].begin()
-        for m in self.members:
-            eventually(m.is_ready, timeout=15)
-
-    def cluster_ids(self):
-        ids = set()
-        for m in self.members:
-            with open(os.path.join(m.data, "node.id")) as f:
-                ids.add(re.search(r"cluster_id: (\w+)", f.read()).group(1))
-        return ids
-
-    def controller(self):
-        for m in self.members:
-            if m.alive():
-                s = m.status()
-                if s["leader"] != 0 and s["leader"] == s["node_id"]:
-                    return m
-        raise AssertionError("no controller")
-
-
-def add_vhost(member, name, timeout=10):
-    """A change of the topology through this node; how long it took."""
-    begin = time.monotonic()
-    eventually(lambda: member.gomsg("vhost", "add", name) is not None, timeout=timeout)
-    return time.monotonic() - begin
-
-
-def vhosts(member):
-    return {v["name"] for v in member.gomsg("vhost", "list")}
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from local_cluster import Cluster, add_vhost, vhosts
+from node import Node, StartError, eventually
+from runner import run_tests
+from wire import Resp, RespError
 
 
 def three_start_in_any_order_and_form_one_cluster():

@@ -1,43 +1,20 @@
 """Membership and the controller with real processes: placement, dead processes, silent ones, the controller itself, all at once. What happens is waited for, not timed; how long it took is printed."""
-import json
 import os
 import re
 import signal
+import site
 import subprocess
 import time
 import urllib.error
 
-from cluster_form_test import Cluster, Member
-from node import BUILD, eventually, free_port, run_tests
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from local_cluster import PARTITIONS, healthy, is_healthy, key_of, node_id, partitions
+from local_cluster import Cluster
+from node import BUILD, eventually, free_port
+from runner import run_tests
 from wire import Kafka, Notified, Resp, RespError
 
-PARTITIONS = 8  # as Member forms them
 ONE_PARTITION = "--cluster.total_partitions=1"  # balance has nothing to move
-
-
-def slot_of(key):
-    crc = 0
-    for byte in key.encode():
-        crc ^= byte << 8
-        for _ in range(8):
-            crc = (crc << 1 ^ 0x1021 if crc & 0x8000 else crc << 1) & 0xffff
-    return crc % 16384
-
-
-def key_of(partition):
-    return next(k for k in ("k%d" % i for i in range(100000)) if slot_of(k) * PARTITIONS // 16384 == partition)
-
-
-def partitions(member):
-    return member.gomsg("cluster", "partitions")
-
-
-def node_id(member):
-    return member.gomsg("cluster", "status")["node_id"]
-
-
-def is_healthy(member):
-    return member.gomsg("cluster", "health")["healthy"]
 
 
 def members(text):
@@ -81,11 +58,6 @@ def ask_leader(cluster, partition, *command):
 
 def ctl(member, *words):
     return subprocess.run([os.path.join(BUILD, "gomsgctl"), "-d", member.data] + list(words), stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=120, text=True)
-
-
-def healthy(cluster):
-    for m in cluster.members:
-        eventually(lambda m=m: is_healthy(m), timeout=30)
 
 
 def three_nodes_hold_every_partition_and_share_the_leaderships():

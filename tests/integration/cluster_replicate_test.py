@@ -3,83 +3,18 @@ import glob
 import os
 import re
 import signal
-import sys
+import site
 import threading
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster_form_test import Cluster
-from node import PATIENCE, THREADS, eventually, run_tests
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from replicated_keys import Client, LEASE, UNKNOWN, equal
+from local_cluster import Cluster
+from node import PATIENCE, THREADS, eventually
+from runner import run_tests
 from wire import Amqp, AmqpClosed, Resp, RespError
 
-UNKNOWN = object()
 SHORT = os.environ.get("GOMSG_TEST_SHORT") == "1"
-LEASE = f"--cluster.lease={2 * PATIENCE:.0f}s", f"--cluster.failure_timeout={3 * PATIENCE:.0f}s"  # time to write alone
-
-
-class Client:
-    """Goes from node to node until one takes the command. An answer that means "not done" is tried again elsewhere; a connection that breaks leaves the outcome open."""
-
-    def __init__(self, cluster):
-        self.cluster, self.conns = cluster, {}
-        self.last = {}
-
-    def _conn(self, member):
-        if member not in self.conns:
-            self.conns[member] = Resp(member.ports["resp"])
-        return self.conns[member]
-
-    def _drop(self, member):
-        c = self.conns.pop(member, None)
-        if c is not None:
-            c.close()
-
-    def call(self, key, *command, timeout=20 * PATIENCE):
-        """The reply, or UNKNOWN when the connection broke behind the command."""
-        until = time.monotonic() + timeout
-        while time.monotonic() < until:
-            members = sorted(self.cluster.members, key=lambda m: m is not self.last.get(key))
-            for m in members:
-                if not m.alive():
-                    continue
-                try:
-                    r = self._conn(m).call(*command)
-                except RespError as e:
-                    word = str(e).split(" ")[0]
-                    assert word in ("MOVED", "CLUSTERDOWN", "LOADING", "TRYAGAIN", "NOREPLICAS", "READONLY", "MASTERDOWN", "BUSY"), e
-                    continue
-                except (ConnectionRefusedError, FileNotFoundError):
-                    self._drop(m)
-                    continue
-                except (OSError, EOFError, AssertionError):
-                    self._drop(m)
-                    return UNKNOWN
-                self.last[key] = m
-                return r
-            time.sleep(0.01)
-        raise AssertionError("nobody took %r within %d s" % (command, timeout))
-
-    def get(self, key):
-        while True:
-            r = self.call(key, "GET", key)
-            if r is not UNKNOWN:
-                return r
-
-    def close(self):
-        for m in list(self.conns):
-            self._drop(m)
-
-
-def hashes(member):
-    return {h["partition"]: (h["offset"], h["hash"]) for h in member.gomsg("partitions", "hash")}
-
-
-def equal(cluster):
-    try:
-        all_ = [hashes(m) for m in cluster.members if m.alive()]
-    except (OSError, RespError):
-        return False
-    return all(h == all_[0] for h in all_)
 
 
 def led_by(cluster, client, keys):

@@ -3,17 +3,17 @@ cluster protocol rely on, byte for byte."""
 import contextlib
 import os
 import select
+import site
 import socket
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "fault"))
-from node import BUILD, PATIENCE, eventually, run_tests, thread_held  # noqa: E402
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from node import BUILD, PATIENCE, eventually, thread_held  # noqa: E402
+from runner import run_tests  # noqa: E402
 from rig import Cluster  # noqa: E402
 from wire import RespError  # noqa: E402
 

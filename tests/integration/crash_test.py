@@ -4,13 +4,17 @@
 
 Each round: start, check everything that was acknowledged before, load for a random fraction of a second, SIGKILL.
 """
+import os
 import random
+import site
 import struct
 import sys
 import threading
 import time
 
-from node import SHORT, Node, run_tests
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from node import Node, SHORT
+from runner import run_tests
 from wire import Amqp, Kafka, Resp, batch, batch_values
 
 SPREAD = ["spread:%d" % i for i in range(8)]  # keys that hash to several partitions

@@ -4,24 +4,17 @@ import json
 import os
 import pty
 import re
+import site
 import struct
 import subprocess
 import tempfile
 import termios
 
-from node import BUILD, Node, run_tests
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from admin_tools import GOMSGCTL, ctl
+from node import Node
+from runner import TOP, run_tests
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, batch
-
-GOMSGCTL = os.path.join(BUILD, "gomsgctl")
-TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
-
-
-def ctl(node, *args, code=0, stdin="", **kwargs):
-    """Where the node is: -d, unless the arguments say where to look."""
-    where = [] if node is None else ["-d", node.data]
-    r = subprocess.run([GOMSGCTL] + where + list(args), capture_output=True, text=True, input=stdin, **kwargs)
-    assert r.returncode == code, (args, r)
-    return r.stdout if code == 0 else r.stderr
 
 
 def every_verb_answers():

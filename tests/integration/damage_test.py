@@ -3,13 +3,16 @@ command over several partitions."""
 import glob
 import os
 import random
+import site
 import struct
 import subprocess
 import sys
 import time
 
-from node import SHORT, Node, Skip, eventually, run_tests
-from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, batch
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from node import Node, SHORT, eventually
+from runner import Skip, run_tests
+from wire import Amqp, Kafka, Resp, RespError, batch
 
 KEYS = ["k:%d" % i for i in range(12)]
 

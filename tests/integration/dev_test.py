@@ -5,12 +5,15 @@ import os
 import re
 import shutil
 import signal
+import site
 import socket
 import subprocess
 import tempfile
 import urllib.request
 
-from node import BUILD, PATIENCE, eventually, free_port, run_tests, sanitizer_report
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from node import BUILD, PATIENCE, eventually, free_port, sanitizer_report
+from runner import run_tests
 from wire import Amqp
 
 GOMSGCTL = os.path.join(BUILD, "gomsgctl")

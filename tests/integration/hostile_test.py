@@ -3,14 +3,17 @@ import os
 import random
 import resource
 import signal
+import site
 import socket
 import struct
 import time
 
-import share_wire
-import txn_wire
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+import kafka_share
+import kafka_txn
 from kafka_flexible import heartbeat
-from node import KEEPS_FREED_MEMORY, SHORT, Node, eventually, report_skip, run_tests, skip_if_sanitized
+from runner import KEEPS_FREED_MEMORY, report_skip, run_tests, skip_if_sanitized
+from node import Node, SHORT, eventually
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, Stream, batch, longstr, shortstr
 
 
@@ -315,18 +318,18 @@ def new_groups_and_transactional_ids_wait_for_memory():
         node.start()
         k, control = Kafka(node.ports["kafka"]), Resp(node.control)
         assert k.create_topic("t", 1) == 0
-        p = txn_wire.Producer(txn_wire.Brokers([node.ports["kafka"]]), "old", renews=True)
+        p = kafka_txn.Producer(kafka_txn.Brokers([node.ports["kafka"]]), "old", renews=True)
 
         def commit(group):
-            k.request(8, 2, txn_wire.encode("sisq[s[iqs]]", (group, -1, "", -1, [("t", [(0, 1, "")])]), False))
+            k.request(8, 2, kafka_txn.encode("sisq[s[iqs]]", (group, -1, "", -1, [("t", [(0, 1, "")])]), False))
             return struct.unpack(">h", k.response()[-2:])[0]
 
         def commit_in_transaction(group):
             values = (p.name, group, p.id, p.epoch, -1, "", None, [("t", [(0, 1, -1, "")])])
-            return txn_wire.ask(k, 28, 5, "ssqhiss[s[iqis]]", values, "i[s[ih]]")[1][0][1][0][1]
+            return kafka_txn.ask(k, 28, 5, "ssqhiss[s[iqis]]", values, "i[s[ih]]")[1][0][1][0][1]
 
         def join(group):
-            k.request(11, 2, txn_wire.encode("siiss[sB]", (group, 60000, 0, "", "other", [("p", b"")]), False))
+            k.request(11, 2, kafka_txn.encode("siiss[sB]", (group, 60000, 0, "", "other", [("p", b"")]), False))
             return struct.unpack(">h", k.response()[4:6])[0]
 
         def codes(name):
@@ -334,8 +337,8 @@ def new_groups_and_transactional_ids_wait_for_memory():
                     "join": join(name + "-j"),
                     "commit in a transaction": commit_in_transaction(name + "-t"),
                     "heartbeat": heartbeat(k, name + "-h", "m", 0, ["t"])[0],
-                    "share": share_wire.beat(k, name + "-s", "m", 0, ["t"])[0],
-                    "init": txn_wire.ask(k, 22, 4, "siqh", (name + "-i", 60000, -1, -1), "ihqh")[1]}
+                    "share": kafka_share.beat(k, name + "-s", "m", 0, ["t"])[0],
+                    "init": kafka_txn.ask(k, 22, 4, "siqh", (name + "-i", 60000, -1, -1), "ihqh")[1]}
 
         assert p.init() == 0
         eventually(lambda: set(codes("old").values()) == {0})

@@ -1,11 +1,16 @@
 """Kafka's promises across kill -9: an idempotent producer that sends again what was not answered has every record once and in order; committed offsets of a
 group never go back."""
+import os
 import random
+import site
 import struct
 import threading
 import time
 
-from node import Node, eventually, run_tests
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from kafka_admin import delete_topic
+from node import Node, eventually
+from runner import run_tests
 from wire import Kafka, batch
 
 RETRIABLE = (3, 5, 6, 14, 15, 56)
@@ -105,12 +110,6 @@ def committed_offsets_never_go_back():
         stop.set()
         worker.join()
         assert committed(connected(node), "g", "t") == done[0] > 10
-
-
-def delete_topic(c, name):
-    c.request(20, 1, struct.pack(">i", 1) + Kafka.string(name) + struct.pack(">i", 10000))
-    answer = c.response()
-    assert answer.endswith(b"\0\0"), answer
 
 
 def a_topic_made_again_keeps_its_records_over_restarts():

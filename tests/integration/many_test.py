@@ -1,9 +1,13 @@
 """Ten thousand topic partitions and ten thousand durable queues in one node under `ulimit -n 4096`: they cost what they hold."""
+import os
 import resource
+import site
 import subprocess
 import time
 
-from node import SHORT, Node, run_tests
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from node import Node, SHORT
+from runner import run_tests
 from wire import Amqp, Kafka, batch
 
 COUNT = 500 if SHORT else 10000

@@ -6,7 +6,6 @@ loopback on free ports; a restart keeps the ports, so that clients can come back
 import contextlib
 import ctypes
 import fcntl
-import functools
 import os
 import pathlib
 import random
@@ -248,71 +247,6 @@ def stop_process(pid, patience=10):
             return
         assert time.monotonic() < deadline, "threads %s of %d do not stop" % (running, pid)
         time.sleep(0.001)
-
-
-class Skip(Exception):
-    """The test cannot run here; str() says why. CI accepts only the reasons in .ci/expected-skips."""
-
-
-EXIT_SKIPPED = 77
-KEEPS_FREED_MEMORY = "freed memory stays resident"
-_skipped = set()
-
-
-def report_skip(name, why):
-    """Reports and counts a skipped test, or a skipped part of a test that goes on; each name once."""
-    if name not in _skipped:
-        _skipped.add(name)
-        print("skip %s - %s" % (name, " ".join(str(why).split())), flush=True)
-
-
-def print_totals(passed, failed):
-    print("%d passed, %d failed, %d skipped" % (passed, failed, len(_skipped)))
-
-
-def skip_program(why):
-    report_skip("all tests", why)
-    print_totals(0, 0)
-    sys.exit(EXIT_SKIPPED)
-
-
-def need_program(name):
-    if shutil.which(name) is None:
-        raise Skip("%s is not installed" % name)
-
-
-def skip_if_sanitized(why):
-    if SHORT:
-        raise Skip("sanitized build: " + why)
-
-
-def unsanitized(why, *tests):
-    """The tests, made to skip in a sanitized build."""
-    return [functools.wraps(test)(lambda: skip_if_sanitized(why)) if SHORT else test for test in tests]
-
-
-def run_tests(tests, argv=None):
-    """Runs the functions, one line each, ends with `N passed, N failed, N skipped`; exits 1 when one failed, 77 when all were skipped. Arguments name tests to run."""
-    import traceback
-
-    names = [a for a in (sys.argv[1:] if argv is None else argv) if not a.startswith("-")]
-    passed = failed = 0
-    for test in tests:
-        if names and test.__name__ not in names:
-            continue
-        begin = time.monotonic()
-        try:
-            test()
-            passed += 1
-            print("ok %s (%.1f s)" % (test.__name__, time.monotonic() - begin), flush=True)
-        except Skip as why:
-            report_skip(test.__name__, why)
-        except Exception:
-            failed += 1
-            print("not ok %s (%.1f s)" % (test.__name__, time.monotonic() - begin), flush=True)
-            traceback.print_exc(file=sys.stdout)
-    print_totals(passed, failed)
-    sys.exit(1 if failed else EXIT_SKIPPED if _skipped and not passed else 0)
 
 
 def eventually(check, timeout=10, every=0.02):

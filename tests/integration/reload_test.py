@@ -5,13 +5,16 @@ import json
 import os
 import re
 import signal
+import site
 import struct
 import subprocess
 import time
-import urllib.request
 
-from node import BUILD, Node, eventually, run_tests
-from txn_wire import Brokers, Producer
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from node_state import metric, rounds
+from node import BUILD, Node, eventually
+from runner import run_tests
+from kafka_txn import Brokers, Producer
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, Stream, batch, longstr, shortstr
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
@@ -65,15 +68,6 @@ def idle_transactional_id_is_forgotten(node):
     assert Producer(brokers, "idle").init() == 0
     time.sleep(0.02)
     return brokers.describe("idle")[0] == 105
-
-
-def metric(node, name):
-    text = urllib.request.urlopen("http://127.0.0.1:%d/metrics" % node.ports["http"], timeout=20).read().decode()
-    return float(re.search(r"^%s (\S+)" % name, text, re.M).group(1))
-
-
-def rounds(node):
-    return metric(node, "gomsg_log_sync_rounds_total")
 
 
 def scrubs(node, seconds):
@@ -223,7 +217,7 @@ ROWS = {
     "resp.script_max_time": ("200ms", lambda n: resp_refuses(n, "EVAL", HALF_A_SECOND, 0)),
     # A node alone has all its databases: cluster_resp_test.py looks for the effect.
     "resp.cluster_databases": ("4", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "cluster-databases")[1] == b"4"),
-    # kafka_reports_test.py looks for the effect.
+    # kafka/edge_cases_test.py looks for the effect.
     "kafka.idle_timeout": ("7m", lambda n: broker_has(n, "connections.max.idle.ms", "420000")),
     "kafka.transaction_max_timeout": ("1h", lambda n: Producer(Brokers([n.ports["kafka"]]), "long").init(3600000) == 0),
     "kafka.transactional_id_expiration": ("1ms", idle_transactional_id_is_forgotten),
@@ -295,15 +289,15 @@ def started(node):
     return node
 
 
-# login_test.py has these, and changes each while the node runs: they would keep this test's clients out.
+# ops/login_test.py has these, and changes each while the node runs: they would keep this test's clients out.
 OF_LOGINS = ["kafka.max_reauth"] + ["security." + name for name in (
     "allow_unauthenticated", "trust_loopback", "login_timeout", "max_pending_logins", "login_failure_rate", "max_user_connections")]
-OF_METRICS = ["http.metrics_objects"]  # metrics_test.py
-OF_CACHE_MODE = ["kv.persistence"]  # cache_mode_test.py
-# budgets_test.py, noisy_neighbour_test.py
+OF_METRICS = ["http.metrics_objects"]  # ops/metrics_test.py
+OF_CACHE_MODE = ["kv.persistence"]  # resp/cache_mode_test.py
+# ops/budgets_test.py, ops/noisy_neighbour_test.py
 OF_BUDGETS = ["node.engine_reserve", "kv.maxmemory_scope"] + ["%s.%s_budget" % (s, r) for s in ("kv", "amqp", "kafka") for r in ("memory", "disk")]
-OF_DEAD_LETTERS = ["amqp.dead_letter_overflow"]  # back_pressure_test.py
-OF_THE_CLEANER = ["log.cleaner_interval", "log.cleaner_rate", "log.cleaner_memory"]  # compaction_test.py
+OF_DEAD_LETTERS = ["amqp.dead_letter_overflow"]  # amqp/back_pressure_test.py
+OF_THE_CLEANER = ["log.cleaner_interval", "log.cleaner_rate", "log.cleaner_memory"]  # kafka/compaction_test.py
 
 
 def every_option_that_can_be_changed_has_a_row():

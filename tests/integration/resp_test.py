@@ -1,12 +1,16 @@
 """RESP under concurrency: many clients at once on several workers, with the invariants that would show a lost, doubled or reordered effect; at every
 level of acknowledgement."""
+import os
 import random
 import re
+import site
 import socket
 import threading
 import time
 
-from node import SHORT, Node, eventually, run_tests
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from node import Node, SHORT, eventually
+from runner import run_tests
 from wire import Resp, RespError
 
 SECONDS = 2 if SHORT else 5

@@ -4,14 +4,17 @@ import os
 import re
 import shutil
 import signal
+import site
 import socket
 import subprocess
 import tempfile
 import threading
 import time
 
-from node import BUILD, SHORT, Node, StartError, eventually, report_skip, run_tests
-from wire import Amqp, Kafka, Resp, RespError, batch
+site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from node import BUILD, Node, SHORT, StartError, eventually
+from runner import report_skip, run_tests
+from wire import Amqp, Kafka, Resp, batch
 
 GOMSGD = os.path.join(BUILD, "gomsgd")
 

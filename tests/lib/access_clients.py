@@ -1,9 +1,15 @@
 """Clients for the tests of rules and of the audit stream: Kafka's requests by their fields, and the admin verbs."""
 
 import json
+import re
 import struct
 
-from wire import Amqp, Kafka, Resp, longstr, shortstr
+from runner import TOP
+from wire import Amqp, Kafka, Resp, batch, longstr, shortstr
+
+TABLE = (TOP / "cluster/topology/acl/resources.def").read_text()
+NUMBERS = {word: int(n) for n, word in re.findall(r'^OPERATION\(\w+, (\d+), "(.+)"', TABLE, re.MULTILINE)}
+TOPIC, GROUP, CLUSTER, LITERAL, PREFIXED, MATCH, DENY, ALLOW, READ, WRITE = 2, 3, 4, 3, 4, 2, 2, 3, 3, 4
 
 PASSWORD = "s3cret-word"
 NULL = b"\xff\xff"  # of a string
@@ -149,3 +155,15 @@ class Admin(Resp):
 
     def allows(self, question):
         return self("acl explain " + question)["verdict"] == "allowed"
+
+
+def write(k, topic, transactional_id=NULL):
+    return k.code(0, 3, "isii", transactional_id, b"\0\1", 5000, [(topic, [(0, longstr(batch([b"x"])))])])
+
+
+def commit(k, group, topic):
+    return k.code(8, 2, "isii", group, -1, "", i64(-1), [(topic, [(0, i64(0), "")])])
+
+
+def create(k, topic):
+    return k.code(19, 2, "iis", [(topic, 1, b"\0\1", [], [])], 5000, i8(1))

@@ -1,16 +1,12 @@
 """Clusters of real nodes with AMQP clients at any of them: what the tests of queues that other nodes lead share."""
 import contextlib
-import os
 import select
 import struct
-import sys
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "fault"))
-from node import PATIENCE, eventually  # noqa: E402
-from rig import Cluster, partition_of_queue  # noqa: E402
-from wire import Amqp, shortstr  # noqa: E402
+from node import PATIENCE, eventually
+from rig import Cluster, partition_of_queue
+from wire import Amqp, shortstr
 
 
 def healthy(cluster):

@@ -10,8 +10,8 @@ import time
 from collections import Counter
 from typing import Any
 
+from kafka_txn import Brokers, Consumer, Producer
 from node import PATIENCE, eventually
-from txn_wire import Brokers, Consumer, Producer
 from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
 
 USER = "rig"

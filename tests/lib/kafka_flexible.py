@@ -2,7 +2,7 @@
 
 import struct
 
-from access_wire import WIDTHS, Client
+from access_clients import WIDTHS, Client
 from wire import unvarint
 
 NONE = b"\0"  # a null string or array

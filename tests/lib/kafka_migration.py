@@ -10,13 +10,14 @@ import tempfile
 import time
 from typing import Any, NamedTuple
 
-import txn_wire
+import kafka_txn
+from kafka_records import nullable
+from kafka_txn import Brokers, ask, fetch
 from node import BUILD, PATIENCE, eventually, sanitizer_report
-from txn_wire import Brokers, ask, fetch
 from wire import crc32c, unvarint, varint
 
-txn_wire.FLEXIBLE |= {8: 8, 10: 3, 19: 5, 20: 4, 32: 4, 37: 2}
-txn_wire.ASK_AGAIN |= {3}
+kafka_txn.FLEXIBLE |= {8: 8, 10: 3, 19: 5, 20: 4, 32: 4, 37: 2}
+kafka_txn.ASK_AGAIN |= {3}
 NOW = int(time.time() * 1000)
 
 
@@ -25,10 +26,6 @@ class Record(NamedTuple):
     value: bytes | None
     timestamp: int = NOW
     headers: bytes = b"\0"  # as on the wire, with their count
-
-
-def nullable(data: bytes | None) -> bytes:
-    return bytes(varint(-1) if data is None else varint(len(data)) + data)
 
 
 def batch_of(records: list[Record], zipped: bool = False) -> bytes:
@@ -96,7 +93,7 @@ class Side(Brokers):  # type: ignore[misc]
     def settings(self, topic: str) -> dict[str, str]:
         def request(k: Any) -> Any:
             k.request(32, 2, b"\0\0\0\1\2" + k.string(topic) + struct.pack(">ib", -1, 0))
-            return txn_wire.Reader(k.response(), False).fields("i[hsbs[ssbbb[ssb]]]")[1][0]
+            return kafka_txn.Reader(k.response(), False).fields("i[hsbs[ssbbb[ssb]]]")[1][0]
 
         return {row[0]: row[1] for row in self.insist(None, request)[4]}
 

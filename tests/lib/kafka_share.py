@@ -1,7 +1,7 @@
-"""Kafka's share groups (KIP-932) on the wire. Forms are those of txn_wire.py."""
+"""Kafka's share groups (KIP-932) on the wire. Forms are those of kafka_txn.py."""
 
 import kafka_flexible
-from txn_wire import Reader, ask, encode
+from kafka_txn import Reader, ask, encode
 from wire import batch_values
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)

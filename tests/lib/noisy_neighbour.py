@@ -15,8 +15,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster_form_test import Cluster
-from cluster_member_test import healthy
+from local_cluster import Cluster, healthy
 from node import PATIENCE, SHORT, Node, eventually
 from routed_clients import RoutedKafka, RoutedRedis
 from wire import Amqp, Notified, Resp, RespError, batch

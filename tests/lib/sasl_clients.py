@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from wire import Amqp, Kafka, Resp, Stream, longstr, shortstr
+from wire import Amqp, Kafka, Stream, longstr, shortstr
 
 HASHES = {"SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512"}
 PASSWORD_MECHANISMS = ("PLAIN", *HASHES)
@@ -20,10 +20,6 @@ TELL_FAILURES = shortstr("capabilities") + b"F" + longstr(shortstr("authenticati
 
 class RefusedError(Exception):
     """str() is what the server said."""
-
-
-def admin(node: Any, *words: str) -> Any:
-    return json.loads(Resp(node.control).call("GOMSG", *words))
 
 
 def scram(mechanism: str, user: str, password: str, step: Callable[[bytes], bytes]) -> None:

@@ -8,17 +8,9 @@ import subprocess
 import tempfile
 from typing import Any
 
-from node import BUILD, PROTOCOLS, Node, eventually, free_port
-
-
-def gomsgctl(*words: str) -> "subprocess.CompletedProcess[str]":
-    return subprocess.run(
-        [os.path.join(BUILD, "gomsgctl"), *words],
-        capture_output=True,
-        text=True,
-        timeout=120,
-        check=False,
-    )
+from admin_tools import gomsgctl
+from local_cluster import Cluster
+from node import PROTOCOLS, Node, eventually, free_port
 
 
 def openssl(*words: str) -> None:
@@ -90,3 +82,10 @@ def reload(node: Any) -> None:
     before = node.log().count('msg="the configuration was')
     node.signal(signal.SIGHUP)
     eventually(lambda: node.log().count('msg="the configuration was') > before)
+
+
+def secure_cluster(ca, *args):
+    cluster = Cluster(3, "--kv.ack=quorum", *args, start=False)
+    for m in cluster.members:
+        add_listeners(m, ca)
+    return cluster

@@ -9,7 +9,7 @@ import math
 import random
 import time
 
-from txn_wire import Brokers, Consumer, Producer
+from kafka_txn import Brokers, Consumer, Producer
 
 LISTS = 4
 

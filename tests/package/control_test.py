@@ -1,14 +1,14 @@
 """debian/ agrees with the rest of the tree. tests/package/run builds and tries the packages."""
 
-import os
 import re
+import site
 import sys
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
-sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
-from node import run_tests  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from runner import run_tests
 
 CONFIGURE = (TOP / "configure.ac").read_text()
 

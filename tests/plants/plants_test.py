@@ -2,12 +2,17 @@
 
 import importlib.machinery
 import importlib.util
+import re
+import site
 import sys
 import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
+site.addsitedir(str(HERE.parent / "lib"))
+from runner import run_tests
+
 loader = importlib.machinery.SourceFileLoader("plants_run", str(HERE / "run"))
 run = importlib.util.module_from_spec(importlib.util.spec_from_loader(loader.name, loader))
 sys.modules[loader.name] = run
@@ -66,10 +71,12 @@ def a_file_that_is_wrong_is_named_with_its_line():
 
 
 def every_plant_has_its_place():
-    plants = [p for f in sorted(HERE.glob("*.plants")) for p in run.read_plants(f)]
+    plants = [p for f in sorted(HERE.rglob("*.plants")) for p in run.read_plants(f)]
     assert plants
     for plant in plants:
         run.check_plant(plant, run.TOP)
+        for program in re.findall(r"\.\./(tests/\S+\.py)", plant.test):
+            assert (run.TOP / program).exists(), f"{plant.where}: {program} does not exist"
     names = [p.name for p in plants]
     assert len(names) == len(set(names)), "two plants have one name"
 
@@ -79,13 +86,4 @@ TESTS = [
     a_file_that_is_wrong_is_named_with_its_line,
     every_plant_has_its_place,
 ]
-failed = 0
-for test in TESTS:
-    try:
-        test()
-        print("ok", test.__name__)
-    except (AssertionError, run.PlantError) as e:
-        failed += 1
-        print("not ok", test.__name__, e)
-print(f"{len(TESTS) - failed} passed, {failed} failed, 0 skipped")
-sys.exit(failed != 0)
+run_tests(TESTS)

@@ -5,15 +5,15 @@ and a group's by asking node after node. A node is anything with `ports`, as in 
 """
 
 import json
-import os
+import site
 import struct
-import sys
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration"))
-from wire import Amqp, Kafka, Resp, RespError, batch, batch_values, longstr, shortstr  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from wire import Amqp, Kafka, Resp, RespError, batch, batch_values, longstr, shortstr
 
 FAR = 4102444800000  # a TTL that ends in 2100
 KEYS = 200

@@ -1,23 +1,22 @@
 """What released builds left on disk opens whole: a node alone and three, stopped in order and killed."""
 
 import os
-import sys
+import site
 import tarfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parent / "integration")]
-from access_wire import Client
-from budgets_test import info
-from cluster_form_test import Cluster
-from cluster_member_test import healthy
-from cluster_replicate_test import UNKNOWN
-from cluster_replicate_test import Client as KeyClient
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from access_clients import Client
 from contents import check
-from kafka_configs_test import ALL, RETENTION, SET, alter
-from node import PATIENCE, Node, eventually, run_tests
+from kafka_admin import ALL, RETENTION, SET, alter
+from local_cluster import Cluster, healthy
+from node import PATIENCE, Node, eventually
+from node_state import MIB, info, snapshot_sizes
 from noisy_neighbour import engine_metric
-from write_cost_test import MIB, snapshot_sizes
+from replicated_keys import UNKNOWN
+from replicated_keys import Client as KeyClient
+from runner import named, run_tests
 
 RELEASES = sorted(d for d in HERE.iterdir() if d.is_dir() and any(d.glob("*.tar.xz")))
 
@@ -98,11 +97,7 @@ def an_upgraded_cluster_keeps_the_fixed_snapshot_sizes():
 
 
 def test_of(opens, release, name):
-    def test():
-        opens(release, name)
-
-    test.__name__ = f"{release.name}_{name}"
-    return test
+    return named(f"{release.name}_{name}", opens, release, name)
 
 
 assert RELEASES

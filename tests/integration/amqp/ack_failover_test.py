@@ -3,11 +3,16 @@ it, or the connection ends (rule 8, acks). A transaction does what was asked or 
 and never takes a message away without what was to follow from it."""
 import glob
 import os
+import site
 import struct
 import time
+from pathlib import Path
 
-from amqp_cluster import Cluster, amqp, confirmed_to, formed, healthy, idle, node_id, partition_of_queue, queue_led_by
-from node import Node, eventually, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, queue_led_by
+from node import Node, eventually
+from rig import Cluster, partition_of_queue
+from runner import run_tests
 from wire import Amqp, AmqpClosed, crc32c, longstr, shortstr
 
 

@@ -4,6 +4,7 @@ import contextlib
 import functools
 import json
 import os
+import site
 import socket
 import struct
 import subprocess
@@ -15,11 +16,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader, publish_bytes, queue_led_by, roles
-from amqp_limits_test import Api
-from dead_letter_test import bind, count, into, table
-from node import KEEPS_FREED_MEMORY, PATIENCE, Node, Skip, eventually, run_tests, skip_if_sanitized
+from amqp_methods import bind, count, into, table
+from management import Api
+from node import PATIENCE, Node, eventually
 from rig import Cluster
+from runner import KEEPS_FREED_MEMORY, TOP, Skip, run_tests, skip_if_sanitized
 from wire import Amqp, AmqpClosed, Notified, Resp, shortstr
 
 MIB = 1 << 20
@@ -358,7 +361,7 @@ def dead_letters_for_a_full_target_are_dropped_or_wait_visibly() -> None:
 
 def an_upgraded_node_keeps_dead_letters_waiting_until_told_otherwise() -> None:
     with Node("--cluster.total_partitions=8") as node:
-        with tarfile.open(Path(__file__).parent / "../released/level-6/one-stopped.tar.xz") as archive:
+        with tarfile.open(TOP / "tests/released/level-6/one-stopped.tar.xz") as archive:
             archive.extractall(node.root)
         Path(node.root, "n1").rename(node.data)
         c, control = Amqp(node.start().ports["amqp"]), Resp(node.control)

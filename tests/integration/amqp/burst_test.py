@@ -1,10 +1,14 @@
 """Publishes that come in a burst share a sync round, and no confirm waits for a round that nobody asks for."""
 
 import select
+import site
 import time
+from pathlib import Path
 
-from node import Node, run_tests
-from reload_test import rounds
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import Node
+from node_state import rounds
+from runner import run_tests
 from wire import Amqp
 
 

@@ -5,56 +5,20 @@ import collections
 import glob
 import json
 import os
+import site
 import struct
 import time
 import types
+from pathlib import Path
 
-from amqp_cluster import amqp, confirmed_to, formed, healthy, move_leader, queue_led_by
-from cluster_damage_test import cut_power
-from node import Node, eventually, report_skip, run_tests
-from wire import Amqp, AmqpClosed, Resp, longstr, shortstr
-
-
-def table(**values):
-    return b"".join(
-        shortstr(k.replace("_", "-")) + (b"l" + struct.pack(">q", v) if isinstance(v, int) else b"S" + longstr(v))
-        for k, v in values.items()
-    )
-
-
-def into(target, **more):
-    return table(x_dead_letter_exchange="", x_dead_letter_routing_key=target, **more)
-
-
-def exchange(c, name, kind, arguments=b""):
-    c.method(1, 40, 10, b"\0\0" + shortstr(name) + shortstr(kind) + b"\2" + longstr(arguments))
-    c.expect(40, 11)
-
-
-def bind(c, queue, source):
-    c.method(1, 50, 20, b"\0\0" + shortstr(queue) + shortstr(source) + shortstr("") + b"\0" + longstr(b""))
-    c.expect(50, 21)
-
-
-def publish(c, numbers, source="", key="", headers=lambda _: b""):
-    """Persistent and confirmed; returns how many were refused."""
-    if not hasattr(c, "sent"):
-        c.confirm_select()
-        c.sent = 0
-    c.send(
-        b"".join(
-            c.frame(1, 1, struct.pack(">HHH", 60, 40, 0) + shortstr(source) + shortstr(key) + b"\0")
-            + c.frame(2, 1, struct.pack(">HHQH", 60, 0, 8, 0x3000) + longstr(headers(n)) + b"\2")
-            + c.frame(3, 1, b"%8d" % n)
-            for n in numbers
-        )
-    )
-    c.sent += len(numbers)
-    return len(confirmed_to(c, c.sent))
-
-
-def count(c, queue):
-    return c.declare(queue, passive=True)[1]
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin
+from amqp_cluster import amqp, formed, healthy, move_leader, queue_led_by
+from amqp_methods import bind, count, exchange, into, publish, table
+from corruption import cut_power
+from node import Node, eventually
+from runner import report_skip, run_tests
+from wire import Amqp, AmqpClosed, longstr, shortstr
 
 
 def has_once(c, queue, numbers):
@@ -72,10 +36,6 @@ def has_once(c, queue, numbers):
 
 def alone(node):
     return Amqp(node.ports["amqp"])
-
-
-def ctl(node, *verb):
-    Resp(node.control).call("GOMSG", *verb)
 
 
 def queues_that_nobody_opens_go_on_after_a_kill_and_a_power_cut():
@@ -123,12 +83,12 @@ def a_policy_sends_on_what_is_there_and_permissions_are_asked():
         assert not publish(c, range(10), "", "old")
         node.restart()
         policy = {"message-ttl": 1, "dead-letter-exchange": "", "dead-letter-routing-key": "end"}
-        ctl(node, "policy", "set", "/", "p", "^old$", json.dumps(policy))
+        admin(node, "policy", "set", "/", "p", "^old$", json.dumps(policy))
         has_once(alone(node), "end", range(10))
         assert node.metric("gomsg_amqp_letters_routed_total") == 10
-        ctl(node, "user", "add", "u", "secret")
+        admin(node, "user", "add", "u", "secret")
         for write, read, what in (("^$", ".*", "write access to exchange 'x'"), (".*", "^$", "read access to queue")):
-            ctl(node, "permission", "set", "u", "/", ".*", write, read)
+            admin(node, "permission", "set", "u", "/", ".*", write, read)
             try:
                 Amqp(node.ports["amqp"], user="u", password="secret").declare(
                     "q", arguments=table(x_dead_letter_exchange="x")

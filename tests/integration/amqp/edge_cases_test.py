@@ -4,13 +4,18 @@ test share one node."""
 
 import itertools
 import json
+import site
 import struct
 import sys
 import time
+from pathlib import Path
 from typing import Any
 
-from amqp_cluster import confirmed_to, formed, partition_of_queue, queue_led_by
-from node import Node, eventually, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from amqp_cluster import confirmed_to, formed, queue_led_by
+from node import Node, eventually
+from rig import partition_of_queue
+from runner import run_tests
 from wire import Amqp, AmqpClosed, Notified, Resp, longstr, shortstr
 
 REPLY_TO = "amq.rabbitmq.reply-to"

@@ -4,14 +4,18 @@ import contextlib
 import functools
 import itertools
 import os
+import site
 import struct
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, move_leader, queue_led_by, roles
-from dead_letter_test import count, into, publish, table
+from amqp_methods import count, into, publish, table
 from load_resp import slot_of
-from node import eventually, run_tests
+from node import eventually
 from rig import QUEUE_PARTITIONS, partition_of_queue
+from runner import run_tests
 from wire import RespError, longstr, shortstr
 
 

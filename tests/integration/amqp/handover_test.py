@@ -2,6 +2,7 @@
 is lost, doubled or given to others."""
 import contextlib
 import re
+import site
 import socket
 import struct
 import sys
@@ -9,10 +10,13 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader, node_id, queue_led_by, roles
-from node import PATIENCE, Skip, eventually, run_tests
+from node import PATIENCE, eventually
 from rig import Cluster, netns
+from runner import Skip, run_tests
 from wire import AmqpClosed, shortstr
 
 

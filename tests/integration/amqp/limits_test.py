@@ -1,17 +1,18 @@
 """AMQP at its limits: headers that outgrow a client's frames, keys of dead letters, alarms of other nodes."""
 
-import os
 import signal
+import site
 import struct
-import sys
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin
 from amqp_cluster import amqp, confirmed_to, formed, idle, queue_led_by, roles
-from dead_letter_test import bind, count, ctl, exchange, into, publish, table
-from node import Node, eventually, run_tests
-from wire import Amqp, AmqpClosed, Notified, Resp, Stream, longstr, shortstr
-
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat-tests", "lib"))
+from amqp_methods import bind, count, exchange, into, publish, table
 from management import Api
+from node import Node, eventually
+from runner import run_tests
+from wire import Amqp, AmqpClosed, Notified, Resp, Stream, longstr, shortstr
 
 
 def fields(data, named=True):
@@ -113,10 +114,10 @@ def what_the_publisher_wrote_is_never_cut():
 
 def the_key_of_dead_letters_needs_the_topic_permission():
     with Node().start() as node:
-        ctl(node, "user", "add", "u", "secret")
+        admin(node, "user", "add", "u", "secret")
         exchange(Amqp(node.ports["amqp"]), "direct", "direct")
         for name in ("amq.topic", "later", "direct"):
-            ctl(node, "permission", "set-topic", "u", "/", name, "^mine$", ".*")
+            admin(node, "permission", "set-topic", "u", "/", name, "^mine$", ".*")
 
         def declare(name, key):
             arguments = table(x_dead_letter_exchange=name, x_dead_letter_routing_key=key)
@@ -146,7 +147,7 @@ def anonymous_is_guest_until_that_has_another_password():
         c.declare("q")
         seen = Api(node.ports["http"], "guest", "guest").get("/connections?columns=user,auth_mechanism")
         assert {"user": "guest", "auth_mechanism": "ANONYMOUS"} in seen, seen
-        ctl(node, "user", "password", "guest", "another")
+        admin(node, "user", "password", "guest", "another")
         try:
             Anonymous(node.ports["amqp"])
         except (EOFError, ConnectionError):

@@ -7,34 +7,29 @@ import hashlib
 import json
 import os
 import re
+import site
 import socket
 import struct
-import sys
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from urllib.parse import quote
 
-from access_test import refusal, write
-from access_wire import Client
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import Client, write
+from admin_tools import api_user, ctl
 from amqp_cluster import amqp, confirmed_to, formed, roles
-from audit_test import events, with_file
-from ctl_test import ctl
-from dead_letter_test import exchange
-from node import Node, eventually, run_tests, thread_held
-from secure import Authority, secure_node
-from wire import Amqp, AmqpClosed, Resp, longstr, shortstr
-
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat-tests", "lib"))
+from amqp_methods import exchange
 from management import Api
+from node import Node, eventually, thread_held
+from node_state import audit_events, with_audit_file
+from refusals import refusal
+from runner import run_tests
+from tls_nodes import Authority, secure_node
+from wire import Amqp, AmqpClosed, Resp, longstr, shortstr
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 MESSAGE = {"routing_key": "q", "properties": {}, "payload": "m", "payload_encoding": "string"}
 STREAM = {"durable": True, "arguments": {"x-queue-type": "stream"}}
-
-
-def user(node, name, tags):
-    ctl(node, "user", "add", name, "s3cret", tags)
-    return Api(node.ports["http"], name, "s3cret")
 
 
 def begun(node, api, line, length, more=""):
@@ -48,9 +43,9 @@ def begun(node, api, line, length, more=""):
 
 
 def rules_and_the_audit_stream_hold_as_on_amqp():
-    node, path = with_file()
+    node, path = with_audit_file()
     with node.start():
-        root, ada = user(node, "root", "administrator"), user(node, "ada", "management")
+        root, ada = api_user(node, "root", "administrator"), api_user(node, "ada", "management")
         ada("PUT", "/queues/%2F/q", {}, 201)
         ctl(node, "acl", "add", "--deny", "ada", "read", "queue:q", "in", "/", "from", "127.0.0.7")
         assert ada.take("%2F", "q") == []
@@ -69,7 +64,7 @@ def rules_and_the_audit_stream_hold_as_on_amqp():
         ctl(node, "definitions", "import", "-", stdin='{"users": [{"name": "eve", "password": "s3cret", "tags": ""}]}')
         node.stop()
         text = path.read_text()
-        told = events(text.splitlines())
+        told = audit_events(text.splitlines())
         for line in (
             "change | http | ada | queue-declare | queue:q in / | ok",
             "refusal | http | ada | read | queue:q in / | denied",
@@ -91,13 +86,13 @@ def nobody_gains_rights():
         assert (
             "another password" in guest("PUT", "/users/mine", {"password": "x", "tags": "administrator"}, 401)["reason"]
         )
-        maker = user(node, "maker", "policymaker")
+        maker = api_user(node, "maker", "policymaker")
         maker("PUT", "/parameters/vhost-limits/%2F/limits", {"value": {"max-queues": 9}}, 401)
         maker("PUT", "/parameters/user-limits/%2F/limits", {"value": {}}, 400)
         maker("PUT", "/parameters/vhost-metadata/%2F/metadata", {"value": {}}, 400)
         client = Amqp(node.ports["amqp"])
         maker("DELETE", "/connections/username/guest", status=401)
-        user(node, "root", "administrator")("DELETE", "/connections/username//", status=404)
+        api_user(node, "root", "administrator")("DELETE", "/connections/username//", status=404)
         client.declare("still-open")
         ctl(node, "acl", "add", "maker", "run", "verb:*")
         where = "-s", f"127.0.0.1:{node.ports['resp']}", "-u", "maker"
@@ -120,7 +115,7 @@ def an_imported_user_has_only_what_the_file_gave():
         return write(Client(node, name, "word"), "orders")
 
     with Node().start() as node:
-        root = user(node, "root", "administrator")
+        root = api_user(node, "root", "administrator")
         Client(node).create_topic("orders", 1)
         ctl(node, "user", "add", "old", "word")
         users = [{"name": name, "password": "word", "tags": "management"} for name in ("ada", "old")]
@@ -150,7 +145,7 @@ def an_imported_user_has_only_what_the_file_gave():
 
 def no_plugin_leads_around_a_rule():
     with Node().start() as node:
-        root, ada = user(node, "root", "administrator"), user(node, "ada", "management")
+        root, ada = api_user(node, "root", "administrator"), api_user(node, "ada", "management")
         root("PUT", "/exchanges/%2F/later", {"type": "x-delayed-message", "arguments": {"x-delayed-type": "topic"}})
         root("PUT", "/topic-permissions/%2F/ada", {"exchange": "later", "write": "^mine$", "read": "^mine$"})
         ada.publish("%2F", "later", "mine", "m")
@@ -169,7 +164,7 @@ def no_plugin_leads_around_a_rule():
 
 def costly_and_unreadable_input_is_refused():
     with Node().start() as node:
-        api = user(node, "root", "administrator")
+        api = api_user(node, "root", "administrator")
         assert "u0000" in api("PUT", "/policies/%2F/p", {"pattern": "a\0", "definition": {"expires": 1}}, 400)["reason"]
         api("PUT", "/vhosts/v", {"description": "\0", "protected_from_deletion": True}, 400)
         assert "too many" in api("POST", "/exchanges/%2F//publish", {**MESSAGE, "a": [{}] * 100_000}, 400)["reason"]
@@ -188,7 +183,7 @@ def costly_and_unreadable_input_is_refused():
 
 def bad_requests_get_clear_answers():
     with Node().start() as node:
-        api, long = user(node, "root", "administrator"), "n" * 300
+        api, long = api_user(node, "root", "administrator"), "n" * 300
         deep = json.loads("[" * 40 + "]" * 40)
         for path in (
             f"/queues/%2F/{long}",
@@ -241,7 +236,7 @@ def bad_requests_get_clear_answers():
 def a_slow_reader_holds_nobody_up():
     """Long answers wait in files: more of them than there are threads, and a stop with all of them open."""
     with Node().start() as node:
-        api = user(node, "root", "administrator")
+        api = api_user(node, "root", "administrator")
         api("PUT", "/queues/%2F/q", {})
         api.publish("%2F", "amq.default", "q", "x" * (8 << 20))
         body = json.dumps({"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"})
@@ -306,7 +301,7 @@ def definitions_of_rabbitmq(count):
 
 def a_node_stops_while_requests_are_served_and_wait():
     with Node().start() as node:
-        api = user(node, "root", "administrator")
+        api = api_user(node, "root", "administrator")
         body = json.dumps({"queues": [{"name": f"q{i}", "vhost": "/"} for i in range(20_000)]}).encode()
         imports = [begun(node, api, "POST /api/definitions", len(body)) for _ in range(8)]
         for s in imports:
@@ -337,7 +332,7 @@ def definitions_move_by_gomsgctl_and_counts_outlive_a_kill():
         assert os.stat(file).st_mode & 0o077 == 0
         exported = Path(file).read_bytes()
         form = b'--b\r\nContent-Disposition: form-data; name="file"; filename="d"\r\n\r\n' + exported + b"\r\n--b--\r\n"
-        root = user(other, "root", "administrator")
+        root = api_user(other, "root", "administrator")
         root("POST", "/definitions", form, Content_Type="multipart/form-data; boundary=b")
         root("DELETE", "/users/root")
         copy = ctl(other, "definitions", "export", "-")
@@ -351,7 +346,7 @@ def bound_by(arguments, queue="q"):
 
 def a_failed_import_names_its_item():
     with Node() as node:
-        api = user(node.start(), "root", "administrator")
+        api = api_user(node.start(), "root", "administrator")
         permissions = [{"vhost": "/", "user": name, **ALL} for name in ("root", "nobody", "guest")]
         assert api("POST", "/definitions", {"permissions": permissions}, 400) == {
             "error": "bad_request",
@@ -367,7 +362,7 @@ def a_failed_import_names_its_item():
 
 def imported_arguments_bind_once_however_they_are_spelled():
     with Node() as node:
-        api, c = user(node.start(), "root", "administrator"), Amqp(node.ports["amqp"])
+        api, c = api_user(node.start(), "root", "administrator"), Amqp(node.ports["amqp"])
         c.declare("q")
         c.method(1, 50, 20, b"\0\0\1q" + shortstr("amq.match") + b"\0\0" + longstr(b"\1bb\1\1ab\7"))
         c.expect(50, 21)
@@ -379,7 +374,7 @@ def imported_arguments_bind_once_however_they_are_spelled():
 
 def the_metadata_store_has_data_while_there_is_a_vhost():
     with Node() as node:
-        api = user(node.start(), "root", "administrator")
+        api = api_user(node.start(), "root", "administrator")
         api.get("/health/checks/metadata-store/initialized/with-data")
         api("DELETE", "/vhosts/%2F")
         api.get("/health/checks/metadata-store/initialized/with-data", 503)
@@ -409,7 +404,7 @@ def hashes_of_each_algorithm_of_rabbitmq_log_in_and_are_exported():
         for name in ("md5", "sha256", "sha512"):
             Amqp(node.ports["amqp"], name, "word").close()
             assert (status(name, "word"), status(name, "Word")) == (200, 401)
-        root = user(node, "root", "administrator")
+        root = api_user(node, "root", "administrator")
         root("PUT", "/users/md5", {**users[0], "password_hash": users[2]["password_hash"]}, 400)
         root("PUT", "/users/default", users[2], 400)
         root("PUT", "/users/md5", {"password": "other", "tags": "management"}, 204)
@@ -419,7 +414,7 @@ def hashes_of_each_algorithm_of_rabbitmq_log_in_and_are_exported():
 
 def streams_delays_and_the_firehose_are_shown():
     with Node().start() as node:
-        api = user(node, "root", "administrator")
+        api = api_user(node, "root", "administrator")
         api("PUT", "/queues/%2F/s", {"durable": True, "arguments": {"x-queue-type": "stream"}}, 201)
         api("PUT", "/exchanges/%2F/later", {"type": "x-delayed-message", "arguments": {"x-delayed-type": "direct"}})
         api.publish("%2F", "later", "k", "m", headers={"x-delay": 600_000})
@@ -436,7 +431,7 @@ def streams_delays_and_the_firehose_are_shown():
 def a_list_says_what_its_queues_say_while_policies_change():
     """Lists are written as text, and remember which policies match."""
     with Node().start() as node:
-        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
         for i, name in enumerate(("a", 'a"\\\t', "a\u00e4", "b", "c")):
             api("PUT", "/queues/%2F/" + quote(name), {"durable": i % 2 == 0, "arguments": {"x-max-length": 5 + i // 2}})
         c.publish("a", b"m")
@@ -478,7 +473,7 @@ def arguments_are_the_same_in_lists_and_in_definitions():
     tables = [[], plain, [*plain, ('"\0', b"t\1")], [("x-queue-type", b"S" + longstr("quorum"))]]
     tables += [[(f"k{i}", b"t\1") for i in range(count)] for count in (15, 16, 17)]
     with Node().start() as node:
-        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
         for i, members in enumerate(tables):
             table = b"".join(shortstr(name) + value for name, value in members)
             c.declare(f"q{i}", arguments=table)
@@ -511,7 +506,7 @@ def arguments_are_the_same_in_lists_and_in_definitions():
 
 def each_of_many_queues_is_listed_with_its_own_counts():
     with Node().start() as node:
-        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
         counts = {f"q{i}": i % 7 for i in range(2100)}
         api("POST", "/definitions", {"queues": [{"name": name, "vhost": "/", "durable": False} for name in counts]})
         for name, count in counts.items():
@@ -528,7 +523,7 @@ def each_of_many_queues_is_listed_with_its_own_counts():
 
 def lists_are_sorted_by_any_kind_of_value_and_have_any_column():
     with Node().start() as node:
-        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
         for name, value, count in zip("abcdefg", ("9", "10", True, False, 10, 9.5, -1), (10, 9, 0, 2, 1, 0, 100)):
             api("PUT", f"/queues/%2F/{name}", {"durable": name < "c", "arguments": {"k": value}})
             c.send(c.publish_bytes(name, b"m") * count)
@@ -600,7 +595,7 @@ def sleeps(node, thread):
 
 def sizes_are_true_or_absent():
     with Node().start() as node:
-        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
 
         def sizes():
             row = api.get("/queues/%2F/q")
@@ -636,7 +631,7 @@ def sizes_are_true_or_absent():
 
 def counters_have_rates_that_follow_them():
     with Node().start() as node:
-        api, c = user(node, "root", "administrator"), Amqp(node.ports["amqp"])
+        api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
         c.declare("q")
         c.declare("still")
         c.confirm_select()

@@ -8,6 +8,7 @@ import os
 import random
 import shutil
 import signal
+import site
 import socket
 import struct
 import subprocess
@@ -15,16 +16,18 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
-from amqp_cluster import confirmed_to, formed, move_leader, partition_of_queue
-from moving_tools import Move, Relay
-from node import Node, eventually, free_port, run_tests
-from secure import Authority, secure_node
-from wire import Amqp, longstr, shortstr
-
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat-tests", "lib"))
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from amqp_cluster import confirmed_to, formed, move_leader
 from management import Api
+from migration import Move, Relay
+from node import Node, eventually, free_port
+from rig import partition_of_queue
+from runner import run_tests
+from tls_nodes import Authority, secure_node
+from wire import Amqp, longstr, shortstr
 
 REAL, LONG = "--real" in sys.argv, "--long" in sys.argv
 SMALL = "--node.threads=1", "--cluster.total_partitions=2"

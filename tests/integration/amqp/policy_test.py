@@ -3,12 +3,17 @@ compat-tests/amqp/administered.py has what they mean to a client."""
 
 import json
 import os
+import site
 import subprocess
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, move_leader, roles
-from node import BUILD, PATIENCE, Node, eventually, run_tests
+from amqp_methods import count
+from node import BUILD, PATIENCE, Node, eventually
+from runner import run_tests
 from wire import Amqp, AmqpClosed, longstr, shortstr
 
 
@@ -26,10 +31,6 @@ def fill(c, queue, n, body=b"0123456789"):
     c.send(c.publish_bytes(queue, body) * n)
     c.sent += n
     assert confirmed_to(c, c.sent) == []
-
-
-def ready(c, queue):
-    return c.declare(queue, passive=True)[1]
 
 
 def refusal(func, *args):
@@ -89,7 +90,7 @@ def policies_reach_queues_that_nobody_has_opened():
         ctl(node, "policy", "set", "/", "forgotten", "^forgotten", '{"expires":50}')
         eventually(lambda: ctl(node, "vhost", "list")[0]["queues"] == 2)
         c = Amqp(node.ports["amqp"])
-        eventually(lambda: (ready(c, "long"), ready(c, "stale")) == (3, 0))
+        eventually(lambda: (count(c, "long"), count(c, "stale")) == (3, 0))
 
 
 def a_policy_reaches_every_open_queue():
@@ -112,10 +113,10 @@ def policies_and_limits_hold_over_the_nodes():
         c.declare(q)
         fill(c, q, 10)
         b.ctl("policy", "set", "/", "short", "", '{"max-length":4}')
-        eventually(lambda: ready(c, q) == 4)
+        eventually(lambda: count(c, q) == 4)
         move_leader(cluster, q, b)
         fill(c, q, 10)
-        assert ready(c, q) == 4
+        assert count(c, q) == 4
 
         b.ctl("limit", "set", "user", "rig", "max-channels", 2)
         second = amqp(leader)

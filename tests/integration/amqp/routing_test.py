@@ -1,18 +1,19 @@
 """The plugins' exchanges, deduplication and the firehose through every node, kill -9 and failover."""
 
 import json
+import site
 import struct
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, move_leader, queue_led_by, roles
-from node import Node, eventually, run_tests
+from amqp_methods import bind, exchange, table
+from node import Node, eventually
+from runner import run_tests
 from wire import Amqp, Resp, longstr, shortstr
 
 BATCH_HEADER_BYTES = 61
 DEDUPLICATING = shortstr("x-message-deduplication") + b"t\1"
-
-
-def table(**texts):
-    return b"".join(shortstr(k.replace("_", "-")) + b"S" + longstr(v) for k, v in texts.items())
 
 
 def read_table(data, named=True):
@@ -26,16 +27,6 @@ def read_table(data, named=True):
         value, data = data[:number], data[number:]
         items.append((name, value.decode() if kind == "S" else read_table(value, kind == "F")))
     return dict(items) if named else [value for _, value in items]
-
-
-def exchange(c, name, kind, arguments=b""):
-    c.method(1, 40, 10, b"\0\0" + shortstr(name) + shortstr(kind) + b"\2" + longstr(arguments))
-    c.expect(40, 11)
-
-
-def bind(c, queue, source, key=""):
-    c.method(1, 50, 20, b"\0\0" + shortstr(queue) + shortstr(source) + shortstr(key) + b"\0" + longstr(b""))
-    c.expect(50, 21)
 
 
 def publish(c, source, messages):

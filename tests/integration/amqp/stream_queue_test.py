@@ -2,54 +2,28 @@
 """Stream queues (docs/bridges/streams.md): rules of access on both sides, restarts, and a cluster with kills."""
 
 import os
-import struct
+import site
 import threading
 from pathlib import Path
 
-from access_wire import Admin, Client, Rabbit
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import Admin, Client, Rabbit
 from amqp_cluster import amqp, confirmed_to, formed, healthy, node_id
-from compaction_test import EAGER, QUICK, create, read
-from kafka_move_wire import Side
-from node import Node, eventually, run_tests
-from txn_wire import Brokers, Producer
-from wire import Amqp, AmqpClosed, Kafka, batch, crc32c, longstr, shortstr
+from kafka_migration import Side
+from kafka_records import EAGER, QUICK, create, read
+from kafka_txn import Brokers, Producer
+from node import Node, eventually
+from refusals import refusal
+from runner import run_tests
+from stream_queues import STREAM, consume, produce_unreadable, take, text
+from wire import Amqp, Kafka, batch, longstr, shortstr
 
-STREAM = shortstr("x-queue-type") + b"S" + longstr("stream")
 TWIN = "S"  # its topic lies in the partition of "s"
-
-
-def text(name, value):
-    return shortstr(name) + b"S" + longstr(value)
-
-
-def consume(c, queue, offset="first"):
-    c.qos(1000)
-    c.method(1, 60, 20, b"\0\0" + shortstr(queue) + b"\0\0" + longstr(text("x-stream-offset", offset)))
-    c.expect(60, 21)
-    return c
-
-
-def take(c, n):
-    out = []
-    for _ in range(n):
-        tag, _, body = c.delivery()
-        out.append(body)
-        if tag % 50 == 0:
-            c.ack(tag, multiple=True)
-    return out
 
 
 def delete(c, queue):
     c.method(1, 50, 40, b"\0\0" + shortstr(queue) + b"\0")
     c.expect(50, 41)
-
-
-def refusal(call, *args, **kwargs):
-    try:
-        call(*args, **kwargs)
-    except AmqpClosed as e:
-        return str(e)
-    return ""
 
 
 def a_queue_is_no_way_around_its_topics_rules():
@@ -143,18 +117,6 @@ def confirmed_messages_survive_a_kill_and_are_read_from_disk():
                 os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         assert take(consume(c, "s"), len(bodies)) == bodies
         assert [(q["ready"], q["flags"]) for q in Admin(n)("queues")] == [(len(bodies), "SD")]
-
-
-def produce_unreadable(node, topic, data):
-    """Earlier releases stored a batch that names a codec, and is not compressed. Now it gets so on disk."""
-    code, offset = Kafka(node.ports["kafka"]).produce(topic, 0, data)
-    assert code == 0
-    (path,) = Path(node.data).glob(f"p-*/topic/{topic}-0/*.log")
-    tail = b"\0\1" + data[23:]
-    with path.open("r+b") as f:
-        f.seek(f.read(1 << 20).index(data[17:]))
-        f.write(struct.pack(">I", crc32c(tail)) + tail)
-    return offset
 
 
 def a_batch_that_cannot_be_read_ends_the_channel():

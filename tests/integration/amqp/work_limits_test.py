@@ -1,9 +1,13 @@
 """The work of one message and the memory of one transaction are bounded, and a costly pipeline gives way."""
 
+import site
 import struct
+from pathlib import Path
 
-from amqp_routing_test import exchange, table
-from node import KEEPS_FREED_MEMORY, Node, eventually, run_tests, skip_if_sanitized
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from amqp_methods import count, exchange, table
+from node import Node, eventually
+from runner import KEEPS_FREED_MEMORY, run_tests, skip_if_sanitized
 from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
 
 TEXT = "a" * 2000
@@ -35,10 +39,6 @@ def names(count):
     return b"".join(shortstr(str(i)) + b"V" for i in range(count))
 
 
-def count(c, queue="q"):
-    return c.declare(queue, passive=True)[1]
-
-
 def refusal(c, klass, method):
     try:
         c.expect(klass, method)
@@ -66,14 +66,14 @@ def a_message_that_takes_too_many_steps_reaches_no_queue():
             ("amq.direct", copies("", 1000), copies("", 20000)),
         ):
             c.send(message(c, source, costly))
-            assert "too many steps" in refusal(c, 60, 50) and count(c) == 0, source
+            assert "too many steps" in refusal(c, 60, 50) and count(c, "q") == 0, source
             c.send(message(c, source, cheap))
             assert c.get("q", no_ack=True), source
         [answer] = Resp(node.ports["resp"]).pipeline([["GOMSG", "PUBLISH", "jms", "", "m", "HEADER", "a", TEXT]])
         assert isinstance(answer, RespError) and "too many steps" in str(answer), answer
         c.declare("dying", arguments=table(x_dead_letter_exchange="jms") + shortstr("x-message-ttl") + b"b\0")
         c.send(message(c, "", table(a=TEXT), "dying"))
-        eventually(lambda: count(c) == 1)  # it was taken before, and must not be lost
+        eventually(lambda: count(c, "q") == 1)  # it was taken before, and must not be lost
 
 
 def costly_messages_take_a_turn_each():
@@ -83,22 +83,22 @@ def costly_messages_take_a_turn_each():
         selectors(c, "jms", 2)
         c.confirm_select()
         c.send(message(c, "jms", table(a=TEXT)) * 6)
-        assert count(c) == 6
+        assert count(c, "q") == 6
         assert len(c.confirms) > 1, c.confirms  # those of a turn are joined
         c.declare("dying", arguments=table(x_dead_letter_exchange="jms") + shortstr("x-message-ttl") + b"b\0")
         c.send(message(c, "", table(a=TEXT), "dying") * 6)
-        eventually(lambda: count(c) == 12)
+        eventually(lambda: count(c, "q") == 12)
         leaving = Amqp(node.ports["amqp"])
         leaving.send(message(c, "jms", table(a=TEXT)) * 3)
         leaving.close()
-        eventually(lambda: count(c) == 15)
+        eventually(lambda: count(c, "q") == 15)
         t = Amqp(node.ports["amqp"])
         t.method(1, 90, 10)
         t.expect(90, 11)
         t.send(message(t, "jms", table(a=TEXT)) * 2)
         t.method(1, 90, 20)
         t.expect(90, 21)
-        assert count(t) == 17
+        assert count(t, "q") == 17
 
 
 def a_wide_fan_out_takes_several_turns():

@@ -10,22 +10,25 @@ import contextlib
 import itertools
 import re
 import selectors
+import site
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import share_wire
-from access_wire import Admin
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+import kafka_share
+from access_clients import Admin
 from kafka_flexible import heartbeat
-from node import Node, eventually, run_tests, thread_held
-from txn_wire import Brokers, Producer, ask
+from kafka_txn import Brokers, Producer, ask
+from node import Node, eventually, thread_held
+from resp_commands import WRITES, rows
+from runner import TOP, run_tests
 from wire import Amqp, Kafka, Resp, RespError, batch
 
-TABLE = Path(__file__).parents[2] / "protocols/resp/commands.def"
+TABLE = TOP / "protocols/resp/commands.def"
 HELD_S = 0.15
 LARGE = b"x" * (2 << 20)  # OFFLOAD_BYTES
-FAR = 4102444800
 
 # A word with @ is a key, another one in each case. This is what it holds at first; @new does not exist.
 KEYS = {
@@ -38,32 +41,6 @@ KEYS = {
     "@p": "PFADD @p a",
     "@x": "XADD @x 1 a 1, XADD @x 2 a 1, XGROUP CREATE @x g 0, XREADGROUP GROUP g c COUNT 1 STREAMS @x >",
 }
-# Each changes something.
-WRITES = f"""
-DEL @s @l; UNLINK @s; EXPIRE @s 999; PEXPIRE @s 999999; EXPIREAT @s {FAR}; PEXPIREAT @s {FAR}000; PERSIST @s
-EXPIRE @s -1; COPY @s @new; COPY @s @new DB 9; MOVE @s 9; RENAME @s @new; RENAMENX @s @new; SORT @l STORE @new
-RESTORE @new 0 $dump; RESTORE-ASKING @new 0 $dump
-APPEND @s a; DECR @s; DECRBY @s 2; DELEX @s IFEQ 1; DELIFEQ @s 1; GETDEL @s; GETEX @s PERSIST; GETSET @s 2; INCR @s
-INCRBY @s 2; INCRBYFLOAT @s 1.5; MSET @s 2 @new 2; MSETEX 2 @s 2 @new 2 EX 999; MSETNX @new 1; PSETEX @s 999999 2
-SET @s 2; SETEX @s 999 2; SETNX @new 1; SETRANGE @s 1 a; BITFIELD @s SET u8 0 7; BITOP NOT @new @s; SETBIT @s 9 1
-HDEL @h a; HEXPIRE @h 999 FIELDS 1 a; HEXPIREAT @h {FAR} FIELDS 1 a; HGETDEL @h FIELDS 1 a; HINCRBY @h a 1
-HGETEX @h PERSIST FIELDS 1 a; HINCRBYFLOAT @h a 1.5; HMSET @h b 1; HPERSIST @h FIELDS 1 a; HSET @h b 1
-HPEXPIRE @h 999999 FIELDS 1 a; HPEXPIREAT @h {FAR}000 FIELDS 1 a; HSETEX @h FIELDS 1 b 1; HSETNX @h b 1
-BLMOVE @l @new LEFT LEFT 0; BLMOVE @l @l LEFT RIGHT 0; BLMPOP 0 1 @l LEFT; BLPOP @new @l 0; BRPOP @l 0
-BRPOPLPUSH @l @new 0; LINSERT @l AFTER 1 a; LMOVE @l @new LEFT LEFT; LMPOP 1 @l LEFT; LPOP @l; LPUSH @l a
-LPUSHX @l a; LREM @l 0 1; LSET @l 0 a; LTRIM @l 0 0; RPOP @l; RPOPLPUSH @l @new; RPUSH @l a; RPUSHX @l a
-SADD @u c; SDIFFSTORE @new @u; SINTERSTORE @new @u; SMOVE @u @new a; SPOP @u; SREM @u a; SUNIONSTORE @new @u
-BZMPOP 0 1 @z MIN; BZPOPMAX @z 0; BZPOPMIN @z 0; ZADD @z 1 c; ZDIFFSTORE @new 1 @z; ZINCRBY @z 1 a
-ZINTERSTORE @new 1 @z; ZMPOP 1 @z MIN; ZPOPMAX @z; ZPOPMIN @z; ZRANGESTORE @new @z 0 0; ZREM @z a
-ZREMRANGEBYLEX @z - +; ZREMRANGEBYRANK @z 0 0; ZREMRANGEBYSCORE @z 1 1; ZUNIONSTORE @new 1 @z
-GEOADD @g 2 2 b; GEORADIUS @g 1 1 9 km STORE @new; GEORADIUSBYMEMBER @g a 9 km STORE @new
-GEOSEARCHSTORE @new @g FROMMEMBER a BYRADIUS 9 km; PFADD @p b; PFDEBUG TODENSE @p; PFMERGE @new @p
-XACK @x g 1; XACKDEL @x g IDS 1 1; XADD @x * a 1; XAUTOCLAIM @x g d 0 0; XCLAIM @x g d 0 1; XDEL @x 1
-XDELEX @x IDS 1 1; XGROUP CREATE @x h 0; XGROUP CREATECONSUMER @x g d; XGROUP DELCONSUMER @x g c
-XGROUP DESTROY @x g; XGROUP SETID @x g 0; XREADGROUP GROUP g c STREAMS @x >; XREADGROUP GROUP g c STREAMS @x 0
-XREADGROUP GROUP g c NOACK STREAMS @x >; XSETID @x 9; XTRIM @x MAXLEN 0
-GOMSG PRODUCE topic k v; GOMSG PUBLISH $empty queue m
-"""
 LARGE_WRITES = "SET @s $large; MSET @s 2 @new $large; RPUSH @l $large"
 LONE_WRITES = "FLUSHDB; FLUSHALL; MIGRATE 127.0.0.1 $port s 0 60000 REPLACE"  # they disturb other cases
 # These change the topology, whose answers no thread of the log holds back.
@@ -71,10 +48,6 @@ NOT_IN_THE_LOG = "SWAPDB; FUNCTION DELETE; FUNCTION FLUSH; FUNCTION LOAD; FUNCTI
 CALL = "return redis.call(unpack(ARGV))"
 LIBRARY = f"#!lua name=lib\nredis.register_function('run', function(KEYS, ARGV) {CALL} end)"
 numbers = itertools.count()
-
-
-def rows(text):
-    return re.split("; |\n", text.strip())
 
 
 def with_keys(words):
@@ -286,12 +259,12 @@ def groups(k):
     assert commit_offset(k, "trimmed") == commit_offset(k, "deleted") == 0
     yield "OffsetCommit", lambda c: commit_offset(c, "new")
     yield "OffsetDelete", lambda c: delete_offset(c, "trimmed") not in (0, not_found)
-    yield "DeleteGroups", lambda c: share_wire.delete(c, "deleted") not in (0, not_found)
+    yield "DeleteGroups", lambda c: kafka_share.delete(c, "deleted") not in (0, not_found)
     yield "ConsumerGroupHeartbeat", lambda c: heartbeat(c, "joined", "m", names=["t"])[0]
     for group in ("altered", "forgotten"):
-        assert share_wire.alter(k, group, "t", {0: 0}) == 0
-    yield "ShareGroupHeartbeat", lambda c: share_wire.beat(c, "sharing", "m", names=["t"])[0]
-    yield "AlterShareGroupOffsets", lambda c: share_wire.alter(c, "altered", "t", {0: 1})
+        assert kafka_share.alter(k, group, "t", {0: 0}) == 0
+    yield "ShareGroupHeartbeat", lambda c: kafka_share.beat(c, "sharing", "m", names=["t"])[0]
+    yield "AlterShareGroupOffsets", lambda c: kafka_share.alter(c, "altered", "t", {0: 1})
 
 
 def transactions(port):
@@ -319,17 +292,17 @@ def transactions(port):
 
 def shares(k, port):
     def session(group):
-        assert share_wire.alter(k, group, "t", {0: 0}) == share_wire.beat(k, group, "m", names=["t"])[0] == 0
-        s = share_wire.Session(Kafka(port), "m", share_wire.topic_id(k, "t"), group=group)
+        assert kafka_share.alter(k, group, "t", {0: 0}) == kafka_share.beat(k, group, "m", names=["t"])[0] == 0
+        s = kafka_share.Session(Kafka(port), "m", kafka_share.topic_id(k, "t"), group=group)
         eventually(s.fetch)
         return s
 
     acks, fetches, closes = map(session, ("acks", "fetches", "closes"))
-    accept = (0, 0, share_wire.ACCEPT)
+    accept = (0, 0, kafka_share.ACCEPT)
     yield "ShareAcknowledge", lambda _: acks.ack(accept)
     yield "ShareAcknowledge, the last", lambda _: closes.ack(accept, epoch=-1)
     yield "ShareFetch", lambda _: (fetches.fetch(accept), fetches.code or fetches.ack_code)[1]
-    yield "DeleteShareGroupOffsets", lambda c: share_wire.forget(c, "forgotten", "t")
+    yield "DeleteShareGroupOffsets", lambda c: kafka_share.forget(c, "forgotten", "t")
 
 
 def kafka_answers_wait_and_so_do_those_of_retries():

@@ -4,19 +4,20 @@
 import json
 import re
 import shutil
+import site
 import struct
 import subprocess
 from pathlib import Path
 
-from access_test import write
-from access_wire import Admin, Client, Rabbit, redis
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import Admin, Client, Rabbit, redis, write
 from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
 from moving import fill, join
-from node import BUILD, PATIENCE, Node, eventually, run_tests
+from node import BUILD, PATIENCE, Node, eventually
+from runner import TOP, run_tests
 from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
 
 CHANNEL, TOPIC, EXCHANGE = "__gomsg__:events", "__gomsg_events", "amq.gomsg.events"
-TOP = Path(__file__).resolve().parents[2]
 
 
 def refused(call, *args):

@@ -1,14 +1,18 @@
 """Three nodes whose disks fill up together: on small ones, in a mount namespace of their own."""
 import os
 import re
+import site
 import struct
 import subprocess
 import sys
 import time
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, healthy, queue_led_by
-from node import Skip, eventually, run_tests, unsanitized
+from node import eventually
 from rig import Cluster
+from runner import Skip, run_tests, unsanitized
 from wire import Resp, RespError
 
 VALUE = os.urandom(50_000)  # nothing makes it shorter

@@ -2,11 +2,14 @@
 
 import json
 import shutil
+import site
+from pathlib import Path
 
-from cluster_form_test import Cluster
-from cluster_member_test import healthy, key_of
-from cluster_replicate_test import Client
-from node import eventually, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from local_cluster import Cluster, healthy, key_of
+from node import eventually
+from replicated_keys import Client
+from runner import run_tests
 from wire import RespError
 
 PARTITIONS = 8

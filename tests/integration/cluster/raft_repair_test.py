@@ -4,11 +4,15 @@ import glob
 import os
 import re
 import shutil
+import site
 import sys
+from pathlib import Path
 
-from cluster_damage_test import ARGS, DamageCluster, check, fill, flip, whole
-from cluster_form_test import add_vhost, vhosts
-from node import Node, StartError, eventually, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from corruption import ARGS, DamageCluster, check, fill, flip, whole
+from local_cluster import add_vhost, vhosts
+from node import Node, StartError, eventually
+from runner import run_tests
 from wire import Resp, RespError, crc32c
 
 

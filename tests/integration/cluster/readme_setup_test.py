@@ -3,15 +3,16 @@
 import contextlib
 import os
 import re
+import site
 import socket
 import subprocess
-import sys
 import tempfile
+from pathlib import Path
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "fault"))
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from netns import Network, probe
-from node import BUILD, eventually, run_tests, skip_program
+from node import BUILD, eventually
+from runner import TOP, run_tests, skip_program
 
 SASL = ["-Xsecurity.protocol=sasl_plaintext", "-Xsasl.mechanism=SCRAM-SHA-512"]
 SASL += ["-Xsasl.username=app", "-Xsasl.password=s3cret"]
@@ -19,7 +20,7 @@ SASL += ["-Xsasl.username=app", "-Xsasl.password=s3cret"]
 
 def recipe(subnet):
     """The YAML of the README with this network's addresses, and the README's addresses for clients."""
-    with open(os.path.join(HERE, "..", "..", "README.md")) as f:
+    with open(TOP / "README.md") as f:
         text = f.read()
     block = re.search(r"\*\*A cluster\*\*.*?\n\n((?:    .*\n)+)", text).group(1)
     return re.sub(r"10\.0\.0\.", subnet + ".", re.sub("^    ", "", block, flags=re.MULTILINE))

@@ -2,17 +2,19 @@
 """Moves as an administrator runs them: join, decommission, replace, forget, throttle and cancel. --long: all."""
 import os
 import pty
+import site
 import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "fault"))
-from cluster_damage_test import cut_power  # noqa: E402
-from moving import CONFIG, PARTITIONS, assert_kept, ended, fill, ids, join, loaded, seeding  # noqa: E402
-from node import run_tests  # noqa: E402
-from rig import BUILD, Cluster, eventually  # noqa: E402
-from wire import RespError  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from corruption import cut_power
+from moving import CONFIG, PARTITIONS, assert_kept, ended, fill, ids, join, loaded, seeding
+from rig import BUILD, Cluster, eventually
+from runner import run_tests
+from wire import RespError
 
 
 def formed(nodes, **config):

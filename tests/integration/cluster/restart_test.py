@@ -7,15 +7,19 @@ import contextlib
 import itertools
 import random
 import signal
+import site
 import sys
 import threading
+from pathlib import Path
 
-from cluster_kafka_test import KafkaCluster
-from cluster_stop_test import healthy
-from cluster_txn_test import ACCOUNTS, bank
-from dead_letter_test import count, into, publish
-from node import eventually, run_tests
-from outbox_test import Writers, values
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from amqp_methods import count, into, publish
+from kafka_cluster import KafkaCluster
+from local_cluster import healthy
+from node import eventually
+from outbox_load import Writers, values
+from runner import run_tests
+from txn_bank import ACCOUNTS, bank
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError
 
 LONG = "--long" in sys.argv

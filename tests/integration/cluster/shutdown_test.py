@@ -5,15 +5,19 @@ import contextlib
 import os
 import random
 import signal
+import site
 import sys
 import threading
 import time
 from pathlib import Path
 
-from cluster_kafka_test import KafkaCluster
-from cluster_replicate_test import LEASE, Client
-from kafka_producer_test import delete_topic
-from node import eventually, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from kafka_admin import delete_topic
+from kafka_cluster import KafkaCluster
+from local_cluster import healthy
+from node import eventually
+from replicated_keys import LEASE, Client
+from runner import run_tests
 from wire import Kafka, Resp, RespError, batch
 
 KEYS = [f"key:{i}" for i in range(24)]
@@ -62,10 +66,6 @@ def stop_under_load(leavers, how, dice):
     for writer in writers:
         writer.join()
     return {key: max(answered.get(key, 0) for answered in answers) for key in [*KEYS, *range(PARTITIONS)]}
-
-
-def healthy(c):
-    eventually(lambda: all(m.gomsg("cluster", "health")["healthy"] for m in c.members), timeout=30)
 
 
 def rounds(nodes, leaving, how):

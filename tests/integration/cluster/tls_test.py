@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import site
 import socket
 import ssl
 import struct
@@ -10,26 +11,19 @@ import tempfile
 import threading
 import time
 import traceback
+from pathlib import Path
 
-from cluster_form_test import Cluster
-from logins import SaslKafka, admin
-from node import eventually, run_tests
-from secure import Authority, add_listeners, gomsgctl, reload
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin, gomsgctl
+from local_cluster import Cluster, healthy_member
+from node import eventually
+from runner import run_tests
+from sasl_clients import SaslKafka
+from tls_nodes import Authority, add_listeners, reload, secure_cluster
 from wire import Amqp, Kafka, Resp, RespError, Stream, batch
 
 ADA = ("ada", "pw")
 NOT_LEADER = 6
-
-
-def secure_cluster(ca, *args):
-    cluster = Cluster(3, "--kv.ack=quorum", *args, start=False)
-    for m in cluster.members:
-        add_listeners(m, ca)
-    return cluster
-
-
-def healthy(member):
-    eventually(lambda: member.gomsg("cluster", "health")["healthy"], timeout=30)
 
 
 def findings(member, check):
@@ -104,7 +98,7 @@ def clients_stay_on_their_kind_of_port_and_survive_a_node():
         tls, big = ca.context(), os.urandom(3 << 20)
         c.form()
         first, second, _ = c.members
-        healthy(first)
+        healthy_member(first)
         eventually(lambda: told_rightly(everywhere=True))
         assert findings(first, "tls") == ""
 
@@ -131,7 +125,7 @@ def clients_stay_on_their_kind_of_port_and_survive_a_node():
 
         add_listeners(victim, ca)  # it comes back on other ports
         victim.start()
-        healthy(victim)
+        healthy_member(victim)
         eventually(lambda: told_rightly(everywhere=False), timeout=30)  # it leads nothing yet
 
 
@@ -141,7 +135,7 @@ def advertised_addresses_count_for_their_kind_of_port():
         c.members[2].args.append("--kafka.tls_advertise=secure.example:4")
         c.form()
         tls, m = ca.context(), c.members[0]
-        healthy(m)
+        healthy_member(m)
         assert Resp(m.ports["resp"]).call("CLUSTER", "NODES").count(b" r:1@") == 3
         r = Resp(m.ports["resp_tls"], tls=tls)
         eventually(lambda: r.call("CLUSTER", "NODES").count(b" s:2@") == 3)
@@ -230,14 +224,14 @@ def restart_each(c, writer, change):
         writer.restarting = None
         undrain = ("-d", other.data, "cluster", "undrain", node)
         eventually(lambda words=undrain: gomsgctl(*words).returncode == 0)
-        healthy(other)
+        healthy_member(other)
         writer.goes_on()
 
 
 def a_cluster_gets_users_and_tls_without_a_failed_request():
     with Authority() as ca, Cluster(3, "--kv.ack=quorum") as c:
         first = c.members[0]
-        healthy(first)
+        healthy_member(first)
         assert Kafka(first.ports["kafka"]).create_topic("t", 1, 3) == 0
         Amqp(first.ports["amqp"]).declare("q")
         eventually(lambda: all(Kafka(m.ports["kafka"]).fetch("t", 0, 0)[0] in (0, NOT_LEADER) for m in c.members))

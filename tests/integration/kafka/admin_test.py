@@ -3,14 +3,18 @@
 
 import os
 import select
+import site
 import struct
 import subprocess
 from pathlib import Path
 
-from access_wire import NULL, Client, i8, i64, pack
-from cluster_kafka_test import KafkaCluster
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import NULL, Client, i8, i64, pack
+from kafka_admin import settings
+from kafka_cluster import KafkaCluster
 from kafka_flexible import At, ask, describe_partitions
-from node import BUILD, Node, eventually, free_port, run_tests
+from node import BUILD, Node, eventually, free_port
+from runner import run_tests
 from wire import Resp, batch, longstr
 
 UNKNOWN_TOPIC, INVALID_ASSIGNMENT, PREFERRED_AWAY, NOT_NEEDED, NONE_IN_PROGRESS = 3, 39, 80, 84, 85
@@ -21,11 +25,6 @@ def sizes(k, topics=None):
     ((_, _, topics, total, usable),) = ask(k, 35, 4, ["ih", ["hs", ["s", ["iqqb"]], "qq"]], topics)[2]
     assert 0 < usable <= total
     return {(name, p[0]): p[1] for name, partitions in topics for p in partitions}
-
-
-def settings(k, keys=-1):
-    told = k.ask(32, 1, ["i", ["hsbs", ["ssbbb", ["ssb"]]]], [(i8(4), "", keys)], i8(0))
-    return {c[0]: c[1] for c in told[1][0][4]}
 
 
 def elect(k, index=0, kind=0):

@@ -1,10 +1,13 @@
 """P16, cold reads: no worker waits for the disk to find what a Kafka fetch asks for."""
 
 import os
+import site
 import struct
 from pathlib import Path
 
-from node import Node, eventually, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import Node, eventually
+from runner import run_tests
 from wire import Kafka, Resp, batch
 
 VALUES = [b"%d" % i + b"." * 20_000 for i in range(120)]

@@ -1,93 +1,34 @@
 """Compacted topics with real processes: kills in the midst of passes, and replicas that were away."""
 
-import gzip
 import os
 import random
 import shutil
+import site
 import struct
 import subprocess
 import time
+from pathlib import Path
 
-from cluster_kafka_test import KafkaCluster
-from node import Node, eventually, report_skip, run_tests
-from txn_wire import Brokers, Consumer, Producer, ask, fetch, transactional
-from wire import Kafka, Resp, batch, crc32c, unvarint, varint
-
-QUICK, IDLE = "--log.cleaner_interval=20ms", "--log.cleaner_interval=1h"
-EAGER = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
-INVALID_TIMESTAMP, POLICY_VIOLATION, INVALID_RECORD = 32, 44, 87
-
-
-def nullable(data):
-    return varint(-1) if data is None else varint(len(data)) + data
-
-
-def keyed(pairs, producer=(-1, -1, -1), zipped=False):
-    now, records = int(time.time() * 1000), b""
-    for i, (key, value) in enumerate(pairs):
-        body = b"\0" + varint(0) + varint(i) + nullable(key) + nullable(value) + varint(0)
-        records += varint(len(body)) + body
-    tail = struct.pack(">hiqqqhii", zipped, len(pairs) - 1, now, now, *producer, len(pairs))
-    tail += gzip.compress(records) if zipped else records
-    return struct.pack(">qiibI", 0, len(tail) + 9, -1, 2, crc32c(tail)) + tail
-
-
-def parse(data):
-    """(offset, key, value) of the records in whole batches, and where the last batch ends."""
-    out, at, end = [], 0, None
-    while at + 61 <= len(data):
-        base, length, _, _, _, attributes, delta = struct.unpack(">qiibIhi", data[at : at + 27])
-        if length == 0 or at + 12 + length > len(data):
-            break
-        body, p = data[at + 61 : at + 12 + length], 0
-        body = gzip.decompress(body) if attributes & 7 else body
-        while p < len(body) and not attributes & 32:
-            size, p = unvarint(body, p)
-            _, q = unvarint(body, p + 1)
-            place, q = unvarint(body, q)
-            n, q = unvarint(body, q)
-            key = body[q : q + n]
-            n, q = unvarint(body, q + n)
-            out.append((base + place, key, None if n < 0 else body[q : q + n]))
-            p += size
-        at, end = at + 12 + length, base + delta + 1
-    return out, end
-
-
-def read(k, topic, offset=0):
-    out = []
-    while True:
-        error, hw, data = k.fetch(topic, 0, offset)
-        assert error == 0, error
-        if offset >= hw:
-            return out
-        records, end = parse(data)
-        out += [r for r in records if r[0] >= offset]
-        offset = end
-
-
-def create(k, topic, configs):
-    pairs = b"".join(k.string(name) + k.string(value) for name, value in configs.items())
-    body = struct.pack(">i", 1) + k.string(topic) + struct.pack(">ihii", 1, 1, 0, len(configs))
-    k.request(19, 2, body + pairs + struct.pack(">ib", 10000, 0))
-    assert k.response()[10 + len(topic) : 12 + len(topic)] == b"\0\0"
-
-
-def put(k, topic, *pairs, **how):
-    error, offset = k.produce(topic, 0, keyed(pairs, **how))
-    assert error == 0, error
-    return offset
-
-
-def on_disk(node, topic):
-    """Keys and values of a replica's files, oldest first."""
-    out = []
-    for top, _, names in os.walk(node.data):
-        if top.endswith("/topic/%s-0" % topic):
-            for name in sorted(n for n in names if n.endswith(".log")):
-                with open(os.path.join(top, name), "rb") as f:
-                    out += [r[1:] for r in parse(f.read())[0]]
-    return out
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from kafka_cluster import KafkaCluster
+from kafka_records import (
+    EAGER,
+    IDLE,
+    INVALID_RECORD,
+    INVALID_TIMESTAMP,
+    POLICY_VIOLATION,
+    QUICK,
+    create,
+    keyed,
+    on_disk,
+    parse,
+    put,
+    read,
+)
+from kafka_txn import Brokers, Consumer, Producer, ask, fetch, transactional
+from node import Node, eventually
+from runner import report_skip, run_tests
+from wire import Kafka, Resp, batch
 
 
 def the_last_record_of_each_key_stays():

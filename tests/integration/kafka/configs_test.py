@@ -3,34 +3,28 @@
 
 import itertools
 import os
+import site
 import sys
 import time
 from pathlib import Path
 
-from access_wire import Admin, Client, i8
-from cluster_kafka_test import KafkaCluster
-from compaction_test import EAGER, IDLE, INVALID_RECORD, QUICK, create, keyed, on_disk, put, read
-from dead_letter_test import table
-from kafka_admin_test import settings as all_settings
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import Admin, Client, i8
+from amqp_methods import table
+from kafka_admin import ALL, APPEND, BROKER, DELETE, GROUP, POLICY, RELOGIN, RETENTION, SET, SUBTRACT, TOPIC, alter
+from kafka_admin import settings as all_settings
+from kafka_cluster import KafkaCluster
 from kafka_flexible import ask
-from kafka_group_test import SMALL
-from kafka_log_test import EARLIEST
-from node import Node, eventually, need_program, run_tests
+from kafka_groups import SMALL
+from kafka_records import EAGER, EARLIEST, IDLE, INVALID_RECORD, QUICK, create, keyed, on_disk, put, read
+from node import Node, eventually
+from runner import need_program, run_tests
 from wire import Amqp, Resp, RespError, batch
 
-TOPIC, BROKER, GROUP, ALL = 2, 4, 32, ""
-SET, DELETE, APPEND, SUBTRACT = range(4)
 OF_TOPIC, OF_BROKER, OF_CLUSTER, STATIC, BY_DEFAULT = range(1, 6)
 TOO_LARGE, INVALID_CONFIG, INVALID_REQUEST = 10, 40, 42
-RETENTION, POLICY, RELOGIN = "log.retention.ms", "log.cleanup.policy", "sasl.kerberos.min.time.before.relogin"
 WEEK = "604800000"
 GZIP, ZSTD = 1, 4
-
-
-def alter(k, name, *changes, kind=BROKER, validate_only=False):
-    """(code, message)"""
-    resource = i8(kind), name, [(key, i8(op), value) for key, op, value in changes]
-    return tuple(ask(k, 44, 1, ["i", ["hsbs"]], [resource], i8(validate_only))[1][0][:2])
 
 
 def configure(k, name, settings, kind=BROKER):

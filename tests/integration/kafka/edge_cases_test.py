@@ -2,18 +2,21 @@
 """What other brokers are known to have got wrong. --long: also what waits for retention and expiry, a minute."""
 
 import gzip
+import site
 import struct
 import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
-from access_wire import Client, i64
-from compaction_test import EAGER, QUICK, create, read
-from kafka_group_test import SMALL, commit
-from kafka_log_test import EARLIEST, MAX_TIME
-from node import Node, eventually, run_tests
-from txn_wire import UNSTABLE, Brokers, Consumer, Producer, ask
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import Client, i64
+from kafka_groups import SMALL, commit
+from kafka_records import EAGER, EARLIEST, MAX_TIME, QUICK, create, read
+from kafka_txn import UNSTABLE, Brokers, Consumer, Producer, ask
+from node import Node, eventually
+from runner import run_tests
 from wire import Resp, batch, batch_values, crc32c, longstr, varint
 
 CORRUPT_MESSAGE, ILLEGAL_GENERATION, INVALID_TIMESTAMP, FENCED_INSTANCE, INVALID_RECORD = 2, 22, 32, 82, 87

@@ -4,22 +4,25 @@
 import contextlib
 import os
 import signal
+import site
 import tempfile
 import time
+from pathlib import Path
 
-from access_wire import Client, i8
-from cluster_damage_test import cut_power
-from cluster_kafka_test import KafkaCluster
-from compaction_test import create
-from dead_letter_test import table
-from kafka_group_test import SMALL
-from node import Node, eventually, need_program, run_tests
-from reload_test import rounds
-from txn_wire import Brokers, ask, fetch
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import Client, i8
+from amqp_methods import table
+from corruption import cut_power
+from kafka_cluster import KafkaCluster
+from kafka_groups import SMALL
+from kafka_records import EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING, LATEST, LATEST_TIERED, MAX_TIME, create
+from kafka_txn import Brokers, ask, fetch
+from node import Node, eventually
+from node_state import rounds
+from runner import need_program, run_tests
 from wire import Amqp, Resp, batch
 
 OUT_OF_RANGE, OF_TOPIC, BY_DEFAULT = 1, 1, 5
-LATEST, EARLIEST, MAX_TIME, EARLIEST_LOCAL, LATEST_TIERED, EARLIEST_PENDING = range(-1, -7, -1)
 
 
 def listed(k, at):

@@ -5,22 +5,25 @@ both directions, against an Apache Kafka without topics (tests/bench/peers start
 """
 
 import contextlib
-import os
 import random
+import site
 import socket
 import struct
 import sys
 import threading
+from pathlib import Path
 
-from kafka_move_wire import NOW, Move, Record, Side, nullable, once
-from logins import SaslKafka, admin
-from node import Node, eventually, run_tests
-from secure import Authority, secure_node
-from txn_wire import Producer
-from wire import varint
-
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "fault"))
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 import rig
+from admin_tools import admin
+from kafka_migration import NOW, Move, Record, Side, once
+from kafka_records import nullable
+from kafka_txn import Producer
+from node import Node, eventually
+from runner import run_tests
+from sasl_clients import SaslKafka
+from tls_nodes import Authority, secure_node
+from wire import varint
 
 LONG = "--long" in sys.argv
 REAL = sys.argv.pop(sys.argv.index("--real") + 1) if "--real" in sys.argv else None

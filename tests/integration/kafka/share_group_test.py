@@ -4,19 +4,20 @@
 import os
 import select
 import signal
+import site
 import subprocess
 import tempfile
 import time
 from pathlib import Path
 
-from access_wire import Admin, Client, i64
-from cluster_kafka_test import KafkaCluster
-from compaction_test import EAGER, QUICK, create, keyed, read
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import Admin, Client, i64
+from kafka_cluster import KafkaCluster
 from kafka_flexible import ask as ask_flexible
 from kafka_flexible import describe_group, describe_partitions, heartbeat, list_groups, pack
-from kafka_group_test import SMALL, commit
-from node import Node, eventually, need_program, run_tests
-from share_wire import (
+from kafka_groups import SMALL, commit
+from kafka_records import EAGER, QUICK, create, keyed, read
+from kafka_share import (
     ACCEPT,
     GAP,
     REJECT,
@@ -32,7 +33,9 @@ from share_wire import (
     offsets,
     topic_id,
 )
-from txn_wire import Brokers, Producer, ask, encode
+from kafka_txn import Brokers, Producer, ask, encode
+from node import Node, eventually
+from runner import need_program, run_tests
 from wire import batch
 
 UNKNOWN, NOT_LEADER, UNKNOWN_MEMBER, INVALID, NON_EMPTY, NOT_FOUND, FENCED = 3, 6, 25, 42, 68, 69, 110

@@ -2,11 +2,13 @@
 
 import contextlib
 import copy
+import site
 import struct
 import threading
+from pathlib import Path
 
-from node import Node, eventually, run_tests
-from txn_wire import (
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from kafka_txn import (
     ABORTABLE,
     BAD_STATE,
     FENCED,
@@ -20,6 +22,8 @@ from txn_wire import (
     fetch,
     transactional,
 )
+from node import Node, eventually
+from runner import run_tests
 from wire import Kafka, batch
 
 

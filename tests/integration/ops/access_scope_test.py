@@ -6,20 +6,38 @@ The matrix tries every operation on every port for every way to create a user, w
 
 import itertools
 import json
-import sys
+import site
 from dataclasses import dataclass
 from pathlib import Path
 
-from access_test import ALLOW, CLUSTER, LITERAL, NUMBERS, PREFIXED, READ, TOPIC, commit, create, refusal, write
-from access_wire import PASSWORD, Admin, Client, Rabbit, i8, i64, redis
-from cluster_form_test import Cluster
-from logins import Issuer, SaslAmqp, SaslKafka
-from node import Node, eventually, run_tests
-from secure import Authority, secure_node
-from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, longstr, shortstr
-
-sys.path.append(str(Path(__file__).resolve().parents[2] / "compat-tests" / "lib"))
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import (
+    ALLOW,
+    CLUSTER,
+    LITERAL,
+    NUMBERS,
+    PASSWORD,
+    PREFIXED,
+    READ,
+    TOPIC,
+    Admin,
+    Client,
+    Rabbit,
+    commit,
+    create,
+    i8,
+    i64,
+    redis,
+    write,
+)
+from local_cluster import Cluster
 from management import Api
+from node import Node, eventually
+from refusals import refusal
+from runner import run_tests
+from sasl_clients import Issuer, SaslAmqp, SaslKafka
+from tls_nodes import Authority, secure_node
+from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, longstr, shortstr
 
 STREAM = shortstr("x-queue-type") + b"S" + longstr("stream")
 READER = "resetkeys ~report:* -@all +get"

@@ -7,43 +7,53 @@ allowed only that and one who is denied only that, each held against every reque
 
 import os
 import re
+import site
 import subprocess
 from pathlib import Path
 
-import share_wire as share
-from access_wire import NULL, REFUSALS, Admin, Client, Rabbit, compact, i8, i64, pack, redis, unpack
-from cluster_form_test import Cluster
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+import kafka_share as share
+from access_clients import (
+    ALLOW,
+    CLUSTER,
+    DENY,
+    GROUP,
+    LITERAL,
+    MATCH,
+    NULL,
+    NUMBERS,
+    PREFIXED,
+    READ,
+    REFUSALS,
+    TABLE,
+    TOPIC,
+    WRITE,
+    Admin,
+    Client,
+    Rabbit,
+    commit,
+    compact,
+    create,
+    i8,
+    i64,
+    pack,
+    redis,
+    unpack,
+    write,
+)
 from kafka_flexible import ask, describe_group, describe_partitions, heartbeat
-from node import BUILD, Node, eventually, run_tests
-from wire import AmqpClosed, Resp, RespError, batch, longstr, shortstr
+from local_cluster import Cluster
+from node import BUILD, Node, eventually
+from refusals import refusal
+from runner import TOP, run_tests
+from wire import Resp, batch, longstr, shortstr
 
-TOP = Path(__file__).resolve().parents[2]
-TABLE = (TOP / "cluster/topology/acl/resources.def").read_text()
-NUMBERS = {word: int(n) for n, word in re.findall(r'^OPERATION\(\w+, (\d+), "(.+)"', TABLE, re.MULTILINE)}
 KINDS = {
     word: [name.lower().replace("_", "-") for name in re.findall(r"MAY_(\w+)", rest)]
     for word, rest in re.findall(r'^KIND\(\w+, \d+, "(.+?)",([^)]*)', TABLE, re.MULTILINE)
 }
 IMPLIED = {"read": "describe", "write": "describe", "delete": "describe", "alter": "describe"}
 IMPLIED["alter-configs"] = "describe-configs"
-TOPIC, GROUP, CLUSTER, LITERAL, PREFIXED, MATCH, DENY, ALLOW, READ, WRITE = 2, 3, 4, 3, 4, 2, 2, 3, 3, 4
-
-
-def refusal(call, *args):
-    """What the server said in refusing it; None: it did not."""
-    try:
-        call(*args)
-    except (RespError, AmqpClosed) as e:
-        return str(e)
-    return None
-
-
-def write(k, topic, transactional_id=NULL):
-    return k.code(0, 3, "isii", transactional_id, b"\0\1", 5000, [(topic, [(0, longstr(batch([b"x"])))])])
-
-
-def commit(k, group, topic):
-    return k.code(8, 2, "isii", group, -1, "", i64(-1), [(topic, [(0, i64(0), "")])])
 
 
 def add_partition(k, name, topic):
@@ -57,10 +67,6 @@ def commit_in_transaction(k, name, group, topic):
 def listed_transactions(k):
     k.request(66, 0, b"\0\1\1\0")
     return k.response()
-
-
-def create(k, topic):
-    return k.code(19, 2, "iis", [(topic, 1, b"\0\1", [], [])], 5000, i8(1))
 
 
 def delete_offset(k, group, topic):

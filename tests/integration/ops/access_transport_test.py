@@ -5,6 +5,7 @@ import contextlib
 import functools
 import http.client
 import signal
+import site
 import socket
 import ssl
 import subprocess
@@ -12,11 +13,14 @@ import sys
 from pathlib import Path
 from unittest import mock
 
-from access_test import refusal
-from cluster_form_test import Cluster
-from logins import SaslKafka, admin
-from node import PATIENCE, PROTOCOLS, Node, Skip, eventually, run_tests
-from secure import Authority, openssl, reload, secure_node
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin
+from local_cluster import Cluster
+from node import PATIENCE, PROTOCOLS, Node, eventually
+from refusals import refusal
+from runner import Skip, run_tests
+from sasl_clients import SaslKafka
+from tls_nodes import Authority, openssl, reload, secure_node
 from wire import Amqp, AmqpClosed, Resp, RespError, Stream
 
 GUEST = {"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="}

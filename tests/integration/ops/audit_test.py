@@ -4,27 +4,19 @@
 import json
 import os
 import signal
+import site
 from pathlib import Path
 
-from access_test import ALLOW, LITERAL, READ, TOPIC, refusal, write
-from access_wire import PASSWORD, Admin, Client, Rabbit, redis
-from cluster_form_test import Cluster
-from node import Node, StartError, eventually, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import ALLOW, LITERAL, PASSWORD, READ, TOPIC, Admin, Client, Rabbit, redis, write
+from local_cluster import Cluster
+from node import Node, StartError, eventually
+from node_state import audit_events, with_audit_file
+from refusals import refusal
+from runner import run_tests
 from wire import Resp, batch_values
 
 AUDIT = "__gomsg_audit"
-
-
-def with_file(*args):
-    node = Node(*args)
-    path = Path(node.root) / "audit.jsonl"
-    node.args.append(f"--audit.file={path}")
-    return node, path
-
-
-def events(lines):
-    fields = "event", "protocol", "user", "action", "resource", "verdict"
-    return [" | ".join(json.loads(line)[f] for f in fields) for line in lines]
 
 
 def topic_lines(kafka, partitions):
@@ -36,7 +28,7 @@ def topic_lines(kafka, partitions):
 
 
 def all_is_told_in_file_and_topic_but_no_password():
-    node, path = with_file("--audit.topic=true", "--cluster.total_partitions=2")
+    node, path = with_audit_file("--audit.topic=true", "--cluster.total_partitions=2")
     with node.start():
         admin = Admin(node)
         admin.user("root", "administrator")
@@ -91,7 +83,7 @@ def all_is_told_in_file_and_topic_but_no_password():
         ]
         eventually(lambda: b"user:default" in path.read_bytes())
         lines = path.read_bytes().splitlines()
-        assert events(lines) == expected, "\n".join(events(lines))
+        assert audit_events(lines) == expected, "\n".join(audit_events(lines))
         assert PASSWORD.encode() not in path.read_bytes()
         assert json.loads(lines[5])["peer"] == "%s:%d" % ada.sock.getsockname()
         assert path.stat().st_mode & 0o077 == 0
@@ -107,11 +99,11 @@ def all_is_told_in_file_and_topic_but_no_password():
         eventually(lambda: b'"reload"' in path.read_bytes())
         admin("shutdown")
         assert node.wait() == 0
-        assert events(path.read_bytes().splitlines())[-1] == "verb | ctl |  | shutdown |  | ok"
+        assert audit_events(path.read_bytes().splitlines())[-1] == "verb | ctl |  | shutdown |  | ok"
 
 
 def a_file_that_takes_nothing_holds_nobody_up():
-    node, path = with_file()
+    node, path = with_audit_file()
     os.mkfifo(path)
     pipe = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
     with node.start():

@@ -10,9 +10,9 @@ import os
 import random
 import select
 import shutil
+import site
 import socket
 import struct
-import subprocess
 import sys
 import tarfile
 import tempfile
@@ -20,49 +20,21 @@ import time
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE.parent / "fault"), str(HERE.parent / "released")]
-import contents  # noqa: E402
-from backup_load import USER, Load, Redis, amqp, brokers, drain, forwarding  # noqa: E402
-from cluster_tls_test import healthy, secure_cluster  # noqa: E402
-from compaction_test import EAGER, QUICK, create, put, read  # noqa: E402
-from node import BUILD, PATIENCE, Node, StartError, eventually, run_tests  # noqa: E402
-from rig import Cluster  # noqa: E402
-from secure import Authority  # noqa: E402
-from txn_wire import Consumer, Producer  # noqa: E402
-from wire import Kafka, Resp, RespError, batch, crc32c, longstr, shortstr  # noqa: E402
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+import contents
+from backup_load import USER, Load, Redis, amqp, brokers, drain, forwarding
+from backups import SMALL, back_up, ctl, finish, restored, spawn
+from kafka_records import EAGER, QUICK, create, put, read
+from kafka_txn import Consumer, Producer
+from local_cluster import healthy_member
+from node import PATIENCE, Node, StartError, eventually
+from rig import Cluster
+from runner import run_tests
+from tls_nodes import Authority, secure_cluster
+from wire import Kafka, Resp, RespError, batch, crc32c, longstr, shortstr
 
 LONG = "--long" in sys.argv
-SMALL = ["--cluster.total_partitions=4", "--node.threads=2", "--log.segment_bytes=1MiB"]
 LIBRARY = "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"
-
-
-def spawn(*words):
-    return subprocess.Popen(
-        [os.path.join(BUILD, "gomsgctl"), "--json", *map(str, words)],
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        env=dict(os.environ, GOMSG_PASSWORD=USER),
-    )
-
-
-def finish(process, code=0):
-    """The answer, or what was said."""
-    try:
-        out, said = process.communicate(timeout=120 * PATIENCE)
-    finally:
-        process.kill()
-    assert process.returncode == code, (process.args, process.returncode, said)
-    return json.loads(out) if code == 0 and out else said
-
-
-def ctl(*words, code=0):
-    return finish(spawn(*words), code)
-
-
-def back_up(node, folder, *more, code=0):
-    return ctl("-d", node.data, "backup", folder, *more, code=code)
 
 
 @contextlib.contextmanager
@@ -72,13 +44,6 @@ def alone(*args):
         node.start()
         ctl("-d", node.data, "user", "add", USER, USER, "administrator")
         yield node, Path(node.root, "backup")
-
-
-@contextlib.contextmanager
-def restored(folder):
-    with Node(*SMALL) as node:
-        ctl("restore", folder, node.data)
-        yield node.start()
 
 
 def links(node):
@@ -644,7 +609,7 @@ def all_nodes_are_reached_with_tls():
     with Authority() as ca, secure_cluster(ca) as cluster:
         cluster.form()
         first = cluster.members[0]
-        healthy(first)
+        healthy_member(first)
         ctl("-d", first.data, "user", "add", USER, USER, "administrator")
         at = ["-s", f"127.0.0.1:{first.ports['resp_tls']}", "--tls", "--cacert", ca.file("ca.crt")]
         ctl(*at, "-u", USER, "backup", ca.file("backup"))

@@ -3,25 +3,22 @@
 import json
 import os
 import re
+import site
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
-from cluster_form_test import Cluster
-from cluster_member_test import healthy
-from node import KEEPS_FREED_MEMORY, Node, eventually, run_tests, unsanitized
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin
+from local_cluster import Cluster, healthy
+from node import Node, eventually
+from node_state import info
 from noisy_neighbour import MIB, configure, engine_metric
 from routed_clients import RoutedKafka, RoutedRedis
+from runner import KEEPS_FREED_MEMORY, run_tests, unsanitized
 from wire import Amqp, Resp, RespError, batch
 
 VALUE = os.urandom(10_000)
 LRU = "--kv.maxmemory_policy=allkeys-lru"
-
-
-def info(node, name):
-    return int(re.search(rb"\n%s:(\d+)" % name.encode(), Resp(node.ports["resp"]).call("INFO"))[1])
-
-
-def gomsg(node, *words):
-    return json.loads(Resp(node.control).call("GOMSG", *words))
 
 
 def set_pages(redis, numbers):
@@ -150,11 +147,11 @@ def disk_usage_survives_restarts_and_follows_deletions():
 def an_exhausted_budget_is_reported_and_refuses_only_its_engine():
     with Node() as node:
         redis, kafka = RoutedRedis([node.start()]), RoutedKafka([node])
-        gomsg(node, "topics", "create", "shared", "--redis-stream")
+        admin(node, "topics", "create", "shared", "--redis-stream")
         redis.call("XADD", "shared", "*", "value", 1)
         assert re.fullmatch(
             r"memory usage on node 1: keys 0 of \d+ MiB, queues 0 of \d+ MiB, topics 0 of \d+ MiB",
-            gomsg(node, "why", "memory")[0]["finding"],
+            admin(node, "why", "memory")[0]["finding"],
         )
 
         def refusal(*command):
@@ -165,9 +162,9 @@ def an_exhausted_budget_is_reported_and_refuses_only_its_engine():
         eventually(lambda: engine_metric(node, "budget_exhausted", "topics", "disk"))
         assert kafka.produce("shared", 0, batch([b"x"])) == 56
         assert (refusal("XADD", "shared", "*", "value", 2), refusal("SET", "k", "v")) == ("MISCONF", None)
-        finding = gomsg(node, "why")[0]
+        finding = admin(node, "why")[0]
         assert finding["level"] == "bad" and "kafka.disk_budget" in finding["advice"]
-        assert "disk budget of topics" in str(gomsg(node, "check", "alarms"))
+        assert "disk budget of topics" in str(admin(node, "check", "alarms"))
         assert json.loads(node.http("/api/console/pulse"))["nodes"][0]["engines"]["topics"]["disk"]["exhausted"]
         configure([node], "kafka.disk_budget", 0)
 

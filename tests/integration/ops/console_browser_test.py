@@ -11,16 +11,20 @@ import json
 import os
 import random
 import shutil
+import site
 import sys
 import threading
 import time
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin
 from amqp_cluster import amqp, formed
-from console_test import commit, fill, timed, user, visitor
-from logins import admin
+from console_fixtures import commit, fill, timed, user, visitor
 from moving import fill as fill_partitions
 from moving import join, seeding
-from node import Node, eventually, run_tests, skip_program
+from node import Node, eventually
+from runner import run_tests, skip_program
 from wire import Kafka, Resp, batch
 
 SYSTEM_PYTHON = "/usr/bin/python3"

@@ -5,34 +5,23 @@ import base64
 import gzip
 import http.client
 import re
+import site
 import socket
 import struct
 import sys
-import time
 from collections import Counter
 from pathlib import Path
 from urllib.parse import quote, urlencode
 
-from access_wire import i64, pack
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin
 from amqp_cluster import formed
-from logins import admin
-from node import Node, eventually, run_tests
-from wire import Amqp, Kafka, Resp, batch, crc32c, longstr, shortstr
-
-TOP = Path(__file__).resolve().parent.parent.parent
-sys.path.append(str(TOP / "compat-tests" / "lib"))
-from management import Api
+from console_fixtures import commit, fill, timed, user, visitor
+from node import Node, eventually
+from runner import TOP, run_tests
+from wire import Amqp, Kafka, Resp, batch, crc32c
 
 ROUTES = ("session", "pulse", "verbs/status", "keys", "key?name=k", "topics?page=1", "topics/t/messages", "queues")
-
-
-def visitor(node, user=None, password="s3cret"):
-    return Api(node.ports["http"], user, password, host=getattr(node, "host", "127.0.0.1"))
-
-
-def user(node, name, *tags):
-    admin(node, "user", "add", name, "s3cret", *tags)
-    return visitor(node, name)
 
 
 def ask(api, route, status=200, **values):
@@ -68,27 +57,10 @@ def items(api, name):
     return [item for page in pages for item in page["items"]]
 
 
-def commit(kafka, group, topic, offsets):
-    places = [(partition, i64(offset), "") for partition, offset in offsets.items()]
-    kafka.request(8, 2, b"".join(map(pack, (group, -1, "", i64(-1), [(topic, places)]))))
-    kafka.response()
-
-
 def zipped(values):
     plain = batch(values)
     tail = struct.pack(">h", 1) + plain[23:61] + gzip.compress(plain[61:])
     return struct.pack(">qiibI", 0, len(tail) + 9, -1, 2, crc32c(tail)) + tail
-
-
-def fill(node, keys, queues):
-    r, a = Resp(node.ports["resp"]), Amqp(node.ports["amqp"])
-    for first in range(0, keys, 5000):
-        r.call("MSET", *(w for i in range(first, min(first + 5000, keys)) for w in (f"user:{i}", "v")))
-    for first in range(0, queues, 500):
-        names = [f"q{i}" for i in range(first, min(first + 500, queues))]
-        a.send(b"".join(a.frame(1, 1, b"\0\x32\0\x0a\0\0" + shortstr(q) + b"\x02" + longstr(b"")) for q in names))
-        for _ in names:
-            a.expect(50, 11)
 
 
 def the_files_are_served_under_a_strict_policy():
@@ -300,13 +272,6 @@ def any_node_shows_the_whole_cluster():
         cluster.nodes[1].kill()
         cluster.nodes[3].kill()
         assert eventually(lambda: not ask(api, "pulse")["whole"] and ask(api, "keys")["missing"])
-
-
-def timed(what, act):
-    began = time.monotonic()
-    answer = act()
-    print(f"# {what}: {(time.monotonic() - began) * 1000:.0f} ms")
-    return answer
 
 
 def a_million_keys_and_100000_queues():

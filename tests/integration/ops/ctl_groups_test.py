@@ -1,23 +1,22 @@
 """gomsgctl groups: Kafka's groups of all three types, alone and over three nodes."""
 
-import json
 import os
+import site
+from pathlib import Path
 
-import share_wire
-from access_wire import Client
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+import kafka_share
+from access_clients import Client
+from admin_tools import ctl, rows
 from amqp_cluster import formed
-from ctl_test import ctl
-from kafka_group_test import SMALL, Classic, Consumer, commit, settle
-from node import Node, eventually, run_tests
-from txn_wire import ask
+from kafka_groups import SMALL, Classic, Consumer, commit, settle
+from kafka_txn import ask
+from node import Node, eventually
+from runner import run_tests
 from wire import Kafka, batch
 
 DAY = 86400000
 JANUARY_1 = 1577836800000  # 2020
-
-
-def rows(node, *args):
-    return json.loads(ctl(node, "--json", *args))
 
 
 def offsets(k, group, count=2):
@@ -44,7 +43,7 @@ def groups_with_members_are_shown_and_left_alone():
         classic = Classic(k, [0, 1])
         modern = Consumer(k, "m", group="new\x1b[31m")
         settle(modern)
-        assert share_wire.beat(k, "shared", "s", names=["t"])[0] == 0
+        assert kafka_share.beat(k, "shared", "s", names=["t"])[0] == 0
         assert [(g["name"], g["type"], g["members"], g["lag"], g["topics"]) for g in rows(node, "groups")] == [
             ("g", "classic", 1, 3, ["t"]),
             ("new\x1b[31m", "consumer", 1, 3, ["t"]),
@@ -104,15 +103,15 @@ def offsets_go_where_they_are_told():
 def a_share_group_is_reset_and_deleted():
     node, k = started()
     with node:
-        assert share_wire.alter(k, "s", "t", {0: 4, 1: 3}) == 0
+        assert kafka_share.alter(k, "s", "t", {0: 4, 1: 3}) == 0
         assert [(p["committed"], p["lag"]) for p in rows(node, "groups", "lag", "s")] == [(4, 6), (3, 0)]
         ctl(node, "groups", "reset", "s", "-1")
-        assert share_wire.offsets(k, "s") == {("t", 0): (3, 7), ("t", 1): (2, 1)}
-        assert share_wire.beat(k, "s", "m", names=["t"])[0] == 0, "the bar is lifted"
-        assert share_wire.beat(k, "s", "m", -1)[0] == 0
+        assert kafka_share.offsets(k, "s") == {("t", 0): (3, 7), ("t", 1): (2, 1)}
+        assert kafka_share.beat(k, "s", "m", names=["t"])[0] == 0, "the bar is lifted"
+        assert kafka_share.beat(k, "s", "m", -1)[0] == 0
         ctl(node, "groups", "delete", "s")
         assert rows(node, "groups") == []
-        assert share_wire.offsets(k, "s", [("t", [0])]) == {("t", 0): (-1, -1)}
+        assert kafka_share.offsets(k, "s", [("t", [0])]) == {("t", 0): (-1, -1)}
 
 
 def any_node_answers_for_the_cluster():

@@ -3,13 +3,16 @@
 import json
 import resource
 import signal
+import site
 import subprocess
 from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import GOMSGCTL, api_user, ctl
 from amqp_cluster import amqp, formed
-from ctl_test import GOMSGCTL, ctl
-from management_test import Api, user
-from node import Node, eventually, run_tests
+from management import Api
+from node import Node, eventually
+from runner import run_tests
 from wire import Resp, RespError
 
 CRITICAL = "/health/checks/node-is-quorum-critical"
@@ -60,7 +63,7 @@ def a_queue_without_a_leader_says_so():
 def a_failed_sync_is_an_alarm():
     with Node() as node:
         node.start(env={"GOMSG_FAILPOINT": "sync:8:eio"})
-        api, client = user(node, "ada", "management"), Resp(node.ports["resp"])
+        api, client = api_user(node, "ada", "management"), Resp(node.ports["resp"])
         ctl(node, "config", "set", "log.fsync", "always")
         try:
             while client.call("SET", "k", "v") == b"OK":
@@ -78,7 +81,7 @@ def a_failed_sync_is_an_alarm():
 
 def a_wrong_password_is_not_waited_out():
     with Node().start() as node:
-        user(node, "ada", "management")
+        api_user(node, "ada", "management")
         login = "-s", f"127.0.0.1:{node.ports['resp']}", "-u", "ada", "--password-file", "-", "--timeout", "600"
         said = ctl(None, *login, "cluster", "health", "--wait", stdin="mistyped", code=1, timeout=60)
         assert said.count("invalid username-password") == 1, said

@@ -4,18 +4,20 @@ import json
 import os
 import re
 import shutil
+import site
 import socket
 import subprocess
 import tempfile
 import threading
 from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import GOMSGCTL, ctl, rows
 from amqp_cluster import formed
-from ctl_groups_test import rows
-from ctl_test import GOMSGCTL, TOP, ctl
-from ctl_watch_test import FAST, Terminal, fill
-from kafka_group_test import SMALL
-from node import BUILD, Node, eventually, report_skip, run_tests
+from ctl_terminal import FAST, Terminal, fill
+from kafka_groups import SMALL
+from node import BUILD, Node, eventually
+from runner import TOP, report_skip, run_tests
 from wire import Amqp
 
 VERBS = re.findall(r'^X\("([^"]+)", "([^"]*)"', Path(TOP, "src/ctl/verbs.def").read_text(), re.MULTILINE)
@@ -112,7 +114,7 @@ def values(value, path=""):
 def json_is_as_its_schema_says():
     document = json.loads(ctl(None, "schema"))
     schemas = {words: members(schema) for words, schema in document["$defs"].items()}
-    promised = json.loads(Path(TOP, "tests/integration/ctl_schema_%s.json" % document["version"]).read_text())
+    promised = json.loads(Path(TOP, "tests/integration/ops/ctl_schema_%s.json" % document["version"]).read_text())
     for words, line in promised.items():
         assert set(line.split()) <= {f"{path}:{kind}" for path, kind in schemas[words].items()}, words
     assert schemas.keys() == promised.keys(), "a verb's schema is promised with the verb"

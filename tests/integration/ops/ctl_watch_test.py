@@ -1,41 +1,25 @@
 """gomsgctl top, stat, why, check and bench, on a node alone."""
 
-import fcntl
 import json
 import os
-import pty
 import re
-import select
 import signal
-import struct
+import site
 import subprocess
 import termios
+from pathlib import Path
 
-from ctl_groups_test import rows
-from ctl_test import GOMSGCTL, ctl
-from kafka_group_test import SMALL, Consumer
-from node import PATIENCE, Node, eventually, free_port, run_tests
-from secure import Authority, secure_node
-from txn_wire import ask
-from wire import Amqp, Kafka, Notified, Resp, batch
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import GOMSGCTL, ctl, rows
+from ctl_terminal import FAST, Terminal, fill
+from kafka_groups import SMALL, Consumer
+from kafka_txn import ask
+from node import PATIENCE, Node, eventually, free_port
+from runner import run_tests
+from tls_nodes import Authority, secure_node
+from wire import Kafka, Notified, Resp, batch
 
-FAST = "--interval", "50ms"
 PROTOCOLS = "resp", "kafka", "amqp"
-
-
-def fill(node):
-    """A key, a topic with a group that is three behind, and a queue of two messages."""
-    Resp(node.ports["resp"]).call("SET", "key", "value")
-    k = Kafka(node.ports["kafka"])
-    k.create_topic("orders", 1)
-    k.produce("orders", 0, batch([b"x"] * 3))
-    ctl(node, "groups", "reset", "billing", "earliest", "orders")
-    a = Amqp(node.ports["amqp"])
-    a.declare("größe\x1b[2J")
-    a.confirm_select()
-    for _ in range(2):
-        a.publish("größe\x1b[2J", b"m")
-        a.confirmed()
 
 
 def holds(node):
@@ -73,43 +57,6 @@ def top_and_stat_tell_what_happens():
                 top.kill()
         for words in ("--count 0", "--count", "--interval soon", "--depth 1", "more"):
             ctl(node, "top", *words.split(), code=2)
-
-
-class Terminal:
-    def __init__(self, argv, lines=24, columns=80, **env):
-        self.fd, self.other = pty.openpty()
-        self.resize(lines, columns)
-        self.said = b""
-        ends = {"stdin": self.other, "stdout": self.other, "stderr": self.other}
-        self.process = subprocess.Popen(["setsid", "-c", *argv], env=dict(os.environ, TERM="xterm", **env), **ends)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *unused):
-        self.process.kill()
-        self.process.wait()
-        os.close(self.fd)
-        os.close(self.other)
-
-    def resize(self, lines, columns):
-        fcntl.ioctl(self.fd, termios.TIOCSWINSZ, struct.pack("HHHH", lines, columns, 0, 0))
-
-    def type(self, keys):
-        os.write(self.fd, keys.encode())
-
-    def read(self):
-        while select.select([self.fd], [], [], 0)[0]:
-            self.said += os.read(self.fd, 65536)
-        return self.said.decode(errors="replace")
-
-    def screen(self):
-        """The lines that top drew last."""
-        lines = re.split(r"\x1b\[\d+;1H", self.read().rpartition("\x1b[1;1H")[2])
-        return [re.sub(r"\x1b\[(7?m|K)", "", line) for line in lines]
-
-    def shows(self, text):
-        return any(text in line for line in self.screen())
 
 
 def top_follows_its_terminal():

@@ -1,11 +1,15 @@
 """Long requests and messages of all protocols: others are served beside them, and they arrive as they were sent."""
 import hashlib
+import site
 import struct
 import threading
 import time
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, publish_bytes, roles
-from node import PATIENCE, Node, run_tests
+from node import PATIENCE, Node
+from runner import run_tests
 from wire import Amqp, Kafka, Resp, batch
 
 MB = 1 << 20

@@ -1,36 +1,33 @@
 """Logins on all protocols. With security.trust_loopback off a client here counts as another machine's;
-recipe_test.py has clients that really are."""
+cluster/readme_setup_test.py has clients that really are."""
 
 import base64
 import contextlib
 import glob
 import os
 import shutil
+import site
 import struct
 import subprocess
 import urllib.error
 import urllib.request
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin, gomsgctl
 from amqp_cluster import formed
-from cluster_form_test import Cluster
-from logins import HASHES, PASSWORD_MECHANISMS, Issuer, RefusedError, SaslAmqp, SaslKafka, admin
-from node import Node, StartError, eventually, run_tests
-from secure import Authority, gomsgctl, reload, secure_node
+from local_cluster import Cluster
+from node import Node, StartError, eventually
+from refusals import refusal
+from runner import run_tests
+from sasl_clients import HASHES, PASSWORD_MECHANISMS, Issuer, SaslAmqp, SaslKafka
+from tls_nodes import Authority, reload, secure_node
 from wire import AmqpClosed, Resp, RespError, Stream, batch
 
 SMALL = ("--node.threads=2", "--cluster.total_partitions=2")
 FAR = (*SMALL, "--security.trust_loopback=false")
 OPEN = "security.allow_unauthenticated"
 ALL = {"resp", *PASSWORD_MECHANISMS}
-
-
-def refusal(attempt, *args, **kwargs):
-    """What the server said; None: it took the attempt."""
-    try:
-        attempt(*args, **kwargs)
-    except (RefusedError, RespError, AmqpClosed) as e:
-        return str(e)
-    return None
 
 
 def host_of(node):

@@ -1,10 +1,14 @@
 """Memory is short (node.memory_limit): publishers hear of it, and long replies are refused before they are built."""
 import re
+import site
 import socket
 import struct
 import time
+from pathlib import Path
 
-from node import KEEPS_FREED_MEMORY, Node, eventually, run_tests, unsanitized
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import Node, eventually
+from runner import KEEPS_FREED_MEMORY, run_tests, unsanitized
 from wire import Amqp, Resp, RespError, longstr, shortstr
 
 LIMIT, VALUE, TIMES = 128 << 20, 20_000_000, 12

@@ -4,21 +4,24 @@ import contextlib
 import re
 import select
 import shutil
+import site
 import socket
 import struct
 import subprocess
 import urllib.error
 from pathlib import Path
 
-from access_wire import Client
-from cluster_form_test import Cluster
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import Client
+from kafka_share import alter, beat
+from local_cluster import Cluster
 from metrics_traffic import commit, produce, read_page, use_keys, use_queues
-from node import Node, eventually, report_skip, run_tests, thread_held
-from share_wire import alter, beat
+from node import Node, eventually, thread_held
+from runner import TOP, report_skip, run_tests
 from wire import Amqp, Kafka, Resp, longstr, shortstr
 
 HERE = Path(__file__).resolve().parent
-CONF = HERE.parents[1] / "conf" / "monitoring"
+CONF = TOP / "conf" / "monitoring"
 NAMED = "--http.metrics_objects=1000"
 QUEUES = [f"queue{i}" for i in range(6)]
 

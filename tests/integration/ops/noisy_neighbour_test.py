@@ -1,10 +1,14 @@
 """A protocol past its share of CPU, disk or memory costs the other two no data and gives them no error."""
 
 import signal
+import site
+from pathlib import Path
 
-from node import SHORT, eventually, report_skip, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import SHORT, eventually
 from noisy_neighbour import BLOCK, NOISES, deployment, enter_mount_namespace, has_small_disks, light_loads, run
 from routed_clients import RoutedRedis
+from runner import report_skip, run_tests
 from wire import Resp
 
 

@@ -4,11 +4,15 @@ import json
 import os
 import pathlib
 import shutil
+import site
 import subprocess
+from pathlib import Path
 from typing import Any
 
-from node import BUILD, Node, StartError, eventually, free_port, run_tests
-from sink_test import INCR, Sunk
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import BUILD, Node, StartError, eventually, free_port
+from runner import run_tests
+from sinks import INCR, Sunk
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, batch
 
 KEYS = ["k%d" % i for i in range(400)]

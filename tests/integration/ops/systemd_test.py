@@ -2,15 +2,18 @@
 
 import ctypes
 import os
-import pathlib
 import platform
 import re
+import site
 import struct
 import subprocess
 import sys
 import tempfile
+from pathlib import Path
 
-from node import BUILD, Node, Skip, run_tests, skip_if_sanitized
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import BUILD, Node
+from runner import TOP, Skip, run_tests, skip_if_sanitized
 from wire import Amqp, Kafka, Resp, batch
 
 UNIT = "conf/unit/gomsgd.service"
@@ -88,7 +91,7 @@ def the_installed_unit_names_what_is_there():
 
 
 def the_unit_lets_the_audit_file_be_where_the_docs_put_it():
-    page = pathlib.Path(__file__).parents[2].joinpath("docs", "security", "authorization.md").read_text()
+    page = TOP.joinpath("docs", "security", "authorization.md").read_text()
     (folder,) = re.findall(r"file: /var/log/(\w+)/", page)
     assert dict(settings(os.path.join(BUILD, UNIT))).get("LogsDirectory") == folder
 
@@ -106,7 +109,7 @@ def the_daemon_lives_with_the_units_filter():
     if platform.machine() != "x86_64":
         raise Skip("the system call filter is written for x86_64")
     with Node(prefix=[sys.executable, __file__, "--confined"]) as node:
-        config = pathlib.Path(node.root, "gomsg.yaml")
+        config = Path(node.root, "gomsg.yaml")
         config.write_text("node:\n  threads: 2\n")
         node.args += ["--config", str(config)]
         node.start()

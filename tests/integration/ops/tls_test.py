@@ -6,14 +6,19 @@ import json
 import os
 import re
 import shutil
+import site
 import socket
 import ssl
 import stat
 import time
 from http.client import HTTPSConnection
+from pathlib import Path
 
-from node import Node, StartError, eventually, run_tests
-from secure import Authority, gomsgctl, openssl, reload, secure_node
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import gomsgctl
+from node import Node, StartError, eventually
+from runner import run_tests
+from tls_nodes import Authority, openssl, reload, secure_node
 from wire import Amqp, Kafka, Resp, RespError, Stream, batch, batch_values
 
 

@@ -2,9 +2,14 @@
 """Outbox, shared streams, sinks and captures, used with each other."""
 
 import json
+import site
+from pathlib import Path
 
-from node import Node, eventually, run_tests
-from sink_test import FEW, INCR, Sunk, refusal
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import Node, eventually
+from refusals import refusal
+from runner import run_tests
+from sinks import FEW, INCR, Sunk
 from wire import Resp
 
 

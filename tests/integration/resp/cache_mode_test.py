@@ -4,12 +4,17 @@
 import contextlib
 import os
 import pathlib
+import site
 import subprocess
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import formed, node_id
-from node import BUILD, Node, eventually, run_tests
-from script_isolation_test import WAIT, client, release, start_script, use_kafka
-from txn_wire import Brokers
+from busy_script import WAIT, release, start_script, use_kafka
+from kafka_txn import Brokers
+from node import BUILD, Node, eventually
+from resp_commands import client
+from runner import run_tests
 from wire import Amqp, Kafka, Resp, RespError
 
 CACHE, FEW = "--kv.persistence=none", "--cluster.total_partitions=4"

@@ -4,16 +4,19 @@ goes on where the former leader was."""
 import collections
 import itertools
 import random
+import site
 import sys
 import threading
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, formed, healthy, node_id
-from capture_mirror import Mirror
-from capture_test import bind
-from dead_letter_test import count, exchange, table
+from amqp_methods import bind, count, exchange, table
+from cdc_mirror import Mirror
 from load_kafka import KafkaCluster
 from load_resp import OK, RespCluster, slot_of
-from node import PATIENCE, eventually, run_tests
+from node import PATIENCE, eventually
+from runner import run_tests
 
 LONG = "--long" in sys.argv
 OLD = 1000

@@ -3,41 +3,32 @@
 import json
 import os
 import random
+import site
 import struct
 import subprocess
 import sys
+from pathlib import Path
 
-from capture_mirror import Mirror, any_command, state_of
-from dead_letter_test import count, table
-from node import BUILD, Node, StartError, eventually, run_tests
-from stream_queue_test import STREAM
-from wire import Amqp, Kafka, Resp, RespError, longstr, shortstr
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin
+from amqp_methods import bind, count, table
+from cdc_mirror import Mirror, any_command, state_of
+from node import BUILD, Node, StartError, eventually
+from refusals import command_error
+from runner import run_tests
+from stream_queues import STREAM
+from wire import Amqp, Kafka, Resp, RespError
 
 LONG = "--long" in sys.argv
 
 
-def ctl(node, *verb):
-    return json.loads(Resp(node.control).call("GOMSG", *verb))
-
-
-def refusal(r, *command):
-    answer = r.pipeline([command])[0]
-    assert isinstance(answer, RespError), (command, answer)
-    return str(answer)
-
-
-def bind(c, queue, source, key):
-    c.method(1, 50, 20, b"\0\0" + shortstr(queue) + shortstr(source) + shortstr(key) + b"\0" + longstr(b""))
-    c.expect(50, 21)
-
-
 def enable(node, match, topic, *options):
-    ctl(node, "cdc", "enable", "--match", match, "--topic", topic, *options)
+    admin(node, "cdc", "enable", "--match", match, "--topic", topic, *options)
     return Mirror(topic, 1)
 
 
 def settled(node, *mirrors):
-    eventually(lambda: all(c["state"] == "live" for c in ctl(node, "cdc", "list")) and not ctl(node, "outbox"), 60)
+    eventually(lambda: all(c["state"] == "live" for c in admin(node, "cdc", "list")) and not admin(node, "outbox"), 60)
     k = Kafka(node.ports["kafka"])
     for m in mirrors:
         m.poll(lambda _: k)
@@ -112,7 +103,7 @@ def each_way_that_a_key_changes_is_a_record():
         r.pipeline([("SET", "user:t", 1, "PXAT", 1), ("SET", "user:t", 2)])
         assert [c[:2] for c in news(node, m)][-2:] == [("d", "expired"), ("c", "set")]
 
-        assert "captured" in refusal(r, "SWAPDB", 0, 1) and r.call("SWAPDB", 1, 2) == b"OK"
+        assert "captured" in command_error(r, "SWAPDB", 0, 1) and r.call("SWAPDB", 1, 2) == b"OK"
         r.call("FLUSHALL")
         assert sorted(news(node, m)) == [("d", "del", key, None, None) for key in ("user:moved", "user:t")]
 
@@ -122,9 +113,9 @@ def each_way_that_a_key_changes_is_a_record():
         r.call("CONFIG", "SET", "maxmemory", 0)
         assert [c[1] for c in news(node, m)].count("evicted") == 50 and not m.keys
 
-        ctl(node, "cdc", "disable", "users")
+        admin(node, "cdc", "disable", "users")
         r.pipeline([("SET", "user:late", 1), ("SWAPDB", 0, 1)])
-        assert news(node, m) == [] and ctl(node, "cdc", "list") == []
+        assert news(node, m) == [] and admin(node, "cdc", "list") == []
         m = enable(node, "user:*", "swapped", "--db", 1, "--no-snapshot")
         m.strict = False
         r.pipeline([("SET", "user:late", 2), ("SELECT", 1), ("INCRBY", "user:late", 5)])
@@ -171,7 +162,7 @@ def large_values_go_in_parts_and_small_writes_stay_small():
         for _ in range(1000):  # beside the snapshot; a writer is refused only by the one large field
             answers = r.pipeline(small)
             assert not any(isinstance(x, RespError) for x in answers) or "behind" in str(answers)
-            if ctl(node, "cdc", "list")[0]["state"] == "live":
+            if admin(node, "cdc", "list")[0]["state"] == "live":
                 break
         settled(node, m)
         assert m.state() == state_of(r, "k:*")
@@ -200,7 +191,7 @@ def a_long_transaction_stops_repeating_the_value():
 def an_exchange_gets_them_and_a_full_outbox_refuses():
     with alone("--kv.outbox_max_bytes=4KiB") as node:
         r, c = Resp(node.start().ports["resp"]), Amqp(node.ports["amqp"])
-        ctl(node, "cdc", "enable", "--match", "{u}:*", "--exchange", "keys")
+        admin(node, "cdc", "enable", "--match", "{u}:*", "--exchange", "keys")
         settled(node)
         c.declare("gone")
         c.declare("slow", arguments=table(x_max_length=1, x_overflow="reject-publish"))
@@ -213,7 +204,7 @@ def an_exchange_gets_them_and_a_full_outbox_refuses():
         assert json.loads(c.content())["before"]["key"] == "{u}:1"
 
         assert r.call("INCR", "{u}:n") == 1
-        eventually(lambda: count(c, "slow") and not ctl(node, "outbox"))
+        eventually(lambda: count(c, "slow") and not admin(node, "outbox"))
         done = next(n for n in range(1, 100) if isinstance(r.pipeline([("INCR", "{u}:n")])[0], RespError))
         write = "redis.call('set', KEYS[1], 1) redis.call('incr', KEYS[2])"
         for commands in (
@@ -247,28 +238,28 @@ def limit_messages(node, topic, size):
 def a_stream_queue_of_the_exchange_is_waited_for_and_closes_no_loop():
     with alone("--kv.outbox_max_bytes=4KiB") as node:
         r, c = Resp(node.start().ports["resp"]), Amqp(node.ports["amqp"])
-        ctl(node, "cdc", "enable", "--match", "*", "--exchange", "keys")
+        admin(node, "cdc", "enable", "--match", "*", "--exchange", "keys")
         settled(node)
         c.declare("s", arguments=STREAM)
         bind(c, "s", "keys", "set.#")
-        ctl(node, "keys", "sink", "s")
+        admin(node, "keys", "sink", "s")
         r.call("SET", "k", 1)
-        eventually(lambda: ctl(node, "keys", "sinks")[0]["skipped"] == 1)
+        eventually(lambda: admin(node, "keys", "sinks")[0]["skipped"] == 1)
         assert r.call("KEYS", "*") == [b"k"]
-        ctl(node, "keys", "unsink", "s")
+        admin(node, "keys", "unsink", "s")
 
         burst = [("MULTI",), ("SET", "k", "v" * 5000), ("EXEC",)] * 5
         eventually(lambda: "a queue of its exchange is too far behind" in str(r.pipeline(burst)))
         settled(node)
 
         limit_messages(node, "s", 2000)
-        assert "a stream queue of its exchange" in refusal(r, "SET", "k", "w" * 5000)
-        ctl(node, "cdc", "enable", "--match", "k", "--topic", "again", "--exchange", "keys")
-        ctl(node, "cdc", "enable", "--match", "k", "--topic", "later")
-        eventually(lambda: any(x["name"] == "later" and x["state"] == "live" for x in ctl(node, "cdc", "list")))
+        assert "a stream queue of its exchange" in command_error(r, "SET", "k", "w" * 5000)
+        admin(node, "cdc", "enable", "--match", "k", "--topic", "again", "--exchange", "keys")
+        admin(node, "cdc", "enable", "--match", "k", "--topic", "later")
+        eventually(lambda: any(x["name"] == "later" and x["state"] == "live" for x in admin(node, "cdc", "list")))
         limit_messages(node, "s", 1000000)
         settled(node)
-        assert [x["lost"] for x in ctl(node, "cdc", "list")] == [0, 0, 0]
+        assert [x["lost"] for x in admin(node, "cdc", "list")] == [0, 0, 0]
 
 
 def what_would_make_too_many_records_is_refused():
@@ -280,24 +271,24 @@ def what_would_make_too_many_records_is_refused():
         bind(c, "q", "amq.topic", "set.k.*")
         for n in range(32):
             enable(node, "k:*", "t", "--exchange", "amq.topic", "--name", n, "--no-snapshot")
-        assert "32 captures" in refusal(Resp(node.control), "GOMSG", "cdc", "enable", "--match=k:*", "--topic=u")
-        assert "not 64 times" in refusal(r, "SET", "k:1", "v" * (2 << 20))
+        assert "32 captures" in command_error(Resp(node.control), "GOMSG", "cdc", "enable", "--match=k:*", "--topic=u")
+        assert "not 64 times" in command_error(r, "SET", "k:1", "v" * (2 << 20))
         assert r.call("RENAME", "k:large", "large") == b"OK"
         for command in ("RENAME", "RENAMENX", "COPY"):
-            assert "128 MiB" in refusal(r, command, "large", "k:1")
+            assert "128 MiB" in command_error(r, command, "large", "k:1")
         r.call("SADD", "set", "m" * (2 << 20))
         stores = ("SUNIONSTORE", "k:1", "set"), ("ZUNIONSTORE", "k:1", 1, "set"), ("BITOP", "NOT", "k:1", "large")
         for store in stores:
-            assert "large" in refusal(r, *store), store
+            assert "large" in command_error(r, *store), store
         if LONG:
             endless = "while true do redis.call('incr', KEYS[1]) end"
-            assert "256 MiB of records" in refusal(r, "EVAL", endless, 1, "k:n")
+            assert "256 MiB of records" in command_error(r, "EVAL", endless, 1, "k:n")
 
 
 def a_deleted_topic_begins_again_and_bad_captures_are_refused():
     with alone("--kv.captures=--match a:* --topic a; --match b:* --exchange b --name bees") as node:
-        r, admin = Resp(node.start().ports["resp"]), Resp(node.control)
-        eventually(lambda: [c["name"] for c in ctl(node, "cdc", "list")] == ["a", "bees"])
+        r, control = Resp(node.start().ports["resp"]), Resp(node.control)
+        eventually(lambda: [c["name"] for c in admin(node, "cdc", "list")] == ["a", "bees"])
         settled(node)
         r.call("SET", "a:1", "x")
         k = Kafka(node.ports["kafka"])
@@ -306,11 +297,11 @@ def a_deleted_topic_begins_again_and_bad_captures_are_refused():
         m = Mirror("a", 1)
         assert news(node, m) == [("r", "set", "a:1", None, "x")]
         node.restart()
-        r, admin = Resp(node.ports["resp"]), Resp(node.control)
+        r, control = Resp(node.ports["resp"]), Resp(node.control)
         r.call("SET", "a:1", "y")
         assert news(node, m) == [("u", "set", "a:1", None, "y")]
 
-        ctl(node, "cdc", "enable", "--match", "a:*", "--topic", "a")
+        admin(node, "cdc", "enable", "--match", "a:*", "--topic", "a")
         for words, options in (
             ("another capture", "--match x --topic a"),
             ("selects the keys", "--topic x"),
@@ -324,17 +315,17 @@ def a_deleted_topic_begins_again_and_bad_captures_are_refused():
             ("0 to 15", "--match x --topic x --db 16"),
             ("0 to 131072", "--match x --topic x --value-max -1"),
         ):
-            assert words in refusal(admin, "GOMSG", "cdc", "enable", *options.split()), options
-        assert "no such capture" in refusal(admin, "GOMSG", "cdc", "disable", "x")
-        ctl(node, "config", "set", "kafka.message_max_bytes", 2000)
-        assert "max.message.bytes" in refusal(r, "SET", "a:1", "z")
-        assert ctl(node, "cdc", "list")[0]["state"] == "refusing"
+            assert words in command_error(control, "GOMSG", "cdc", "enable", *options.split()), options
+        assert "no such capture" in command_error(control, "GOMSG", "cdc", "disable", "x")
+        admin(node, "config", "set", "kafka.message_max_bytes", 2000)
+        assert "max.message.bytes" in command_error(r, "SET", "a:1", "z")
+        assert admin(node, "cdc", "list")[0]["state"] == "refusing"
 
-        ctl(node, "user", "add", "watcher", "secret", "monitoring")
+        admin(node, "user", "add", "watcher", "secret", "monitoring")
         r.call("AUTH", "watcher", "secret")
         assert len(json.loads(r.call("GOMSG", "cdc", "list"))) == 2
-        assert "administrator" in refusal(r, "GOMSG", "cdc", "enable", "--match", "*", "--exchange", "mine")
-        assert "administrator" in refusal(r, "GOMSG", "cdc", "disable", "a")
+        assert "administrator" in command_error(r, "GOMSG", "cdc", "enable", "--match", "*", "--exchange", "mine")
+        assert "administrator" in command_error(r, "GOMSG", "cdc", "disable", "a")
     with alone("--kv.captures=--topic t") as node:
         try:
             node.start()
@@ -347,8 +338,8 @@ def a_flush_of_too_many_is_refused():
     with alone() as node:
         r = Resp(node.start().ports["resp"])
         r.call("DEBUG", "POPULATE", 100001)
-        ctl(node, "cdc", "enable", "--match", "key:*", "--exchange", "x", "--no-snapshot")
-        assert "100000 captured keys" in refusal(r, "FLUSHDB") and r.call("DBSIZE") == 100001
+        admin(node, "cdc", "enable", "--match", "key:*", "--exchange", "x", "--no-snapshot")
+        assert "100000 captured keys" in command_error(r, "FLUSHDB") and r.call("DBSIZE") == 100001
 
 
 if __name__ == "__main__":

@@ -2,15 +2,17 @@
 
 import os
 import signal
+import site
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "fault"))
-from node import PATIENCE, Node, eventually, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import PATIENCE, Node, eventually
+from resp_commands import client
 from rig import Cluster
-from secure import Authority, secure_node
+from runner import run_tests
+from tls_nodes import Authority, secure_node
 from wire import Resp, RespError
 
 SCRIPT = """local a = {1, 'x', {k = true}}
@@ -37,10 +39,6 @@ WAIT = 20 * PATIENCE
 
 def small_node(*args: str) -> Any:
     return Node("--node.threads=2", "--cluster.total_partitions=4", *args)
-
-
-def client(node: Any) -> Resp:
-    return Resp(node.ports["resp"])
 
 
 def ask(c: Resp, *command: object) -> Any:

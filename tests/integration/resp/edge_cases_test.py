@@ -6,14 +6,19 @@ With --long: the idle timeout and many long transactions, too, which take second
 import contextlib
 import hashlib
 import os
+import site
 import socket
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
-from node import BUILD, Node, eventually, run_tests
-from secure import Authority, secure_node
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import BUILD, Node, eventually
+from resp_commands import client
+from runner import run_tests
+from tls_nodes import Authority, secure_node
 from wire import Resp, RespError
 
 LONG = "--long" in sys.argv
@@ -23,10 +28,6 @@ LONG = "--long" in sys.argv
 def serving() -> Iterator[tuple[Node, Resp]]:
     with Node("--resp.enable_debug_command=yes", "--node.threads=2") as node:
         yield node, client(node.start())
-
-
-def client(node: Node) -> Resp:
-    return Resp(node.ports["resp"])
 
 
 def encoded(c: Resp, commands: str) -> bytes:

@@ -1,8 +1,12 @@
 """Corners of the keyspace that clients of Redis can see: who removes expired keys, SWAPDB, tracking, freeing."""
 
+import site
 import time
+from pathlib import Path
 
-from node import Node, eventually, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import Node, eventually
+from runner import run_tests
 from wire import Resp
 
 

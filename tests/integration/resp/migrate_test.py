@@ -4,15 +4,19 @@
 import json
 import os
 import pty
+import site
 import subprocess
 import sys
+from pathlib import Path
 from typing import Any
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import formed, node_id
-from moving_tools import Move, Relay
-from node import BUILD, Node, eventually, free_port, run_tests
-from redis_data_test import LIBRARY, Redis, all_databases, fill
-from secure import Authority
+from migration import Move, Relay
+from node import BUILD, Node, eventually, free_port
+from redis_peer import LIBRARY, Redis, all_databases, fill
+from runner import run_tests
+from tls_nodes import Authority
 from wire import Resp
 
 SMALL = "--node.threads=1", "--cluster.total_partitions=2"

@@ -3,19 +3,23 @@ kill -9, power cuts, failover, handover and cut networks."""
 
 import binascii
 import itertools
-import json
+import site
 import struct
 import sys
-import threading
 import time
 import types
 from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin
 from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
-from backup_test import SMALL, back_up, restored
-from cluster_damage_test import cut_power
-from dead_letter_test import bind, count, exchange, table
-from node import Node, eventually, run_tests
+from amqp_methods import bind, count, exchange, table
+from backups import SMALL, back_up, restored
+from corruption import cut_power
+from node import Node, eventually
+from outbox_load import Writers, drain, values
+from refusals import command_error
+from runner import run_tests
 from wire import Amqp, Kafka, Resp, RespError, batch, longstr, shortstr, unvarint
 
 LONG = "--long" in sys.argv
@@ -26,39 +30,8 @@ def clients(node):
     return Resp(node.ports["resp"]), Kafka(node.ports["kafka"]), Amqp(node.ports["amqp"])
 
 
-def ctl(node, *verb):
-    return json.loads(Resp(node.control).call("GOMSG", *verb))
-
-
 def transaction(r, *commands):
     return r.pipeline([("MULTI",), *commands, ("EXEC",)])[-1]
-
-
-def refusal(r, *command):
-    answer = r.pipeline([command])[0]
-    assert isinstance(answer, RespError), (command, answer)
-    return str(answer)
-
-
-def values(k, topic, partition=0):
-    return [v for _, v in k.read_all(topic, partition)]
-
-
-def drain(c, queue, n):
-    """The first n bodies; there are no more."""
-    c.qos(10000)
-    offset = table(x_stream_offset="first")
-    c.method(1, 60, 20, b"\0\0" + shortstr(queue) + shortstr("") + b"\0" + longstr(offset))
-    tag = c.expect(60, 21)[1:].decode()
-    got = []
-    for i in range(n):
-        number, _, body = c.delivery()
-        got.append(body)
-        if i % 1000 == 999 or i == n - 1:
-            c.ack(number, multiple=True)
-    c.cancel(tag)
-    assert not c.deliveries, (queue, len(c.deliveries))
-    return got
 
 
 def first_record(k, topic, partition):
@@ -82,7 +55,7 @@ def first_record(k, topic, partition):
 
 
 def settled(node):
-    eventually(lambda: ctl(node, "outbox") == [])
+    eventually(lambda: admin(node, "outbox") == [])
 
 
 def alone_in_transactions_and_in_scripts():
@@ -168,7 +141,7 @@ def what_is_refused_changes_nothing():
             ("expiration", (*publish, "PROPERTY", "expiration", "soon")),
             ("user-id", (*publish, "PROPERTY", "user-id", "root")),
         ):
-            assert words in refusal(r, "GOMSG", *command), command
+            assert words in command_error(r, "GOMSG", *command), command
             answer = str(transaction(r, ("SET", "k", 1), good, ("GOMSG", *command)))
             assert answer.startswith("EXECABORT") and words in answer, answer
         assert "EXECABORT" in str(transaction(r, ("SET", "k", 1), good, ("CLIENT", "LIST")))
@@ -176,36 +149,36 @@ def what_is_refused_changes_nothing():
         r.pipeline([("MULTI",), good, ("DISCARD",), ("WATCH", "w"), ("SET", "w", 1)])
         assert transaction(r, good) is None
         script = "return redis.call('gomsg', unpack(ARGV))"
-        assert "read-only" in refusal(r, "EVAL_RO", script, 0, *good[1:])
-        assert "read-only" in refusal(r, "EVAL", "#!lua flags=no-writes\n" + script, 0, *good[1:])
-        assert "not allowed from script" in refusal(r, "EVAL", script, 0, "status")
+        assert "read-only" in command_error(r, "EVAL_RO", script, 0, *good[1:])
+        assert "read-only" in command_error(r, "EVAL", "#!lua flags=no-writes\n" + script, 0, *good[1:])
+        assert "not allowed from script" in command_error(r, "EVAL", script, 0, "status")
         settled(node)
         assert r.call("EXISTS", "k") == 0 and values(k, "t") == [] and count(c, "q") == 0
         rules_are_obeyed(node, r, c)
 
 
-def rules_are_obeyed(node, admin, c):
+def rules_are_obeyed(node, control, c):
     def logged_in(name):
         r = Resp(node.ports["resp"])
         r.call("AUTH", name, "secret")
         return r
 
     produce, publish = ("GOMSG", "PRODUCE", "t", "k", "v"), ("GOMSG", "PUBLISH", "amq.topic", "a.b", "v")
-    admin.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "-@dangerous")
-    admin.call("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@read", "+gomsg|status")
+    control.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "-@dangerous")
+    control.call("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@read", "+gomsg|status")
     app, reader = logged_in("app"), logged_in("reader")
-    assert "NOPERM" in refusal(reader, *produce) and "NOPERM" in refusal(app, "GOMSG", "status")
+    assert "NOPERM" in command_error(reader, *produce) and "NOPERM" in command_error(app, "GOMSG", "status")
     assert reader.call("GOMSG", "status") and app.call(*produce) == 0
-    assert "NOPERM access to vhost" in refusal(app, *publish)
-    ctl(node, "permission", "set", "app", "/", "", "^amq.topic$", "")
+    assert "NOPERM access to vhost" in command_error(app, *publish)
+    admin(node, "permission", "set", "app", "/", "", "^amq.topic$", "")
     assert app.call(*publish, "PROPERTY", "user-id", "app") == 0
-    assert "NOPERM write access to exchange" in refusal(app, "GOMSG", "PUBLISH", "", "q", "v")
-    ctl(node, "permission", "set-topic", "app", "/", "amq.topic", "^mine", "")
-    assert "NOPERM write access to routing key" in refusal(app, *publish)
-    assert "NOPERM" in refusal(app, "GOMSG", "PRODUCE", "s", "k", "v")  # by the stream queue's rules
-    ctl(node, "acl", "add", "--deny", "app", "write", "topic:t")
-    assert "NOPERM write access to topic" in refusal(app, *produce)
-    assert "NOPERM write access to topic" in refusal(app, "EVAL", "redis.call(unpack(ARGV))", 0, *produce)
+    assert "NOPERM write access to exchange" in command_error(app, "GOMSG", "PUBLISH", "", "q", "v")
+    admin(node, "permission", "set-topic", "app", "/", "amq.topic", "^mine", "")
+    assert "NOPERM write access to routing key" in command_error(app, *publish)
+    assert "NOPERM" in command_error(app, "GOMSG", "PRODUCE", "s", "k", "v")  # by the stream queue's rules
+    admin(node, "acl", "add", "--deny", "app", "write", "topic:t")
+    assert "NOPERM write access to topic" in command_error(app, *produce)
+    assert "NOPERM write access to topic" in command_error(app, "EVAL", "redis.call(unpack(ARGV))", 0, *produce)
 
 
 def a_full_target_holds_up_only_what_goes_there():
@@ -221,21 +194,21 @@ def a_full_target_holds_up_only_what_goes_there():
 
         def fill(queue):
             assert all(send(queue, n) == [n + 1, 1] for n in range(50))
-            eventually(lambda: count(c, queue) == 50 and queue not in str(ctl(node, "outbox")))
+            eventually(lambda: count(c, queue) == 50 and queue not in str(admin(node, "outbox")))
             return next(n for n in range(50, 200) if isinstance(send(queue, n), RespError))
 
         sent, doomed = fill("full"), fill("doomed")
         assert "OUTBOXFULL" in str(send("full", 0)) and int(r.call("GET", "{k}full")) == sent
         assert send("free", 0) == [1, 1]
         script = "redis.call('set', KEYS[1], 1) redis.call('GOMSG', 'PUBLISH', '', 'full', '')"
-        assert "OUTBOXFULL" in refusal(r, "EVAL", script, 1, "{k}script") and not r.call("EXISTS", "{k}script")
+        assert "OUTBOXFULL" in command_error(r, "EVAL", script, 1, "{k}script") and not r.call("EXISTS", "{k}script")
         r.call("FUNCTION", "LOAD", f"#!lua name=l\nredis.register_function('f', function(KEYS) {script} end)")
-        assert "OUTBOXFULL" in refusal(r, "FCALL", "f", 1, "{k}script") and not r.call("EXISTS", "{k}script")
-        assert "is full" in ctl(node, "why", "outbox")[0]["finding"]
+        assert "OUTBOXFULL" in command_error(r, "FCALL", "f", 1, "{k}script") and not r.call("EXISTS", "{k}script")
+        assert "is full" in admin(node, "why", "outbox")[0]["finding"]
 
         for bound, state in (("1MiB", "open"), ("64KiB", "full")):
-            ctl(node, "config", "set", "kv.outbox_max_bytes", bound)
-            eventually(lambda state=state: {row["state"] for row in ctl(node, "outbox")} == {state})
+            admin(node, "config", "set", "kv.outbox_max_bytes", bound)
+            eventually(lambda state=state: {row["state"] for row in admin(node, "outbox")} == {state})
 
         r.call("SWAPDB", 0, 1)
         r.call("FLUSHALL")
@@ -243,7 +216,7 @@ def a_full_target_holds_up_only_what_goes_there():
         node.kill()
         node.start()
         r, _, c = clients(node)
-        rows = {row["target"]: (row["waiting"], row["state"]) for row in ctl(node, "outbox")}
+        rows = {row["target"]: (row["waiting"], row["state"]) for row in admin(node, "outbox")}
         rows.pop("free", None)
         assert rows == {"full": (sent - 50, "full"), "doomed": (doomed - 50, "full")}, rows
         assert node.metric("gomsg_outbox_waiting") >= sent + doomed - 100
@@ -253,79 +226,6 @@ def a_full_target_holds_up_only_what_goes_there():
         settled(node)
         assert node.metric("gomsg_outbox_dropped_total") == doomed - 50
         assert send("full", 0) == [1, 1] and count(c, "free") == 1
-
-
-class Writers:
-    """Each notes a number in its list and sends it to a topic, a queue and a stream queue, in one transaction or
-    script. Whatever happens, all four must end up alike."""
-
-    SCRIPT = (
-        "redis.call('rpush', KEYS[1], ARGV[1]) redis.call('gomsg', 'produce', 't', KEYS[1], ARGV[1]) "
-        "return {redis.call('gomsg', 'publish', 'all', '', ARGV[1])}"
-    )
-
-    def __init__(self, connect, k, c, factor):
-        assert k.create_topic("t", 3, factor) == 0
-        exchange(c, "all", "fanout")
-        c.declare("q")
-        c.declare("s", arguments=table(x_queue_type="stream"))
-        bind(c, "q", "all")
-        bind(c, "s", "all")
-        self.connect, self.stopped = connect, False
-        self.acked = {"key%d" % i: [] for i in range(4)}
-        self.threads = [threading.Thread(target=self.write, args=(key,), daemon=True) for key in self.acked]
-        for t in self.threads:
-            t.start()
-
-    def commands(self, key, n):
-        value = "%s:%d" % (key, n)
-        if n % 2:
-            return [("EVAL", self.SCRIPT, 1, key, value)]
-        produce, publish = ("GOMSG", "PRODUCE", "t", key, value), ("GOMSG", "PUBLISH", "all", "", value)
-        return [("MULTI",), produce, ("RPUSH", key, value), publish, ("EXEC",)]
-
-    def write(self, key):
-        numbers = itertools.count()
-        while not self.stopped:
-            try:
-                r = self.connect(key)
-                while not self.stopped:
-                    some = list(itertools.islice(numbers, 4))
-                    answers = r.pipeline([c for n in some for c in self.commands(key, n)])
-                    if any(isinstance(a, RespError) for a in answers):
-                        break
-                    self.acked[key] += [b"%s:%d" % (key.encode(), n) for n in some]
-                    time.sleep(0.002)
-            except (OSError, EOFError):
-                pass
-            time.sleep(0.02)
-
-    def go_on(self):
-        before = {key: len(acked) for key, acked in self.acked.items()}
-        eventually(lambda: all(len(self.acked[key]) > n + 40 for key, n in before.items()), 30)
-
-    def stop(self):
-        self.stopped = True
-        for t in self.threads:
-            t.join()
-
-    def noted(self, key):
-        (answer,) = self.connect(key).pipeline([("LRANGE", key, 0, -1)])
-        assert not isinstance(answer, RespError), answer  # its leader has changed since connect() asked
-        return answer
-
-    def lists(self):
-        return {key: eventually(lambda key=key: self.noted(key)) for key in self.acked}
-
-    def check(self, records, c):
-        lists = self.lists()
-        total = sum(map(len, lists.values()))
-        assert count(c, "q") == total
-        for name, got in (("topic", records), ("queue", drain(c, "q", total)), ("stream", drain(c, "s", total))):
-            for key, noted in lists.items():
-                arrived = [v for v in got if v.startswith(key.encode())]
-                assert arrived == noted, (name, key, len(arrived), len(noted))
-        return all(set(self.acked[key]) <= set(lists[key]) for key in lists)
 
 
 def many_lanes_that_are_stuck_take_turns():

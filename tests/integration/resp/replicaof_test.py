@@ -2,16 +2,21 @@
 
 import os
 import random
+import site
 import sys
 import threading
 import time
+from pathlib import Path
 
-from node import Node, eventually, free_port, run_tests
-from redis_data_test import LIBRARY, Redis, fill, refusal, value_of
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import Node, eventually, free_port
+from redis_peer import LIBRARY, Redis, fill, value_of
+from refusals import command_error
+from runner import TOP, run_tests
 from wire import Resp, RespError
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "compat-tests", "resp"))
-import from_table  # noqa: E402
+sys.path.insert(0, str(TOP / "compat-tests/resp"))
+import from_table
 
 ROUNDS = int(os.environ.get("ROUNDS", "60"))
 SEED = int(os.environ.get("SEED", "1"))
@@ -210,7 +215,7 @@ def a_follower_is_told_as_redis_tells():
         assert follower.reply() == [b"PING"]
         ours.call("HELLO", 3)
         ours.call("CLIENT", "TRACKING", "ON")
-        assert "connection of its own" in refusal(ours, "SYNC")
+        assert "connection of its own" in command_error(ours, "SYNC")
 
 
 def a_follower_that_does_not_read_is_closed():

@@ -4,63 +4,28 @@
 import base64
 import json
 import select
+import site
 import threading
 import urllib.request
+from pathlib import Path
 
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, formed, node_id, queue_led_by
-from kafka_producer_test import delete_topic
-from node import Node, eventually, run_tests
-from txn_wire import Brokers, Producer
+from busy_script import STARTED, WAIT, release, send, start_script, use_kafka
+from kafka_admin import delete_topic
+from kafka_txn import Brokers
+from node import Node, eventually
+from resp_commands import client
+from runner import run_tests
 from wire import Amqp, Kafka, Resp, batch
 
 NEVER_BUSY = ("--resp.busy_reply_threshold=1h", "--resp.script_max_time=0")
-CLIENTS = 20
-STARTED = "redis.log(redis.LOG_WARNING, 'script started') "
-# Runs until release() connects enough clients.
-WAIT = STARTED + (
-    f"while tonumber(string.match(redis.call('info', 'clients'), 'connected_clients:(%d+)')) < {CLIENTS} do end "
-)
 COUNT = "for i = 1, 20 do redis.call('incr', 'k' .. i) end "
 KEYS = [f"k{i}" for i in range(1, 21)]
 
 
-def client(node):
-    return Resp(node.ports["resp"], host=getattr(node, "host", "127.0.0.1"))
-
-
-def send(connection, *commands):
-    connection.send(b"".join(connection.encode(*command) for command in commands))
-    return connection
-
-
-def start_script(node, *commands):
-    before = node.log().count("script started")
-    runner = send(client(node), *commands)
-    eventually(lambda: node.log().count("script started") > before)
-    return runner
-
-
-def release(node, runner, replies=1):
-    others = [client(node) for _ in range(CLIENTS)]
-    reply = [runner.reply() for _ in range(replies)][-1]
-    for other in others:
-        other.close()
-    eventually(lambda: int(runner.call("INFO", "clients").split(b"connected_clients:")[1].split()[0]) < CLIENTS / 2)
-    return reply
-
-
 def is_waiting(connection):
     return not select.select([connection.sock], [], [], 0)[0]
-
-
-def use_kafka(brokers, name):
-    """A transaction with a record of acks=all and a group's offset."""
-    producer = Producer(brokers, name)
-    assert producer.init() == 0
-    assert producer.send("t", 0, name) == 0
-    assert producer.send_offset(name, "t", 7) == 0
-    assert producer.end(True) == 0
-    eventually(lambda: brokers.offset(name, "t") == (0, 7))
 
 
 def use_amqp(connection, queue):

@@ -2,14 +2,19 @@
 
 import os
 import signal
+import site
 import socket
 import stat
 import tempfile
 import threading
 import time
+from pathlib import Path
 
-from node import Node, StartError, eventually, free_port, run_tests
-from wire import Amqp, Kafka, Resp, RespError, batch
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from node import Node, StartError, eventually, free_port
+from resp_commands import client
+from runner import run_tests
+from wire import Amqp, Kafka, RespError, batch
 
 ENDLESS = "while true do end"
 ONE_THREAD = ("--node.threads=1", "--resp.busy_reply_threshold=20ms")
@@ -19,10 +24,6 @@ def ask(c, *command):
     """The reply, or the error's text."""
     reply = c.pipeline([command])[0]
     return str(reply) if isinstance(reply, RespError) else reply
-
-
-def client(node):
-    return Resp(node.ports["resp"])
 
 
 def info(c, section):

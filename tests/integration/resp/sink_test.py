@@ -4,44 +4,29 @@
 import collections
 import concurrent.futures
 import gzip
-import os
 import random
 import re
+import site
 import struct
-import subprocess
 import sys
 import threading
-import time
+from pathlib import Path
 
-from access_wire import Admin, redis
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import redis
 from amqp_cluster import amqp, formed, healthy, node_id
-from cluster_damage_test import cut_power
+from corruption import cut_power
+from kafka_records import keyed
+from kafka_txn import Brokers, Producer, ask, transactional
 from load_resp import slot_of, tag_of_partition
-from node import BUILD, Node, eventually, report_skip, run_tests
-from stream_queue_test import STREAM, produce_unreadable, text
-from txn_wire import Brokers, Producer, ask, transactional
-from wire import Amqp, Kafka, Resp, RespError, batch_values, crc32c, longstr, shortstr, varint
+from node import Node, eventually
+from refusals import refusal
+from runner import report_skip, run_tests
+from sinks import FEW, INCR, Sunk
+from stream_queues import STREAM, produce_unreadable, text
+from wire import Amqp, Resp, RespError, batch_values, longstr, shortstr
 
 LONG = "--long" in sys.argv
-INCR = {"redis-op": "incrby"}
-FEW = "--cluster.total_partitions=4"
-
-
-def nullable(data):
-    data = data.encode() if isinstance(data, str) else data
-    return varint(-1) if data is None else varint(len(data)) + data
-
-
-def keyed(records, producer=(-1, -1, -1), codec=0, pack=bytes):
-    """A batch of (key, value) or (key, value, headers)."""
-    out, now = b"", int(time.time() * 1000)
-    for i, (key, value, *more) in enumerate(records):
-        headers = more[0] if more else {}
-        body = b"\0\0" + varint(i) + nullable(key) + nullable(value) + varint(len(headers))
-        body += b"".join(nullable(name) + nullable(v) for name, v in headers.items())
-        out += varint(len(body)) + body
-    tail = struct.pack(">hiqqqhii", codec, len(records) - 1, now, now, *producer, len(records)) + pack(out)
-    return struct.pack(">qiibI", 0, len(tail) + 9, -1, 2, crc32c(tail)) + tail
 
 
 class KeyProducer(Producer):
@@ -55,45 +40,6 @@ class KeyProducer(Producer):
     def request(self, k, topic, index, data):
         values = (self.name, -1, 5000, [(topic, [(index, data)])])
         return ask(k, 0, 8, "shi[s[iB]]", values, "[s[ihqqq[is]s]]i")[0][0][1][0][1:]
-
-
-class Sunk:
-    """A started node whose topic t is a sink."""
-
-    def __init__(self, node, *pattern, partitions=1):
-        self.node = node
-        self.connect()
-        assert self.kafka.create_topic("t", partitions) == 0
-        self.admin("keys sink t", *pattern)
-
-    def connect(self):
-        n = self.node
-        self.admin, self.kafka, self.redis = Admin(n), Kafka(n.ports["kafka"]), Resp(n.ports["resp"]).call
-
-    def produce(self, *records, **how):
-        assert self.kafka.produce("t", 0, keyed(records, **how))[0] == 0
-
-    def row(self):
-        (row,) = self.admin("keys sinks")
-        return row
-
-    def settled(self, *records, **how):
-        if records:
-            self.produce(*records, **how)
-        eventually(lambda: self.row()["lag"] == 0)
-        return self.row()
-
-    def ctl(self, *words):
-        argv = [os.path.join(BUILD, "gomsgctl"), "--data-dir=" + self.node.data, *words]
-        return subprocess.run(argv, capture_output=True, text=True, check=False, timeout=120)
-
-
-def refusal(call, *args):
-    try:
-        call(*args)
-    except RespError as e:
-        return str(e)
-    return ""
 
 
 def only_committed_transactions_set_keys():
@@ -179,7 +125,7 @@ def it_waits_for_memory_and_pauses_and_tells_what_retention_took():
             before = s.redis("GET", "n")
             s.redis(*hold.split())
             if why == "memory":
-                eventually(lambda: "OOM" in refusal(s.redis, "SET", "probe", "x"))
+                eventually(lambda: "OOM" in (refusal(s.redis, "SET", "probe", "x") or ""))
             s.produce(("n", "1", INCR))
             eventually(lambda why=why: why in s.row()["error"])
             eventually(lambda: n.metric("gomsg_sink_lag_records") == n.metric("gomsg_sink_waiting") == 1)
@@ -201,7 +147,7 @@ def it_waits_for_a_busy_script():
         s.settled()
         s.redis("CONFIG", "SET", "busy-reply-threshold", 10)
         looping.send(looping.encode("EVAL", "while true do end", 1, "n"))
-        eventually(lambda: "BUSY" in refusal(s.redis, "GET", "n"))
+        eventually(lambda: "BUSY" in (refusal(s.redis, "GET", "n") or ""))
         s.produce(*[(key, "1", INCR) for key in "nabc"])
         eventually(lambda: n.metric("gomsg_sink_lag_records") == 4)
         assert n.metric("gomsg_sink_applied_total") == 0
@@ -230,7 +176,7 @@ def only_administrators_make_sinks_and_a_later_topic_is_none():
         s = Sunk(n.start())
         s.admin.user("ada", "monitoring")
         ada = redis(n, "ada")
-        assert refusal(ada.call, "GOMSG", "keys", "sinks") == ""
+        assert refusal(ada.call, "GOMSG", "keys", "sinks") is None
         assert "administrator" in refusal(ada.call, "GOMSG", "keys", "sink", "t")
         assert "no such topic" in refusal(s.admin, "keys sink other")
         assert "pattern" in refusal(s.admin, "keys sink t", "x" * 257)

@@ -3,24 +3,27 @@
 
 import binascii
 import contextlib
-import gzip
 import os
 import random
 import select
+import site
 import struct
 import sys
 import threading
 import time
 from pathlib import Path
 
-from access_wire import PASSWORD, Admin, Client, Rabbit
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import PASSWORD, Admin, Client, Rabbit
 from amqp_cluster import formed, healthy, node_id
-from cluster_damage_test import cut_power
-from compaction_test import create, nullable
-from node import Node, eventually, run_tests
-from stream_queue_test import STREAM, consume, refusal, take
-from txn_wire import Brokers, Producer
-from wire import Amqp, Kafka, Resp, RespError, batch, crc32c, shortstr, unvarint, varint
+from corruption import cut_power
+from kafka_records import create, keyed
+from kafka_txn import Brokers, Producer
+from node import Node, eventually
+from refusals import refusal
+from runner import run_tests
+from stream_queues import STREAM, consume, take
+from wire import Amqp, Kafka, Resp, RespError, batch, crc32c, shortstr, unvarint
 
 LONG = "--long" in sys.argv
 FOR_REDIS = STREAM + shortstr("x-redis-stream") + b"t\1"
@@ -44,18 +47,6 @@ def parts(entry_id):
 
 def values(entries):
     return [fields[-1] for _, fields in entries]
-
-
-def encoded(records, ms=None, zipped=False):
-    """A batch of (key, value, headers)."""
-    ms, out = int(time.time() * 1000) if ms is None else ms, b""
-    for i, (key, value, headers) in enumerate(records):
-        body = b"\0\0" + varint(i) + nullable(key) + nullable(value) + varint(len(headers))
-        body += b"".join(nullable(name) + nullable(text) for name, text in headers)
-        out += varint(len(body)) + body
-    tail = struct.pack(">hiqqqhii", zipped, len(records) - 1, ms, ms, -1, -1, -1, len(records))
-    tail += gzip.compress(out) if zipped else out
-    return struct.pack(">qiibI", 0, len(tail) + 9, -1, 2, crc32c(tail)) + tail
 
 
 def fetched(k, topic):
@@ -118,7 +109,7 @@ def three_clients_write_and_read_one_log():
         assert said(r, "XGROUP CREATE s g $") == b"OK"
         waiting = blocked(n, "XREAD BLOCK 0 STREAMS s $"), blocked(n, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
         foreign = [(b"k", b"kafka", [(b"h", None)]), (None, None, []), (None, b"v", [(b"x-redis-order", b"-,9")])]
-        assert k.produce("s", 0, encoded(foreign, zipped=True)) == (0, 4)
+        assert k.produce("s", 0, keyed(foreign, zipped=True)) == (0, 4)
         for w in waiting:
             assert [fields for _, fields in w.reply()[0][1]] == [
                 [b"key", b"k", b"value", b"kafka", b"h", b""],
@@ -138,7 +129,7 @@ def records_of_every_shape_are_read():
     records = [(key, value, h) for key in texts for value in texts for h in headers]
     with Node() as n:
         r, k = started(n, "s")
-        assert k.produce("s", 0, encoded(records)) == (0, 0)
+        assert k.produce("s", 0, keyed(records)) == (0, 0)
         for (_, fields), (key, value, more) in zip(said(r, "XRANGE s - +"), records, strict=True):
             pairs = [pair for pair in ((b"key", key), (b"value", value)) if pair[1] is not None] + more
             assert fields == [text or b"" for pair in pairs or [(b"value", b"")] for text in pair]
@@ -247,7 +238,7 @@ def it_answers_as_an_ordinary_stream_with_the_same_entries():
         ms += dice.choice([0, 0, 1, 7, -3])
         size = dice.choice([1, 1, 30, 3000])
         records = [(None, b"%d" % (len(ids) + i) + b"." * size, []) for i in range(dice.choice([1, 1, 2, 9]))]
-        assert k.produce("s", 0, encoded(records, ms, zipped=dice.random() < 0.2)) == (0, len(ids))
+        assert k.produce("s", 0, keyed(records, ms=ms, zipped=dice.random() < 0.2)) == (0, len(ids))
         top = max([ms] + [parts(i)[0] for i in ids[-1:]])
         for _, value, _ in records:
             ids.append(r.call("XADD", "twin", f"{top}-{len(ids)}", "value", value))
@@ -292,7 +283,7 @@ def consumers_of_a_group_share_cold_and_compressed_batches():
         r, k = started(n, "s")
         texts = [b"%d" % i + b"." * 5000 for i in range(1500)]
         for at in range(0, len(texts), 100):
-            assert k.produce("s", 0, encoded([(None, t, []) for t in texts[at : at + 100]], zipped=True))[0] == 0
+            assert k.produce("s", 0, keyed([(None, t, []) for t in texts[at : at + 100]], zipped=True))[0] == 0
         said(r, "XGROUP CREATE s g 0")
         crowd, got = [Resp(n.ports["resp"]) for _ in range(8)], []
         while len(got) < len(texts):

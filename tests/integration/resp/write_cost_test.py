@@ -1,21 +1,21 @@
 """The log and the disk space of keys follow what commands change, not the size of the values they change."""
 
 import contextlib
-import glob
 import json
-import os
 import random
 import re
-import sys
+import site
+from pathlib import Path
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster_form_test import Cluster
-from cluster_replicate_test import UNKNOWN, Client, equal
-from commit_test import WRITES, rows
-from node import PATIENCE, Node, eventually, run_tests
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from local_cluster import Cluster
+from node import PATIENCE, Node, eventually
+from node_state import MIB, disk_held, snapshot_sizes
+from replicated_keys import UNKNOWN, Client, equal
+from resp_commands import WRITES, rows
+from runner import run_tests
 from wire import Resp
 
-MIB = 1 << 20
 SMALL = 600  # bytes of log; each value below has more than 12,000
 NAMES = [f"member:{i:040}" for i in range(600)]
 # The keys of commit_test.WRITES, with the elements that its commands name in the middle of large values.
@@ -141,18 +141,6 @@ def a_renamed_stream_keeps_its_groups_through_a_restart():
         node.start()
         c = Resp(node.ports["resp"])
         assert c.pipeline([("DBSIZE",), ("SELECT", 3), ("XINFO", "STREAM", "{t}y", "FULL")]) == [0, b"OK", before]
-
-
-def disk_held(node):
-    total = 0
-    for path in glob.glob(node.data + "/p-*/*/*"):
-        with contextlib.suppress(FileNotFoundError):
-            total += os.stat(path).st_size
-    return total
-
-
-def snapshot_sizes(node):
-    return [int(n) for n in re.findall(r'msg="snapshot" .* bytes=(\d+)', node.log())]
 
 
 def large_data_is_not_rewritten_for_a_short_log():

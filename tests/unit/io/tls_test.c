@@ -1,4 +1,4 @@
-/* What is hard to bring about through a protocol; tests/integration/tls_test.py has the rest. */
+/* Cases that a client cannot easily cause; tests/integration/ops/tls_test.py has the rest. */
 #include <openssl/ssl.h>
 #include <signal.h>
 #include <stdlib.h>

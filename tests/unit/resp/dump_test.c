@@ -1,4 +1,4 @@
-/* RESTORE of what no Redis would send; what one sends is exchanged in redis_data_test.py. */
+/* RESTORE of what no Redis would send; what one sends is exchanged in resp/rdb_test.py. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 

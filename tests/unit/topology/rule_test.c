@@ -1,5 +1,5 @@
 /* The table of rules in the state machine. Decisions are tried with real clients, in
- * tests/integration/access_test.py. */
+ * tests/integration/ops/access_test.py. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 

@@ -1,0 +1,48 @@
+"""AMQP field tables, exchanges, bindings and confirmed publishing."""
+
+import struct
+
+from amqp_cluster import confirmed_to
+from wire import longstr, shortstr
+
+
+def table(**values):
+    return b"".join(
+        shortstr(k.replace("_", "-")) + (b"l" + struct.pack(">q", v) if isinstance(v, int) else b"S" + longstr(v))
+        for k, v in values.items()
+    )
+
+
+def into(target, **more):
+    return table(x_dead_letter_exchange="", x_dead_letter_routing_key=target, **more)
+
+
+def exchange(c, name, kind, arguments=b""):
+    c.method(1, 40, 10, b"\0\0" + shortstr(name) + shortstr(kind) + b"\2" + longstr(arguments))
+    c.expect(40, 11)
+
+
+def publish(c, numbers, source="", key="", headers=lambda _: b""):
+    """Persistent and confirmed; returns how many were refused."""
+    if not hasattr(c, "sent"):
+        c.confirm_select()
+        c.sent = 0
+    c.send(
+        b"".join(
+            c.frame(1, 1, struct.pack(">HHH", 60, 40, 0) + shortstr(source) + shortstr(key) + b"\0")
+            + c.frame(2, 1, struct.pack(">HHQH", 60, 0, 8, 0x3000) + longstr(headers(n)) + b"\2")
+            + c.frame(3, 1, b"%8d" % n)
+            for n in numbers
+        )
+    )
+    c.sent += len(numbers)
+    return len(confirmed_to(c, c.sent))
+
+
+def count(c, queue):
+    return c.declare(queue, passive=True)[1]
+
+
+def bind(c, queue, source, key=""):
+    c.method(1, 50, 20, b"\0\0" + shortstr(queue) + shortstr(source) + shortstr(key) + b"\0" + longstr(b""))
+    c.expect(50, 21)

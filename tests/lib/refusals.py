@@ -1,0 +1,19 @@
+"""The error texts of requests that the server refuses."""
+
+from sasl_clients import RefusedError
+from wire import AmqpClosed, RespError
+
+
+def refusal(attempt, *args, **kwargs):
+    """What the server said; None: it took the attempt."""
+    try:
+        attempt(*args, **kwargs)
+    except (RefusedError, RespError, AmqpClosed) as e:
+        return str(e)
+    return None
+
+
+def command_error(r, *command):
+    answer = r.pipeline([command])[0]
+    assert isinstance(answer, RespError), (command, answer)
+    return str(answer)
