@@ -22,27 +22,36 @@ def exchange(c, name, kind, arguments=b""):
     c.expect(40, 11)
 
 
-def publish(c, numbers, source="", key="", headers=lambda _: b""):
-    """Persistent and confirmed; returns how many were refused."""
+def publish_confirmed(c, source, messages):
+    """Publishes persistent (routing key, body, headers); returns how many were refused."""
     if not hasattr(c, "sent"):
         c.confirm_select()
         c.sent = 0
-    c.send(
-        b"".join(
-            c.frame(1, 1, struct.pack(">HHH", 60, 40, 0) + shortstr(source) + shortstr(key) + b"\0")
-            + c.frame(2, 1, struct.pack(">HHQH", 60, 0, 8, 0x3000) + longstr(headers(n)) + b"\2")
-            + c.frame(3, 1, b"%8d" % n)
-            for n in numbers
-        )
+    frames = (
+        c.frame(1, 1, struct.pack(">HHH", 60, 40, 0) + shortstr(source) + shortstr(key) + b"\0")
+        + c.frame(2, 1, struct.pack(">HHQH", 60, 0, len(body), 0x3000) + longstr(headers) + b"\2")
+        + c.frame(3, 1, body)
+        for key, body, headers in messages
     )
-    c.sent += len(numbers)
+    c.send(b"".join(frames))
+    c.sent += len(messages)
     return len(confirmed_to(c, c.sent))
+
+
+def publish(c, numbers, source="", key="", headers=lambda _: b""):
+    """Publishes one message for each number; returns how many were refused."""
+    return publish_confirmed(c, source, [(key, b"%8d" % n, headers(n)) for n in numbers])
+
+
+def delete_queue(c, queue):
+    c.method(1, 50, 40, b"\0\0" + shortstr(queue) + b"\0")
+    c.expect(50, 41)
 
 
 def count(c, queue):
     return c.declare(queue, passive=True)[1]
 
 
-def bind(c, queue, source, key=""):
-    c.method(1, 50, 20, b"\0\0" + shortstr(queue) + shortstr(source) + shortstr(key) + b"\0" + longstr(b""))
+def bind(c, queue, source, key="", arguments=b""):
+    c.method(1, 50, 20, b"\0\0" + shortstr(queue) + shortstr(source) + shortstr(key) + b"\0" + longstr(arguments))
     c.expect(50, 21)

@@ -5,8 +5,9 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from amqp_methods import delete_queue
 from node import Node, eventually
-from wire import Amqp, Kafka, Resp, RespError, batch, shortstr
+from wire import Amqp, Kafka, Resp, RespError, batch
 
 Series = tuple[str, dict[str, str], float]
 
@@ -68,11 +69,6 @@ def use_keys(clients: Sequence[Resp]) -> None:
     call(clients, "SET", "brief", "value", "PX", "1")
     for i in range(5, 15):
         call(clients, "GET", f"key{i}")
-
-
-def delete_queue(amqp: Amqp, queue: str) -> None:
-    amqp.method(1, 50, 40, b"\0\0" + shortstr(queue) + b"\0")
-    amqp.expect(50, 41)
 
 
 def use_queues(publisher: Amqp, consumer: Amqp, queues: Sequence[str]) -> None:

@@ -17,3 +17,11 @@ def command_error(r, *command):
     answer = r.pipeline([command])[0]
     assert isinstance(answer, RespError), (command, answer)
     return str(answer)
+
+
+def answer_or_error(member, *words):
+    """The reply to a GOMSG command, or the text of its error."""
+    try:
+        return member.gomsg(*words)
+    except RespError as e:
+        return str(e)

@@ -6,11 +6,11 @@ import struct
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-from amqp_cluster import amqp, confirmed_to, formed, move_leader, queue_led_by, roles
-from amqp_methods import bind, exchange, table
+from amqp_cluster import amqp, formed, move_leader, queue_led_by, roles
+from amqp_methods import bind, exchange, publish_confirmed, table
 from node import Node, eventually
 from runner import run_tests
-from wire import Amqp, Resp, longstr, shortstr
+from wire import Amqp, Resp, shortstr
 
 BATCH_HEADER_BYTES = 61
 DEDUPLICATING = shortstr("x-message-deduplication") + b"t\1"
@@ -30,20 +30,7 @@ def read_table(data, named=True):
 
 
 def publish(c, source, messages):
-    """(routing key, body, headers), persistent and confirmed."""
-    if not hasattr(c, "sent"):
-        c.confirm_select()
-        c.sent = 0
-    c.send(
-        b"".join(
-            c.frame(1, 1, struct.pack(">HHH", 60, 40, 0) + shortstr(source) + shortstr(key) + b"\0")
-            + c.frame(2, 1, struct.pack(">HHQH", 60, 0, len(body), 0x3000) + longstr(headers) + b"\2")
-            + c.frame(3, 1, body)
-            for key, body, headers in messages
-        )
-    )
-    c.sent += len(messages)
-    assert confirmed_to(c, c.sent) == []
+    assert publish_confirmed(c, source, messages) == 0
 
 
 def keyed(routing_key, *keys):

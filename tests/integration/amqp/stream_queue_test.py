@@ -9,6 +9,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import Admin, Client, Rabbit
 from amqp_cluster import amqp, confirmed_to, formed, healthy, node_id
+from amqp_methods import delete_queue
 from kafka_migration import Side
 from kafka_records import EAGER, QUICK, create, read
 from kafka_txn import Brokers, Producer
@@ -19,11 +20,6 @@ from stream_queues import STREAM, consume, produce_unreadable, take, text
 from wire import Amqp, Kafka, batch, longstr, shortstr
 
 TWIN = "S"  # its topic lies in the partition of "s"
-
-
-def delete(c, queue):
-    c.method(1, 50, 40, b"\0\0" + shortstr(queue) + b"\0")
-    c.expect(50, 41)
 
 
 def a_queue_is_no_way_around_its_topics_rules():
@@ -45,7 +41,7 @@ def a_queue_is_no_way_around_its_topics_rules():
         assert refusal(consume, Rabbit(n, "bob"), "pay") == no
         assert refusal(Rabbit(n, "bob").bind, "pay", "amq.topic", "#") == no
         assert refusal(Rabbit(n, "bob").declare, "pay", passive=True) == no
-        assert refusal(delete, Rabbit(n, "bob"), "pay") == no
+        assert refusal(delete_queue, Rabbit(n, "bob"), "pay") == no
         assert refusal(Rabbit(n, "bob").declare, "pay2", arguments=STREAM).startswith("403")
         assert ada.declare("pay", passive=True)[1] == 1
         admin("acl add bob read topic:pay")
@@ -274,7 +270,7 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         assert numbers == sorted(set(numbers)), "twice, or out of order"
         assert set(range(1, load.sent + 1)) - set(numbers) <= set(load.refused)
         assert len(load.refused) < load.sent / 2
-        delete(amqp(third), "s")
+        delete_queue(amqp(third), "s")
         cluster.stop()
         assert cluster.problems() == []
 

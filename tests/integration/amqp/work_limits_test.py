@@ -5,7 +5,7 @@ import struct
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-from amqp_methods import count, exchange, table
+from amqp_methods import bind, count, exchange, table
 from node import Node, eventually
 from runner import KEEPS_FREED_MEMORY, run_tests, skip_if_sanitized
 from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
@@ -15,15 +15,14 @@ TEXT = "a" * 2000
 SLOW = '{not_like,{ident,<<"a">>},<<"%' + "a_" * 350 + 'b">>,no_escape}.'
 
 
-def bind(c, source, keys, arguments=b"", queue="q"):
+def bind_all(c, source, keys, arguments=b"", queue="q"):
     for key in keys:
-        c.method(1, 50, 20, b"\0\0" + shortstr(queue) + shortstr(source) + shortstr(key) + b"\0" + longstr(arguments))
-        c.expect(50, 21)
+        bind(c, queue, source, key, arguments)
 
 
 def selectors(c, name, count):
     exchange(c, name, "x-jms-topic")
-    bind(c, name, map(str, range(count)), shortstr("rjms_erlang_selector") + b"S" + longstr(SLOW))
+    bind_all(c, name, map(str, range(count)), shortstr("rjms_erlang_selector") + b"S" + longstr(SLOW))
 
 
 def message(c, source, headers, key=""):
@@ -53,11 +52,11 @@ def a_message_that_takes_too_many_steps_reaches_no_queue():
         c = Amqp(node.ports["amqp"])
         c.declare("q")
         selectors(c, "jms", 15)
-        bind(c, "amq.match", [""], names(4000) + table(x_match="all"))
-        bind(c, "amq.match", [""])
-        bind(c, "amq.topic", ["#." * 100 + "#"])
+        bind_all(c, "amq.match", [""], names(4000) + table(x_match="all"))
+        bind_all(c, "amq.match", [""])
+        bind_all(c, "amq.topic", ["#." * 100 + "#"])
         for i in range(40):
-            bind(c, "amq.direct", [""], table(n=str(i)))
+            bind_all(c, "amq.direct", [""], table(n=str(i)))
         words = ".".join(map(str, range(80)))
         for source, cheap, costly in (
             ("jms", table(a="a"), table(a=TEXT)),
@@ -105,7 +104,7 @@ def a_wide_fan_out_takes_several_turns():
     with Node().start() as node:
         c = Amqp(node.ports["amqp"])
         for i in range(300):
-            bind(c, "amq.fanout", [""], queue=c.declare(str(i), durable=False)[0])
+            bind_all(c, "amq.fanout", [""], queue=c.declare(str(i), durable=False)[0])
         c.confirm_select()
         c.send(c.publish_bytes("", b"m", "amq.fanout") * 450)  # one segment of TCP
         assert count(c, "299") == 450
@@ -118,7 +117,7 @@ def a_transaction_is_refused_before_it_outgrows_the_memory():
         with Node("--node.memory_limit=96MiB").start() as node:
             c = Amqp(node.ports["amqp"])
             for i in range(queues):
-                bind(c, "amq.fanout", [""], queue=c.declare(str(i))[0])
+                bind_all(c, "amq.fanout", [""], queue=c.declare(str(i))[0])
             c.method(1, 90, 10)
             c.expect(90, 11)
             c.send(c.publish_bytes("", b"", "amq.fanout") * messages)

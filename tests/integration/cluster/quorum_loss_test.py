@@ -8,9 +8,9 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from local_cluster import Cluster, healthy, key_of
 from node import eventually
+from refusals import answer_or_error
 from replicated_keys import Client
 from runner import run_tests
-from wire import RespError
 
 PARTITIONS = 8
 
@@ -20,18 +20,11 @@ def key(i):
     return "{%s}:%d" % (key_of(i % PARTITIONS), i)
 
 
-def refused(member, *words):
-    try:
-        return member.gomsg(*words)
-    except RespError as e:
-        return str(e)
-
-
 def the_last_node_goes_on_with_all_that_was_acknowledged():
     with Cluster(3, "--kv.ack=quorum") as c:
         healthy(c)
         last, lost = c.members[0], c.members[1:]
-        assert "a majority of the voters is available" in refused(last, "cluster", "recover")
+        assert "a majority of the voters is available" in answer_or_error(last, "cluster", "recover")
         client = Client(c)
         for i in range(100):
             assert client.call(None, "SET", key(i), i) == b"OK"
@@ -42,7 +35,7 @@ def the_last_node_goes_on_with_all_that_was_acknowledged():
         last.begin()  # it has to tell from its log alone what there is
         lost[0].begin()  # with a new disk, before anybody gave the old one up
         eventually(lambda: "the cluster has no controller" in lost[0].state(), timeout=20)
-        eventually(lambda: isinstance(refused(last, "cluster", "recover"), dict), timeout=10)
+        eventually(lambda: isinstance(answer_or_error(last, "cluster", "recover"), dict), timeout=10)
         said = last.gomsg("cluster", "recover")
         assert (said["voters"], said["voters_left"], sorted(said["lost_nodes"])) == (3, 1, [2, 3]), said
         assert said["partitions_gone"] == 0 and said["partitions_whole"] + said["partitions_behind"] == PARTITIONS, said
@@ -83,11 +76,11 @@ def an_old_copy_is_told_what_it_is_and_goes_on_only_when_it_is_the_last():
         eventually(lambda: reasons(old).count("is older than the cluster's record") == 2, timeout=20)
         assert "has not reached its cluster" in reasons(old) and "not formed" not in reasons(old)
         for words in (["--accept-loss"], []):
-            assert "is not lost, it refuses this one" in refused(old, "cluster", "recover", *words)
+            assert "is not lost, it refuses this one" in answer_or_error(old, "cluster", "recover", *words)
         for m in others:
             m.kill()
             shutil.rmtree(m.data)
-        eventually(lambda: isinstance(refused(old, "cluster", "recover"), dict), timeout=20)
+        eventually(lambda: isinstance(answer_or_error(old, "cluster", "recover"), dict), timeout=20)
         assert "older than" not in json.dumps(old.gomsg("doctor")), "nobody is there who refuses it"
 
 

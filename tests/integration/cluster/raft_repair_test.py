@@ -12,8 +12,9 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import ARGS, DamageCluster, check, fill, flip, whole
 from local_cluster import add_vhost, vhosts
 from node import Node, StartError, eventually
+from refusals import answer_or_error
 from runner import run_tests
-from wire import Resp, RespError, crc32c
+from wire import Resp, crc32c
 
 
 def raft_files(node, pattern):
@@ -105,21 +106,14 @@ def without_a_whole_majority_the_rest_goes_on_by_a_word():
         damage(hurt)
         hurt.begin()
         eventually(lambda: "does not vote" in hurt.state(), timeout=30)
-        assert "use a node whose log is intact" in refused(hurt, "cluster", "recover", "--accept-loss")
-        eventually(lambda: "only when they are stopped" in refused(last, "cluster", "recover"), timeout=30)
+        assert "use a node whose log is intact" in answer_or_error(hurt, "cluster", "recover", "--accept-loss")
+        eventually(lambda: "only when they are stopped" in answer_or_error(last, "cluster", "recover"), timeout=30)
         hurt.kill()
-        eventually(lambda: "'not_removed': []" in refused(last, "cluster", "recover", "--accept-loss"), timeout=30)
+        eventually(lambda: "'not_removed': []" in str(answer_or_error(last, "cluster", "recover", "--accept-loss")), 30)
         assert "acknowledged" in vhosts(last)
         hurt.begin()
         eventually(lambda: "was removed" in hurt.log(), timeout=30)
         hurt.kill()
-
-
-def refused(node, *words):
-    try:
-        return str(node.gomsg(*words))
-    except RespError as e:
-        return str(e)
 
 
 def set_level(node, level):
