@@ -5,8 +5,9 @@ import json
 import os
 import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 
-from node import Node, eventually, free_port
+from node import SHORT, Node, eventually, free_port
 from wire import Resp
 
 TIMERS = []  # the defaults
@@ -77,6 +78,10 @@ class Cluster:
         with contextlib.ExitStack() as each:  # also behind one that fails
             for m in reversed(self.members):
                 each.callback(m.__exit__, kind, value, trace)
+            # Stopped one by one, the last node waits two seconds for a handover. Sanitized builds keep that order.
+            if kind is None and not SHORT:
+                with ThreadPoolExecutor() as pool:
+                    list(pool.map(Node.stop, [m for m in self.members if m.alive()]))
 
     def add(self, name, *args, seeds=None):
         m = Member(self, name, self.spare.pop(0), *args, seeds=seeds)

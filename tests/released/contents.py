@@ -24,7 +24,7 @@ NOT_LEADER, NOT_COORDINATOR = 6, 16
 def redis(nodes: list[Any], *command: Any) -> Any:
     """The reply of whichever node leads the key."""
     port = nodes[0].ports["resp"]
-    for _ in range(200):
+    for attempt in range(200):
         try:
             return Resp(port).call(*command)
         except RespError as e:
@@ -33,7 +33,8 @@ def redis(nodes: list[Any], *command: Any) -> Any:
                 port = int(str(e).rsplit(":", 1)[1])
             elif word not in ("CLUSTERDOWN", "LOADING", "TRYAGAIN", "NOREPLICAS"):
                 raise
-            time.sleep(0.05)
+            if attempt > 0:  # the first redirect is expected
+                time.sleep(0.05)
     raise AssertionError(f"nobody serves {command}")
 
 
