@@ -248,13 +248,17 @@ struct reset_check {
     bool denied;
 };
 
-static bool check_reset_topic(const struct topo_topic *t, void *arg)
+static bool check_reset_name(struct reset_check *c, struct slice topic)
 {
-    struct reset_check *c = arg;
-    struct access_question q = {.kind = RULE_TOPIC, .operations = MAY_READ, .name = t->name, .host = c->call->host, .local = true, .by_redis = true};
+    struct access_question q = {.kind = RULE_TOPIC, .operations = MAY_READ, .name = topic, .host = c->call->host, .local = true, .by_redis = true};
 
     c->denied |= !access_allows_as_in_kafka(c->view, c->user, &q);
     return !c->denied;
+}
+
+static bool check_reset_topic(const struct topo_topic *t, void *check)
+{
+    return check_reset_name(check, t->name);
 }
 
 /* As OffsetCommit, a reset needs read permission on its topics. One that names none may change any. */
@@ -266,13 +270,12 @@ static bool may_reset_topics(const struct topology *view, const struct resp_admi
     for (unsigned i = 4; i < call->argc; i++) {
         struct slice word = call->argv[i];
         const uint8_t *colon = word.len == 0 ? NULL : memchr(word.data, ':', word.len);
-        const struct topo_topic *t = topo_topic_find(view, colon == NULL ? word : slice_of(word.data, (size_t)(colon - word.data)));
+        struct slice topic = colon == NULL ? word : slice_of(word.data, (size_t)(colon - word.data));
 
         if (i + 1 == call->argc && slice_eq(word, SLICE_LIT("--dry-run")))
             break;
         named = true;
-        if (t != NULL)
-            (void)check_reset_topic(t, &c);
+        (void)check_reset_name(&c, topic); /* even a missing topic: it may be created before the reset runs */
     }
     if (!named)
         topo_each_topic(view, check_reset_topic, &c);

@@ -306,7 +306,7 @@ def no_port_leads_around_kafka_acls():
         admin("acl add * all topic:plain")
         admin("acl add * read group:g")
         assert guest.call("GOMSG", "groups", "reset", "g", "earliest", "plain:0")
-        for topics in ["sink"], ["plain", "sink:0"], [], ["--dry-run"]:
+        for topics in ["sink"], ["plain", "sink:0"], ["missing"], [], ["--dry-run"]:
             assert "administrator" in refusal(guest.call, "GOMSG", "groups", "reset", "g", "earliest", *topics)
         admin.call("ACL", "SETUSER", "default", "nopass")
         kafka = Client(node, "guest", "guest")
