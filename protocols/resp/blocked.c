@@ -4,10 +4,10 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/number.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/number.h"
 #include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/tracking.h"

@@ -7,10 +7,10 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/geo.h"
+#include "kv/number.h"
 #include "protocols/resp/exec.h"
-#include "protocols/resp/geo.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/number.h"
 
 /* ---- arguments; those that return false have written an error ---- */
 

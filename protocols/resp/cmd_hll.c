@@ -3,9 +3,9 @@
 #include <stdlib.h>
 
 #include "base/err.h"
+#include "kv/hll.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/hll.h"
 #include "protocols/resp/notify.h"
 
 /* The string of a key, empty when it is missing; false: it holds something else, and an error was written. */

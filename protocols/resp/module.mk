@@ -100,11 +100,7 @@ libresp_a_SOURCES = \
 	%D%/scripting/functions.h \
 	%D%/gather.c \
 	%D%/gather.h \
-	%D%/geo.c \
-	%D%/geo.h \
 	%D%/handlers.h \
-	%D%/hll.c \
-	%D%/hll.h \
 	%D%/hold.c %D%/admin/write_status.c %D%/admin/write_status.h \
 	%D%/info.c \
 	%D%/info.h \
@@ -123,8 +119,6 @@ libresp_a_SOURCES = \
 	%D%/admin/monitor.h \
 	%D%/notify.c \
 	%D%/notify.h \
-	%D%/number.c \
-	%D%/number.h \
 	%D%/admin/parameters.c \
 	%D%/admin/parameters.def \
 	%D%/admin/parameters.h \

@@ -5,7 +5,7 @@
 #ifndef GM_CLUSTER_TOPOLOGY_ACL_RULE_H
 #define GM_CLUSTER_TOPOLOGY_ACL_RULE_H
 
-#include "cluster/topology/regex.h"
+#include "base/regex.h"
 #include "cluster/topology/topology.h"
 
 enum { /* sets of operations are made of these */

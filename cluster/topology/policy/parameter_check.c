@@ -1,6 +1,6 @@
 /* What a parameter may be. Checked before it is proposed and not by the state machine, so these rules may
  * change. The texts are those of RabbitMQ's rabbit_parameter_validation. */
-#include "cluster/topology/regex.h"
+#include "base/regex.h"
 #include "cluster/topology/precondition.h"
 #include "cluster/topology/policy/policy.h"
 

@@ -4,7 +4,7 @@
 
 #include "base/diag.h"
 #include "base/mem.h"
-#include "cluster/topology/regex.h"
+#include "base/regex.h"
 
 /* Which of two values holds: the declaration's or the policy's, the policy's or the operator's. */
 enum winner { NEVER, FIRST, SECOND, SECOND_IN_QUORUM, LOWER, HIGHER };

@@ -7,12 +7,12 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "kv/number.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/scripting/busy.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/scripting/functions.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/number.h"
 #include "protocols/resp/admin/saves.h"
 #include "protocols/resp/scripting/script.h"
 

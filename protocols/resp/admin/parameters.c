@@ -12,11 +12,11 @@
 #include "base/mem.h"
 #include "cluster/topology/topology.h"
 #include "config/config.h"
+#include "kv/number.h"
 #include "partition/cache.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/notify.h"
-#include "protocols/resp/number.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/tracking.h"
 

@@ -9,8 +9,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "kv/number.h"
 #include "protocols/resp/scripting/lua_state.h"
-#include "protocols/resp/number.h"
 
 enum { ARG_FORMAT = 1, ARG_DATA, ARG_POSITION };
 enum { INTEGER_WIDTH_MAX = 32, DEFAULT_ALIGNMENT = 8 };

@@ -3,7 +3,7 @@
 #include <ctype.h>
 #include <stdlib.h>
 
-#include "cluster/topology/regex.h"
+#include "base/regex.h"
 
 enum { PAGE_SIZE_DEFAULT = 100, PAGE_SIZE_MAX = 500, COLUMNS_MAX = 2048, STEPS_MAX = 30000000 };
 

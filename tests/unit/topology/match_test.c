@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "cluster/topology/regex.h"
+#include "base/regex.h"
 #include "cluster/topology/state.h"
 
 static void apply(struct topo_state *s, struct buf *command, struct topo_result *ret)

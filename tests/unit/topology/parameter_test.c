@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 
 #include "base/err.h"
-#include "cluster/topology/regex.h"
+#include "base/regex.h"
 #include "cluster/topology/policy/policy.h"
 #include "cluster/topology/state.h"
 #include "log/effect.h"

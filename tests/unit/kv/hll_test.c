@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "base/rand.h"
-#include "protocols/resp/hll.h"
+#include "kv/hll.h"
 
 enum { SPARSE_MAX = 3000 };
 

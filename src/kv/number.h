@@ -1,7 +1,7 @@
 /* Numbers as Redis converts them: the long doubles of INCRBYFLOAT and its like as text, doubles as integers.
  * Pure. */
-#ifndef GM_RESP_NUMBER_H
-#define GM_RESP_NUMBER_H
+#ifndef GM_KV_NUMBER_H
+#define GM_KV_NUMBER_H
 
 #include <stdbool.h>
 #include <stdint.h>

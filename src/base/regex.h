@@ -1,7 +1,7 @@
 /* Regular expressions as people write them for RabbitMQ (PCRE), with a bound on the work of a match.
  * A pattern is immutable; any thread. */
-#ifndef GM_CLUSTER_TOPOLOGY_REGEX_H
-#define GM_CLUSTER_TOPOLOGY_REGEX_H
+#ifndef GM_BASE_REGEX_H
+#define GM_BASE_REGEX_H
 
 #include "base/buf.h"
 

@@ -1,9 +1,9 @@
-#include "protocols/resp/geo.h"
+#include "kv/geo.h"
 
 #include <math.h>
 
 #include "base/check.h"
-#include "protocols/resp/number.h"
+#include "kv/number.h"
 
 #define EARTH_RADIUS 6372797.560856 /* meters */
 #define MERCATOR_MAX 20037726.37    /* meters: half of the projection's width */

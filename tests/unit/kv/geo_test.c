@@ -4,8 +4,8 @@
 
 #include "base/rand.h"
 #include "base/slice.h"
-#include "protocols/resp/geo.h"
-#include "protocols/resp/number.h"
+#include "kv/geo.h"
+#include "kv/number.h"
 
 static const struct geo_place palermo = {13.361389, 38.115556}, catania = {15.087269, 37.502669};
 

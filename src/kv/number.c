@@ -1,4 +1,4 @@
-#include "protocols/resp/number.h"
+#include "kv/number.h"
 
 #include <ctype.h>
 #include <errno.h>

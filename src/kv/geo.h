@@ -6,8 +6,8 @@
  * compare what they are told. So formulas here keep the order of operations of its geohash_helper.c.
  *
  * Pure, any thread. */
-#ifndef GM_RESP_GEO_H
-#define GM_RESP_GEO_H
+#ifndef GM_KV_GEO_H
+#define GM_KV_GEO_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -13,8 +13,8 @@
  *   1vvvvvnn           n + 1 of value v + 1
  *
  * Pure, any thread. */
-#ifndef GM_RESP_HLL_H
-#define GM_RESP_HLL_H
+#ifndef GM_KV_HLL_H
+#define GM_KV_HLL_H
 
 #include <stdbool.h>
 #include <stdint.h>

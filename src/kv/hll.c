@@ -1,4 +1,4 @@
-#include "protocols/resp/hll.h"
+#include "kv/hll.h"
 
 #include <math.h>
 #include <stdio.h>
