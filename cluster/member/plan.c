@@ -2,12 +2,11 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/moves.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
-
-#define SINGLE_COPIES_LEVEL 5 /* before it the heir would not have synced its copy (rule 12d) */
 
 const struct plan_options plan_defaults = {
     .failure_timeout_ms = 1500,

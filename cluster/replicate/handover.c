@@ -12,6 +12,7 @@
  * Nothing is lost either way: what is parked was never executed. But a node that stops does not go on, and its successor might lack what was answered: it tries again. */
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
 #include "cluster/topology/commands.h"
@@ -22,7 +23,6 @@
 #define DRAIN_US 200000
 #define DRAIN_SYNCED_US 2000000 /* disks are waited for (move_sync.c) */
 #define AGAIN_US 100000
-#define CARRY_LEVEL 3
 #define CARRY_BYTES (1u << 20) /* copied under one hold of the lock */
 #define CARRY_TIMEOUT_MS 5000  /* of one such piece */
 #define COPY_US 10000000       /* in which what is left to copy must have halved, or it grows as quickly as it is copied */

@@ -13,11 +13,11 @@
  * After a power cut, rule 19 ranks the last known copies by last epoch and end. That finds what was committed
  * only if none of them has other records in its place. So such a log commits nothing while a last known replica
  * may have a tail of its own (rule 12f). */
+#include "base/features.h"
 #include "cluster/replicate/private.h"
 #include "cluster/topology/reassignment.h"
 
 enum {
-    SYNCED_LEVEL = 5,     /* an older follower syncs only by its own clock */
     LOOK_AGAIN_US = 5000, /* a sync is reported log by log, and a look walks all logs */
 };
 

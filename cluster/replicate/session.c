@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/replicate/private.h"
@@ -18,7 +19,6 @@
 #include "partition/cache.h"
 
 #define PIECE_PACE_US 250000 /* 4 MiB a second: a follower that is slower is late */
-#define EMPTY_HAS_NO_EPOCH_LEVEL 7 /* an older follower may name one, and has nothing to cut then */
 
 static struct follower *follower_of(struct rpart *part, uint32_t node, unsigned *ret_slot)
 {

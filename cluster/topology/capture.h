@@ -7,11 +7,10 @@
 #ifndef GM_CLUSTER_TOPOLOGY_CAPTURE_H
 #define GM_CLUSTER_TOPOLOGY_CAPTURE_H
 
+#include "base/features.h"
 #include "cluster/topology/topology.h"
 
 #define TOPO_CAPTURE_SETTING "capture/"
-
-enum { CAPTURE_LEVEL = 6 };
 
 /* Its slices are borrowed. */
 struct topo_capture {

@@ -2,6 +2,7 @@
 #ifndef GM_CLUSTER_TOPOLOGY_COMMANDS_H
 #define GM_CLUSTER_TOPOLOGY_COMMANDS_H
 
+#include "base/features.h"
 #include "cluster/topology/topology.h"
 
 enum topo_command {
@@ -113,7 +114,6 @@ void topo_cmd_topic_delete(struct buf *out, struct slice name);                 
 void topo_cmd_topic_partitions(struct buf *out, struct slice name, uint32_t partitions); /* ERR_NOT_FOUND, ERR_INVALID unless it grows */
 /* Replaces the whole set. ERR_NOT_FOUND. */
 void topo_cmd_topic_configs(struct buf *out, struct slice name, struct slice configs);
-enum { TOPO_CONFIGS_EDIT_LEVEL = 6 };
 /* Both are pairs: those that are set, and with any value those that go. All others stay as they are by then. */
 void topo_cmd_topic_configs_edit(struct buf *out, struct slice name, struct slice set, struct slice unset);
 /* A block of `count` producer ids for this node; answer: producer_id = the first (rule 14). */

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/topic_defaults.h"
@@ -16,8 +17,6 @@
 #include "cluster/topology/private.h"
 #include "cluster/topology/redis_stream.h"
 #include "cluster/topology/state_private.h"
-
-enum { OUTCOMES_LEVEL = 3 };
 
 void host_fail(struct topology_store *t, int err, const char *what)
 {

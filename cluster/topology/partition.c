@@ -1,6 +1,7 @@
 #include "cluster/topology/partition.h"
 
 #include "base/check.h"
+#include "base/features.h"
 #include "base/mem.h"
 
 _Static_assert(sizeof(struct topo_partition) == 56, "a node keeps one a partition");
@@ -220,8 +221,6 @@ void topo_partition_table_free(struct topo_partition_table *t)
 
 /* ---- elections and in-sync sets ---------------------------------------------------------------------------------------------- */
 
-#define FLAGS_OF_LEVEL_3 3
-
 bool topo_node_alive(const struct topo_node *n)
 {
     return n != NULL && (n->state == TOPO_NODE_ACTIVE || n->state == TOPO_NODE_DRAINING);
@@ -240,7 +239,7 @@ unsigned topo_node_flags_of(const struct topo_node *n)
 
 unsigned topo_node_flags_known(const struct topology *v)
 {
-    return v->level >= FLAGS_OF_LEVEL_3 ? 31 : 7; /* all nodes must hold the same state */
+    return v->level >= NODE_FLAGS_LEVEL ? 31 : 7; /* all nodes must hold the same state */
 }
 
 unsigned topo_node_unfitness(const struct topo_node *n)

@@ -5,6 +5,7 @@
 #ifndef GM_CLUSTER_TOPOLOGY_PARTITION_H
 #define GM_CLUSTER_TOPOLOGY_PARTITION_H
 
+#include "base/features.h"
 #include "cluster/topology/commands.h"
 
 #define TOPO_CHUNK 8
@@ -41,7 +42,6 @@ unsigned topo_node_flags_of(const struct topo_node *n); /* enum topo_node_flags 
 unsigned topo_node_unfitness(const struct topo_node *n);
 /* Replicas counted by rule 12b and the bar that follows. */
 uint32_t topo_min_insync_of(const struct topology *v, unsigned replicas);
-#define REMEMBERS_LEAVING_LEVEL 3 /* a build of level 2 forgets a member that leaves clean, and all must hold the same state */
 /* A member has left the in-sync set with its log whole. It is eligible when the set fell below min_insync (R28).
  * Otherwise the rest may go on without it, but until their leader has synced what it held by then, a power cut
  * can leave this copy the only whole one: last_known remembers it, and the leader's next INSYNC request ends that

@@ -19,6 +19,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/acl/audit.h"
@@ -30,7 +31,6 @@ enum {
     BATCH_BYTES = 512 << 10,
     RETRY_US = 20000,
     FORWARD_MS = 1000, /* an append takes no longer while all is well; then it is asked for again */
-    AGAIN_LEVEL = 2,
     JOINING_HEARD_MS = 1500, /* a node that was not heard of since it registered holds nobody up for longer */
     TELL_MS = 200,
 };
@@ -372,7 +372,7 @@ static void forward_one(struct topology_store *t, struct topology_proposal *p, u
 /* Those of another term than the present leader's are settled by that leader's first entry. */
 static void ask_again(struct topology_store *t, uint32_t leader)
 {
-    if (t->state.v.level < AGAIN_LEVEL)
+    if (t->state.v.level < PROPOSAL_RETRY_LEVEL)
         return; /* a later term tells, or the deadline comes */
     t->ask_again = false;
     for (struct topology_proposal *p = t->sent.head; p != NULL; p = p->next) {

@@ -5,9 +5,8 @@
 #ifndef GM_CLUSTER_TOPOLOGY_REASSIGNMENT_H
 #define GM_CLUSTER_TOPOLOGY_REASSIGNMENT_H
 
+#include "base/features.h"
 #include "cluster/topology/topology.h"
-
-#define TOPO_REASSIGNMENT_LEVEL 3
 
 struct topo_reassignment {
     struct topo_replica_set replicas;

@@ -5,10 +5,10 @@
 #ifndef GM_CLUSTER_TOPOLOGY_REDIS_STREAM_H
 #define GM_CLUSTER_TOPOLOGY_REDIS_STREAM_H
 
+#include "base/features.h"
 #include "cluster/topology/topology.h"
 
 #define TOPO_REDIS_STREAM "redis.stream"
-enum { TOPO_REDIS_STREAM_LEVEL = 6 };
 
 bool topo_is_redis_stream(const struct topo_topic *t); /* NULL is fine */
 /* Why a topic cannot be so, or (`was`, else NULL) become so; NULL: it can. */

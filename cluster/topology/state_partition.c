@@ -1,9 +1,8 @@
 /* Partition records: placing, changing, in-sync sets. Each change is checked against what the record is now; nothing here chooses, but for elections, whose rule is fixed (R26). */
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/state_private.h"
-
-#define CHOSEN_LEVEL 3
 
 static void retire(void *arg, void *object)
 {

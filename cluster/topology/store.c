@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/rand.h"
@@ -361,9 +362,6 @@ static int remake_vote(struct topology_store *t, char *why, size_t why_size)
         return refuse_without_vote(t, why, why_size);
     return err == ERR_EXISTS ? ERR_CORRUPT : err;
 }
-
-/* Builds below this level would take the empty log for all that the node has promised; node.id keeps them out. */
-enum { REPAIR_LEVEL = 6 };
 
 static int give_up_log(struct topology_store *t, char *why, size_t why_size)
 {

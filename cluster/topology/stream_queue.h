@@ -8,9 +8,10 @@
 #ifndef GM_CLUSTER_TOPOLOGY_STREAM_QUEUE_H
 #define GM_CLUSTER_TOPOLOGY_STREAM_QUEUE_H
 
+#include "base/features.h"
 #include "cluster/topology/topology.h"
 
-enum { TOPO_STREAM_LEVEL = 3, TOPO_STREAM_NAME_MAX = 249 };
+enum { TOPO_STREAM_NAME_MAX = 249 };
 
 /* In `text`; empty when it would be too long. */
 struct slice topo_stream_topic_name(struct slice vhost, struct slice queue, char text[TOPO_STREAM_NAME_MAX]);

@@ -14,11 +14,12 @@
 #ifndef GM_CLUSTER_TOPOLOGY_TOPIC_DEFAULTS_H
 #define GM_CLUSTER_TOPOLOGY_TOPIC_DEFAULTS_H
 
+#include "base/features.h"
 #include "cluster/topology/topology.h"
 
 #define TOPO_SINK_SETTING "keys.sink." /* and the topic's id in 16 hex digits */
 
-enum { TOPO_DEFAULTS_LEVEL = 7, TOPO_ALL_NODES = 0, TOPO_DEFAULTS_NAME = 32 };
+enum { TOPO_ALL_NODES = 0, TOPO_DEFAULTS_NAME = 32 };
 
 struct slice topo_defaults_name(uint32_t node, char text[TOPO_DEFAULTS_NAME]);
 struct slice topo_defaults(const struct topology *v, uint32_t node);

@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "base/features.h"
 #include "cluster/topology/pmap.h"
 #include "io/worker.h"
 
@@ -156,7 +157,6 @@ bool topo_topic_is_compacted(const struct topo_topic *t);
 enum topo_listener { TOPO_RESP, TOPO_KAFKA, TOPO_AMQP, TOPO_HTTP, TOPO_BUS, TOPO_RESP_TLS, TOPO_KAFKA_TLS, TOPO_AMQP_TLS, TOPO_HTTP_TLS };
 #define TOPO_LISTENERS 9
 #define TOPO_PLAIN_LISTENERS 5 /* the first; the others are known from level 3 on, by a command of their own */
-#define TOPO_FORMED_LEVEL_SINCE 8
 struct topo_endpoint {
     struct slice host; /* as advertised; empty: none */
     uint16_t port;     /* 0: that listener is off */

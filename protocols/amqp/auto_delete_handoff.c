@@ -1,12 +1,13 @@
 #include "protocols/amqp/auto_delete_handoff.h"
 
 #include "base/clock.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/rpc/leader_call.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/consumer_grace.h"
 
-enum { HANDOFF_LEVEL = 6, RETRY_MS = 100, CALL_MS = 10000 };
+enum { RETRY_MS = 100, CALL_MS = 10000 };
 
 /* On the data worker. */
 struct amqp_handoffs {

@@ -26,6 +26,7 @@
 #define GM_AMQP_FORWARD_H
 
 #include "base/buf.h"
+#include "base/features.h"
 #include "queue/queue.h"
 
 enum forward_flag {
@@ -38,7 +39,6 @@ enum forward_flag {
     FORWARD_NEW = 64,      /* ATTACH, from FORWARD_CLAIMS_LEVEL on: a consumer that was nowhere before */
     FORWARD_PAUSED = 128,  /* ATTACH, from there on, too: a consumer that is sent nothing until it attaches anew */
 };
-#define FORWARD_CLAIMS_LEVEL 3 /* the feature level that brings FORWARD_NEW, FORWARD_PAUSED and QUEUE_CLAIMS */
 
 enum forward_status {
     FORWARD_OK,

@@ -7,10 +7,11 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 
-enum { LISTENERS_LEVEL = 3, SETTING_SIZE = 32 };
+enum { SETTING_SIZE = 32 };
 
 void kafka_listeners_init(struct kafka_front *f)
 {

@@ -1,6 +1,7 @@
 /* ListOffsets 0-11, OffsetForLeaderEpoch 2-4, DeleteRecords 0-2: all of them may read the disk or move files,
  * so what is more than a look at a number runs on a background thread over a copy of the request; the reply
  * is encoded there and sent from the worker. */
+#include "base/features.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/coordinator/rpc.h"
@@ -22,7 +23,6 @@ enum {
 
 #define HERE_MAX 1000 /* partitions that are answered on the worker */
 #define RPCS_MAX 20000 /* of a DeleteRecords; its client asks again for the rest */
-#define START_SEEN_LEVEL 4
 
 struct offsets_job {
     struct kafka_async async;

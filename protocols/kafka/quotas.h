@@ -8,9 +8,9 @@
 #ifndef GM_KAFKA_QUOTAS_H
 #define GM_KAFKA_QUOTAS_H
 
+#include "base/features.h"
 #include "protocols/kafka/session.h"
 
-#define QUOTA_LEVEL 3
 #define QUOTA_NAME_MAX 1024
 #define QUOTA_SETTING "kafka_quota."
 

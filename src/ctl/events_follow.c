@@ -4,11 +4,10 @@
 #include <hiredis/hiredis.h>
 #include <stdio.h>
 
+#include "base/features.h"
 #include "cluster/topology/events/events.h"
 #include "ctl/client/client.h"
 #include "ctl/render.h"
-
-enum { BUILD_LEVEL = 5 }; /* of the first build that pushes events */
 
 static int print_events(redisContext *c)
 {
@@ -36,7 +35,8 @@ static bool is_too_old(redisContext *c)
 {
     redisReply *r = redisCommand(c, "GOMSG version");
     json_t *answer = r != NULL && r->type == REDIS_REPLY_STRING ? json_loads(r->str, 0, NULL) : NULL;
-    bool old = answer != NULL && json_integer_value(json_object_get(answer, "feature_level")) < BUILD_LEVEL;
+    bool old =
+        answer != NULL && json_integer_value(json_object_get(answer, "feature_level")) < EVENT_PUSH_LEVEL;
 
     json_decref(answer);
     freeReplyObject(r);

@@ -14,9 +14,8 @@
 #ifndef GM_LOG_CLEAN_H
 #define GM_LOG_CLEAN_H
 
+#include "base/features.h"
 #include "log/log.h"
-
-#define LOG_CLEAN_LEVEL 3 /* the feature level from which logs are compacted */
 
 /* The stream engine's snapshot, in the log's directory. It holds only with log_cleaned, which the ledger
  * keeps: where that is lost, the file goes from every log in which something was purged. */

@@ -6,9 +6,9 @@
 #ifndef GM_LOG_QUEUE_COMPACTION_H
 #define GM_LOG_QUEUE_COMPACTION_H
 
+#include "base/features.h"
 #include "log/log.h"
 
-#define LOG_SPARSE_LEVEL 8  /* the feature level from which queue logs are compacted */
 #define LOG_SPARSE_SHARE 8  /* ... when more than one part in so many lies in sparse segments */
 #define LOG_SPARSE_TAIL 128 /* a last segment is sealed for it from one part in so many of its full size */
 

@@ -19,9 +19,8 @@
 #ifndef GM_PARTITION_CACHE_H
 #define GM_PARTITION_CACHE_H
 
+#include "base/features.h"
 #include "partition/partition.h"
-
-enum { CACHE_LEVEL = 8 };
 
 /* The option. Partitions follow it in the background, from CACHE_LEVEL on. */
 void partitions_set_cache_mode(struct partitions *ps, bool on);

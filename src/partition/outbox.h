@@ -16,13 +16,12 @@
 #ifndef GM_PARTITION_OUTBOX_H
 #define GM_PARTITION_OUTBOX_H
 
+#include "base/features.h"
 #include "partition/partition.h"
 #include "stream/producers.h"
 
 struct access_question;
 struct topology;
-
-enum { OUTBOX_LEVEL = 6 };
 
 /* What targets know an outbox by, in place of a queue's id; no topology counts that far. */
 #define OUTBOX_SOURCE(partition) (PRODUCER_OUTBOXES | (partition))

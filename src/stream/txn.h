@@ -19,9 +19,8 @@
 #ifndef GM_STREAM_TXN_H
 #define GM_STREAM_TXN_H
 
+#include "base/features.h"
 #include "kv/kv.h"
-
-#define TXN_LEVEL 3 /* the feature level that brought transactions (rule 10) */
 
 /* The numbers are on disk. */
 enum txn_state {

@@ -1,5 +1,6 @@
 #include "protocols/amqp/backpressure/alarm.h"
 
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
 
@@ -7,8 +8,6 @@ enum {
     TELL_MS = 500,
     BELIEVE_US = 2000000,
     LEADS_AGAIN_US = 500000,
-    ALARM_LEVEL = 3,
-    STREAM_ALARM_LEVEL = 8
 };
 
 struct amqp_alarms {

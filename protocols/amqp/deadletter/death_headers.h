@@ -3,10 +3,9 @@
 #ifndef GM_AMQP_DEADLETTER_DEATH_HEADERS_H
 #define GM_AMQP_DEADLETTER_DEATH_HEADERS_H
 
+#include "base/features.h"
 #include "protocols/amqp/codec.h"
 #include "queue/dead_letters.h"
-
-#define AMQP_LETTERS_LEVEL 3 /* the feature level that brings dead letters, and counts of returns */
 
 struct amqp_death {
     struct slice queue;

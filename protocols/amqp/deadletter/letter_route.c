@@ -1,12 +1,11 @@
 /* A dead letter is routed as a publish to the dead-letter exchange would be, with the arguments and policies
  * that hold now. Nobody's permissions are asked: the queue's declaration needed them. */
 #include "base/diag.h"
+#include "base/features.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/deadletter/letters.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/route.h"
-
-enum { DROP_SINCE_LEVEL = 8 };
 
 struct sorting {
     struct queue_routing routing; /* first */

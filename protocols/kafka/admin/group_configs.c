@@ -5,11 +5,12 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "protocols/kafka/config_table.h"
 
-enum { GROUP_CONFIGS_LEVEL = 3, SOURCE_GROUP = 8 };
+enum { SOURCE_GROUP = 8 };
 enum { VALUE_MAX = 100 };
 enum { HEARTBEAT, SESSION, SHARE_HEARTBEAT, SHARE_SESSION, RESET, ISOLATION, LOCK, DELIVERIES, LOCKS };
 

@@ -2,6 +2,7 @@
  * ShareGroupHeartbeat 1 and ShareGroupDescribe 1 (KIP-932), over stream/group_consumer.h.
  * An answer that gives an epoch or partitions leaves when the group's state is committed (rule 14,
  * coordinators): the next coordinator must know of every partition that a member was told of. */
+#include "base/features.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin/group_configs.h"
 #include "protocols/kafka/memory.h"
@@ -17,7 +18,6 @@
 #include "stream/pattern.h"
 
 enum {
-    CONSUMER_PROTOCOL_LEVEL = 3,
     TEXT_MAX = INT16_MAX, /* ids are also told in versions whose strings have 16 bits of length */
     SEARCHING_INTERVAL_MS = 10,
     WAITING_INTERVAL_MS = 500,

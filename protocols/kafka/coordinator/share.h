@@ -12,11 +12,11 @@
 #ifndef GM_KAFKA_COORDINATOR_SHARE_H
 #define GM_KAFKA_COORDINATOR_SHARE_H
 
+#include "base/features.h"
 #include "protocols/kafka/coordinator/rpc.h"
 #include "stream/share_state.h"
 
 enum {
-    SHARE_LEVEL = 3,
     SHARE_ID_MAX = 1024, /* bytes of a group's id, which each RPC carries */
 };
 

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
@@ -14,7 +15,7 @@
 #include "protocols/resp/topology_change.h"
 #include "protocols/resp/handlers.h"
 
-enum { NAME_MAX_BYTES = 255, LEVEL = 3 };
+enum { NAME_MAX_BYTES = 255 };
 
 static const struct topology *view_of(const struct exec *x)
 {
@@ -142,7 +143,7 @@ static void propose_rules(struct exec *x, struct slice name, const struct topo_u
     struct change *c;
     struct reply answer;
 
-    if (view_of(x) != NULL && view_of(x)->level < LEVEL) {
+    if (view_of(x) != NULL && view_of(x)->level < REDIS_ACL_LEVEL) {
         reply_errorf(&x->r, "ERR '%s' needs a newer version on all nodes of the cluster", x->cmd->fullname);
         return;
     }

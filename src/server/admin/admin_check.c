@@ -3,11 +3,12 @@
 #include <stdarg.h>
 
 #include "base/clock.h"
+#include "base/features.h"
 #include "server/admin/admin.h"
 #include "server/status/groups.h"
 #include "server/status/status.h"
 
-enum { REASONS_MAX = 20, NODE_STATS_LEVEL = 5 /* from which every node answers for its statistics */ };
+enum { REASONS_MAX = 20 };
 
 __attribute__((format(printf, 3, 4))) static json_t *judge(json_t *rows, bool ok, const char *format, ...)
 {

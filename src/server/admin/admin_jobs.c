@@ -1,6 +1,7 @@
 /* GOMSG cluster decommission, replace, forget, rebalance, cancel-moves and throttle-moves. Each only writes
  * what is wanted into the topology (topology/moves.h); whichever node is the controller carries it out. */
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/precondition.h"
 #include "cluster/topology/moves.h"
@@ -9,7 +10,7 @@
 #include "config/size.h"
 #include "server/admin/admin.h"
 
-enum { THROTTLE_MIN = 64 << 10, MOVES_LEVEL = 5 };
+enum { THROTTLE_MIN = 64 << 10 };
 
 /* Takes the command. What is to be deleted may be missing already. */
 static int propose(struct server *s, struct buf *command)

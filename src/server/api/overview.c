@@ -1,4 +1,5 @@
 /* /api/overview, and the small routes by which tools find out what they talk to. */
+#include "base/features.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/api/listing.h"
 
@@ -7,7 +8,6 @@ static const char *const rabbitmq_flags[] = {
     "implicit_default_bindings", "quorum_queue", "stream_filtering", "stream_queue", "user_limits",
     "virtual_host_metadata",
 };
-enum { RABBITMQ_FLAGS_LEVEL = 3 };
 
 static json_t *exchange_types(const struct topology *v)
 {

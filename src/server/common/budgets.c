@@ -2,6 +2,7 @@
 
 #include "base/budget.h"
 #include "base/diag.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "metrics/metrics.h"
 #include "partition/memory_accounting.h"
@@ -9,7 +10,6 @@
 #include "server/common/context.h"
 
 enum {
-    BUDGETS_LEVEL = 8, /* clusters formed earlier keep their defaults: no reserve, replicas in maxmemory */
     RESERVE_PERCENT = 5,
     PURGE_MARGIN = 64 << 20, /* about what writers can add between two updates */
 };

@@ -2,6 +2,7 @@
 #ifndef GM_SERVER_SINK_PRIVATE_H
 #define GM_SERVER_SINK_PRIVATE_H
 
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/rpc/leader_call.h"
 #include "cluster/topology/redis_stream.h"
@@ -9,7 +10,7 @@
 #include "protocols/resp/sink_write.h"
 #include "server/sink/sink.h"
 
-enum { SINK_LEVEL = 6, SINK_PATTERN_MAX = 256 };
+enum { SINK_PATTERN_MAX = 256 };
 
 /* Of this node, for Prometheus. All atomic. */
 struct sink_figures {

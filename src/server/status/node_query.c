@@ -6,13 +6,14 @@
 #include <semaphore.h>
 
 #include "base/clock.h"
+#include "base/features.h"
 #include "base/service_thread.h"
 #include "cluster/rpc/broadcast.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/status/groups.h"
 #include "server/status/status.h"
 
-enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, REPORT_LEVEL = 3, READY_AGAIN_US = 500000 };
+enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, READY_AGAIN_US = 500000 };
 
 struct node_queries {
     struct server *server;
