@@ -1,6 +1,7 @@
 #include "protocols/amqp/codec.h"
 
 #include "base/check.h"
+#include "base/utf8.h"
 
 /* ---- decoding: a reader that knows about packed bits (section 4.2.5.2) --------------------------------- */
 
@@ -11,31 +12,6 @@ struct decoder {
     bool any_text; /* short strings may hold any bytes */
     bool bad_text;
 };
-
-/* UTF-8 (RFC 3629): no overlong forms, no surrogates, nothing above U+10FFFF. */
-static bool is_utf8(struct slice s)
-{
-    const uint8_t *p = s.data, *end = p + s.len;
-
-    while (p < end) {
-        unsigned more = *p < 0x80 ? 0 : *p < 0xc2 ? 4 : *p < 0xe0 ? 1 : *p < 0xf0 ? 2 : *p < 0xf5 ? 3 : 4;
-        uint8_t low = *p == 0xe0 ? 0xa0 : *p == 0xf0 ? 0x90 : 0x80, high = *p == 0xed ? 0x9f : *p == 0xf4 ? 0x8f : 0xbf;
-
-        if (more >= (size_t)(end - p) || (more != 0 && (p[1] < low || p[1] > high)))
-            return false;
-        for (unsigned i = 2; i <= more; i++) {
-            if (p[i] < 0x80 || p[i] > 0xbf)
-                return false;
-        }
-        p += more + 1;
-    }
-    return true;
-}
-
-bool amqp_is_utf8(struct slice s)
-{
-    return s.len == 0 || is_utf8(s);
-}
 
 static inline amqp_octet get_octet(struct decoder *d)
 {
@@ -75,7 +51,7 @@ static inline amqp_shortstr get_shortstr(struct decoder *d)
     struct slice s = reader_slice(&d->r, reader_u8(&d->r));
 
     d->bits_left = 0;
-    if (!d->any_text && !d->r.bad && !is_utf8(s))
+    if (!d->any_text && !d->r.bad && !utf8_is_valid(s))
         d->bad_text = true;
     return s;
 }

@@ -107,8 +107,6 @@ const struct amqp_method_info *amqp_method_find(uint32_t id); /* NULL: unknown *
 extern const struct amqp_method_info amqp_methods[];
 extern const size_t amqp_method_count;
 
-bool amqp_is_utf8(struct slice s);
-
 /* ---- frames -------------------------------------------------------------------------------------------- */
 struct amqp_frame {
     uint8_t type;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/utf8.h"
 
 enum { DIGITS_MAX = 20 };
 
@@ -52,21 +53,15 @@ void metrics_put_value(struct buf *out, double value)
  * not, since it marks the bytes that are written in hex. */
 static size_t plain_len(struct slice s)
 {
-    static const uint32_t least[] = {[2] = 0xa0, [3] = 0x800, [4] = 0x10000};
-    uint32_t code = s.data[0];
-    size_t len = code >= 0xf0 ? 4 : code >= 0xe0 ? 3 : 2;
+    uint8_t code = s.data[0];
+    size_t len;
 
     if (code < 0x80)
         return code >= ' ' && code != 0x7f && code != '"' && code != '\\';
-    if (code < 0xc0 || code > 0xf4 || s.len < len)
+    len = utf8_char_len(s);
+    if (len == 2 && code == 0xc2 && s.data[1] < 0xa0) /* a C1 control character */
         return 0;
-    code &= 0x7fu >> len;
-    for (size_t i = 1; i < len; i++) {
-        if (s.data[i] >> 6 != 2)
-            return 0;
-        code = code << 6 | (s.data[i] & 0x3fu);
-    }
-    return code < least[len] || code > 0x10ffff || code >> 11 == 0xd800 >> 11 || code == 0xfffd ? 0 : len;
+    return slice_eq(slice_of(s.data, len), SLICE_LIT("\xef\xbf\xbd")) ? 0 : len;
 }
 
 void metrics_put_escaped(struct buf *out, struct slice value)

@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/mutex.h"
+#include "base/utf8.h"
 #include "io/conn.h"
 
 /* Any client can cause logins and refusals, so they leave half of the queue to the changes. */
@@ -80,21 +81,6 @@ bool audit_take(struct buf *lines, uint32_t wait_ms, uint64_t *ret_dropped)
 
 /* ---- JSON ---- */
 
-/* The length of the character of several bytes that begins there; 0: it is no UTF-8 (RFC 3629). */
-static size_t utf8_length(const uint8_t *p, size_t left)
-{
-    size_t n = p[0] < 0xc2 ? 0 : p[0] < 0xe0 ? 2 : p[0] < 0xf0 ? 3 : p[0] < 0xf5 ? 4 : 0;
-    uint8_t low = p[0] == 0xe0 ? 0xa0 : p[0] == 0xf0 ? 0x90 : 0x80;
-    uint8_t high = p[0] == 0xed ? 0x9f : p[0] == 0xf4 ? 0x8f : 0xbf;
-
-    if (n == 0 || n > left || p[1] < low || p[1] > high)
-        return 0;
-    for (size_t i = 2; i < n; i++)
-        if ((p[i] & 0xc0) != 0x80)
-            return 0;
-    return n;
-}
-
 /* Names come from clients: none of their bytes can end the string or the line. */
 static void put_field(struct buf *out, const char *name, struct slice value)
 {
@@ -104,7 +90,8 @@ static void put_field(struct buf *out, const char *name, struct slice value)
     for (size_t i = 0, n; i < len; i += MAX_OF(n, (size_t)1)) {
         uint8_t c = value.data[i];
 
-        n = c >= 0x80 ? utf8_length(value.data + i, len - i) : c >= ' ' && c != 0x7f && c != '"' && c != '\\';
+        n = c >= 0x80 ? utf8_char_len(slice_of(value.data + i, len - i))
+                      : c >= ' ' && c != 0x7f && c != '"' && c != '\\';
         if (n != 0)
             buf_put(out, value.data + i, n);
         else

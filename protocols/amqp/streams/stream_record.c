@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/utf8.h"
 #include "sasl/base64.h"
 #include "stream/scan.h"
 
@@ -220,7 +221,7 @@ static bool open_envelope(const struct record *r, struct buf *bytes, struct stre
 
 static bool is_short_text(struct slice s)
 {
-    return s.data != NULL && s.len <= SHORT_MAX && amqp_is_utf8(s);
+    return s.data != NULL && s.len <= SHORT_MAX && utf8_is_valid(s);
 }
 
 static void put_foreign(struct stream_reading *how, struct slice name, struct slice value)
@@ -234,7 +235,7 @@ static void put_foreign(struct stream_reading *how, struct slice name, struct sl
         buf_put_u8(out, 'V');
         return;
     }
-    buf_put_u8(out, amqp_is_utf8(value) ? 'S' : 'x');
+    buf_put_u8(out, utf8_is_valid(value) ? 'S' : 'x');
     buf_put_be32(out, (uint32_t)value.len);
     buf_put_slice(out, value);
 }

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "base/decimal.h"
-#include "protocols/amqp/codec.h"
+#include "base/utf8.h"
 #include "sasl/base64.h"
 #include "server/capture/private.h"
 
@@ -45,7 +45,7 @@ static bool is_text(struct slice s)
     for (size_t i = 0; i < s.len; i++)
         if (s.data[i] < ' ' && s.data[i] != '\t' && s.data[i] != '\n' && s.data[i] != '\r')
             return false;
-    return amqp_is_utf8(s);
+    return utf8_is_valid(s);
 }
 
 static void put_text(struct buf *out, struct slice s)

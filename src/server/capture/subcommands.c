@@ -1,7 +1,7 @@
 /* GOMSG cdc enable, list and disable, on the admin threads; kv.captures has the words of the first. */
 #include "base/diag.h"
+#include "base/utf8.h"
 #include "cluster/topology/precondition.h"
-#include "protocols/amqp/codec.h"
 #include "protocols/kafka/session.h"
 #include "protocols/resp/databases.h"
 #include "server/capture/private.h"
@@ -63,7 +63,7 @@ static bool is_plain(struct slice name)
     for (size_t i = 0; i < name.len; i++)
         if (name.data[i] < ' ' || name.data[i] == '"')
             return false;
-    return name.len <= NAME_MAX_BYTES && amqp_is_utf8(name);
+    return name.len <= NAME_MAX_BYTES && utf8_is_valid(name);
 }
 
 static bool check(const struct topo_capture *c, struct buf *why)

@@ -1,19 +1,6 @@
 /* Conversions between slices and JSON strings. */
+#include "base/utf8.h"
 #include "server/common/context.h"
-
-/* The length of the first character; 0: jansson does not accept it as UTF-8. */
-static size_t utf8_len(struct slice s)
-{
-    for (size_t n = 1; n <= MIN_OF(s.len, 4u); n++) {
-        json_t *one = json_stringn((const char *)s.data, n);
-
-        if (one != NULL) {
-            json_decref(one);
-            return n;
-        }
-    }
-    return 0;
-}
 
 json_t *admin_json_slice(struct slice s)
 {
@@ -24,7 +11,7 @@ json_t *admin_json_slice(struct slice s)
         return text;
     /* Names are bytes to two of the protocols; JSON wants UTF-8. */
     while (s.len > 0) {
-        size_t n = utf8_len(s);
+        size_t n = utf8_char_len(s);
 
         if (n == 0)
             buf_put_str(&b, "\xef\xbf\xbd");

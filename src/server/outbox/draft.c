@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/utf8.h"
 #include "protocols/amqp/exchanges/plugins.h"
 #include "server/outbox/private.h"
 
@@ -87,7 +88,7 @@ static int write_record_headers(const struct outbox_record *r, struct buf *out, 
     for (size_t i = 0; i < 2 * (size_t)r->header_count; i++) {
         struct slice s = r->headers[i];
 
-        if (i % 2 == 0 && (!amqp_is_utf8(s) || slice_eq(s, SLICE_LIT("x-amqp"))))
+        if (i % 2 == 0 && (!utf8_is_valid(s) || slice_eq(s, SLICE_LIT("x-amqp"))))
             return refuse(d, ERR_INVALID, "a header name must be UTF-8, and not x-amqp");
         buf_put_varint(out, i % 2 == 1 && s.data == NULL ? -1 : (int64_t)s.len);
         buf_put_slice(out, s);
@@ -209,7 +210,7 @@ static int write_headers(const struct outbox_message *m, struct buf *table, stru
     for (size_t i = 0; i < m->header_count; i++) {
         struct slice name = m->headers[2 * i], value = m->headers[2 * i + 1];
 
-        if (name.len > SHORT_MAX || !amqp_is_utf8(name) || slice_eq(name, SLICE_LIT("CC")) ||
+        if (name.len > SHORT_MAX || !utf8_is_valid(name) || slice_eq(name, SLICE_LIT("CC")) ||
             slice_eq(name, SLICE_LIT("BCC")))
             return refuse(d, ERR_INVALID,
                           "a header name must be UTF-8 of 255 bytes at most, and not CC or BCC");
