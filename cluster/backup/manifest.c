@@ -7,6 +7,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/vec.h"
 #include "log/clean.h"
 #include "log/effect.h"
 
@@ -28,10 +29,7 @@ void manifest_fini(struct manifest *m)
 
 void manifest_add_log(struct manifest *m, const struct backup_log *l)
 {
-    if (m->log_count == m->log_cap) {
-        m->log_cap = MAX_OF(2 * m->log_cap, (size_t)64);
-        m->logs = mem_realloc(m->logs, m->log_cap * sizeof(*m->logs));
-    }
+    VEC_RESERVE(m->logs, m->log_count, m->log_cap, 64);
     m->logs[m->log_count] = *l;
     m->logs[m->log_count].first = m->piece_count;
     m->logs[m->log_count].senders_at = m->senders.len;
@@ -52,10 +50,7 @@ struct slice manifest_senders(const struct manifest *m, const struct backup_log 
 
 void manifest_add_piece(struct manifest *m, const struct backup_piece *p)
 {
-    if (m->piece_count == m->piece_cap) {
-        m->piece_cap = MAX_OF(2 * m->piece_cap, (size_t)64);
-        m->pieces = mem_realloc(m->pieces, m->piece_cap * sizeof(*m->pieces));
-    }
+    VEC_RESERVE(m->pieces, m->piece_count, m->piece_cap, 64);
     m->pieces[m->piece_count++] = *p;
     m->logs[m->log_count - 1].count++;
 }

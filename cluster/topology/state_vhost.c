@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/vec.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/stream_queue.h"
 
@@ -22,10 +23,7 @@ static bool gather_one(const void *object, void *arg)
 {
     struct gather *g = arg;
 
-    if (g->count == g->cap) {
-        g->cap = g->cap == 0 ? 16 : g->cap * 2;
-        g->items = mem_realloc(g->items, g->cap * sizeof(g->items[0]));
-    }
+    VEC_RESERVE(g->items, g->count, g->cap, 16);
     g->items[g->count++] = object;
     return true;
 }

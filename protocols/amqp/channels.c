@@ -1,5 +1,6 @@
 /* The channels of a session: a sorted array. */
 #include "base/mem.h"
+#include "base/vec.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/limits.h"
 #include "protocols/amqp/session.h"
@@ -38,10 +39,7 @@ struct amqp_channel *amqp_channel_new(struct amqp_session *s, uint16_t number)
     ch->number = number;
     ch->serial = ++s->aw->serial;
     list_init(&ch->consumers);
-    if (s->channel_count == s->channel_cap) {
-        s->channel_cap = s->channel_cap == 0 ? 1 : s->channel_cap * 2;
-        s->channels = mem_realloc(s->channels, s->channel_cap * sizeof(*s->channels));
-    }
+    VEC_RESERVE(s->channels, s->channel_count, s->channel_cap, 1);
     memmove(&s->channels[i + 1], &s->channels[i], (s->channel_count - i) * sizeof(*s->channels));
     s->channels[i] = ch;
     s->channel_count++;

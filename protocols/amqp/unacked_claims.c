@@ -23,6 +23,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
+#include "base/vec.h"
 #include "cluster/rpc/broadcast.h"
 #include "protocols/amqp/auto_delete_handoff.h"
 #include "protocols/amqp/remote_private.h"
@@ -199,10 +200,7 @@ static void take_asked(struct worker *w, struct mail *m)
             c->partition = a->partition;
             list_push_back(&claims->censuses, &c->node);
         }
-        if (c->queue_count == c->queue_cap) {
-            c->queue_cap = c->queue_cap == 0 ? 4 : c->queue_cap * 2;
-            c->queues = mem_realloc(c->queues, c->queue_cap * sizeof(c->queues[0]));
-        }
+        VEC_RESERVE(c->queues, c->queue_count, c->queue_cap, 4);
         c->queues[c->queue_count++] = a->queue;
         worker_hook_once(w, &claims->hook);
     }

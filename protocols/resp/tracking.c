@@ -5,6 +5,7 @@
 #include "base/budget.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/vec.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/strmap.h"
 
@@ -264,10 +265,7 @@ struct changes {
 
 static void changes_add(struct changes *c, struct slice key, uint64_t by)
 {
-    if (c->count == c->cap) {
-        c->cap = MAX_OF(16u, c->cap * 2);
-        c->all = mem_realloc(c->all, sizeof(c->all[0]) * c->cap);
-    }
+    VEC_RESERVE(c->all, c->count, c->cap, 16);
     c->all[c->count] = (struct changed){key, by, c->count};
     c->count++;
 }
@@ -520,10 +518,7 @@ static bool add_reader(struct tracked *k, uint64_t reader)
     }
     if (low < k->count && k->readers[low] == reader)
         return false;
-    if (k->count == k->cap) {
-        k->cap = MAX_OF(1u, k->cap * 2);
-        k->readers = mem_realloc(k->readers, sizeof(k->readers[0]) * k->cap);
-    }
+    VEC_RESERVE(k->readers, k->count, k->cap, 1);
     memmove(k->readers + low + 1, k->readers + low, sizeof(k->readers[0]) * (k->count - low));
     k->readers[low] = reader;
     k->count++;

@@ -3,6 +3,7 @@
  * A letter is known by the offset and the time of its intent, and neither goes back within a log. A log can
  * lose its tail, though (a queue in memory, `log.fsync: never`), and use the offsets again. Its new letters
  * are then told from the old ones by their time. */
+#include "base/vec.h"
 #include "queue/optional_state.h"
 
 #define SWEEP_FROM 32 /* sources; then whenever they have doubled */
@@ -48,10 +49,7 @@ int queue_sources_apply(struct queue *q, struct slice value)
     if (r.bad || s.offset < 0 || s.time_ms < 0)
         return ERR_CORRUPT;
     if (!known) {
-        if (x->source_count == x->source_cap) {
-            x->source_cap = x->source_cap == 0 ? 2 : x->source_cap * 2;
-            x->sources = mem_realloc(x->sources, x->source_cap * sizeof(s));
-        }
+        VEC_RESERVE(x->sources, x->source_count, x->source_cap, 2);
         memmove(&x->sources[i + 1], &x->sources[i], (x->source_count++ - i) * sizeof(s));
     }
     x->sources[i] = s;

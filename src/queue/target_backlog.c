@@ -1,5 +1,6 @@
 /* Lanes: for each target, the intents that it is not known to have (dead_letters.h, steps 3 and 4). A target that
  * is down costs a bit an offset; the letters themselves stay in the log. */
+#include "base/vec.h"
 #include "log/pager.h"
 #include "queue/optional_state.h"
 
@@ -36,10 +37,7 @@ struct queue_lane *queue_lane_get(struct queue *q, uint64_t target, int64_t firs
 
     if (i < x->lane_count && x->lanes[i].target == target)
         return &x->lanes[i];
-    if (x->lane_count == x->lane_cap) {
-        x->lane_cap = x->lane_cap == 0 ? 1 : x->lane_cap * 2;
-        x->lanes = mem_realloc(x->lanes, x->lane_cap * sizeof(*x->lanes));
-    }
+    VEC_RESERVE(x->lanes, x->lane_count, x->lane_cap, 1);
     memmove(&x->lanes[i + 1], &x->lanes[i], (x->lane_count++ - i) * sizeof(*x->lanes));
     x->lanes[i] = (struct queue_lane){.target = target};
     ackmap_init(&x->lanes[i].intents, first);

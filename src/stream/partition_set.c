@@ -1,4 +1,5 @@
 /* Sets of topic partitions as sorted arrays. See group_consumer.h. */
+#include "base/vec.h"
 #include "stream/group_consumer.h"
 
 #include <stdlib.h>
@@ -7,10 +8,7 @@
 
 void shares_push(struct shares *s, uint64_t key)
 {
-    if (s->count == s->cap) {
-        s->cap = s->cap == 0 ? 16 : 2 * s->cap;
-        s->keys = mem_realloc(s->keys, s->cap * sizeof(*s->keys));
-    }
+    VEC_RESERVE(s->keys, s->count, s->cap, 16);
     s->keys[s->count++] = key;
 }
 

@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/vec.h"
 
 void share_state_init(struct share_state *s, int64_t start)
 {
@@ -20,10 +21,7 @@ void share_state_fini(struct share_state *s)
 
 static void insert(struct share_state *s, uint32_t at, struct share_run run)
 {
-    if (s->count == s->cap) {
-        s->cap = MAX_OF(2 * s->cap, 8u);
-        s->runs = mem_realloc(s->runs, s->cap * sizeof(*s->runs));
-    }
+    VEC_RESERVE(s->runs, s->count, s->cap, 8);
     memmove(s->runs + at + 1, s->runs + at, (s->count - at) * sizeof(*s->runs));
     s->runs[at] = run;
     s->count++;

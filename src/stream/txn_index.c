@@ -5,15 +5,13 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/vec.h"
 
 #define SNAPSHOT_MAGIC 0x474d5458u
 
 static void push(struct txn_rows *all, struct stream_txn row)
 {
-    if (all->count == all->cap) {
-        all->cap = all->cap == 0 ? 4 : all->cap * 2;
-        all->rows = mem_realloc(all->rows, all->cap * sizeof(*all->rows));
-    }
+    VEC_RESERVE(all->rows, all->count, all->cap, 4);
     all->rows[all->count++] = row;
 }
 

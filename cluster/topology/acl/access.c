@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/vec.h"
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/events/events.h"
 #include "cluster/topology/acl/key_bridge.h"
@@ -99,10 +100,7 @@ static void add(struct access_rights *r, const struct topo_rule *rule, uint32_t 
     e.rule = topo_rule_copy(rule);
     e.of_anonymous = r->scope.is_public && slice_eq(rule->user, ACCESS_NOBODY_OF_KAFKA);
     prepare_name(&e, r->user);
-    if (list->count == list->cap) {
-        list->cap = list->cap == 0 ? 2 : list->cap * 2;
-        list->items = mem_realloc(list->items, list->cap * sizeof(e));
-    }
+    VEC_RESERVE(list->items, list->count, list->cap, 2);
     list->items[list->count++] = e;
 }
 

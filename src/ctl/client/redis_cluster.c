@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "base/vec.h"
 #include "ctl/client/client.h"
 #include "partition/partition.h"
 
@@ -78,10 +79,7 @@ static void share_clear(struct share *s)
 
 static struct sent *share_add(struct share *s)
 {
-    if (s->n == s->cap) {
-        s->cap = MAX_OF(2 * s->cap, (size_t)256);
-        s->sent = mem_realloc(s->sent, s->cap * sizeof(s->sent[0]));
-    }
+    VEC_RESERVE(s->sent, s->n, s->cap, 256);
     s->sent[s->n] = (struct sent){.at = s->bytes.len};
     return &s->sent[s->n++];
 }

@@ -12,6 +12,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/vec.h"
 #include "cluster/backup/folder.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/redis_stream.h"
@@ -63,10 +64,7 @@ static void add(struct backup_cut *c, struct backup_log is, struct slice topic)
     if (c->epochs[is.partition] == 0 ||
         (c->sorted != 0 && bsearch(&e, c->entries, c->sorted, sizeof(e), compare_entries) != NULL))
         return;
-    if (c->count == c->cap) {
-        c->cap = MAX_OF(2 * c->cap, (size_t)64);
-        c->entries = mem_realloc(c->entries, c->cap * sizeof(e));
-    }
+    VEC_RESERVE(c->entries, c->count, c->cap, 64);
     e.dir = backup_log_dir(&is, topic);
     c->entries[c->count++] = e;
 }

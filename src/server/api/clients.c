@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/address.h"
+#include "base/vec.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "protocols/amqp/policy.h"
 #include "server/api/listing.h"
@@ -67,10 +68,7 @@ static void read_report(struct census *c, struct slice bytes)
         if (!shown ||
             record.kind != MAX_OF(c->depth, (enum amqp_client_list_depth)AMQP_CLIENT_LIST_CONNECTIONS))
             continue;
-        if (c->count == c->cap) {
-            c->cap = MAX_OF(c->cap * 2, (size_t)16);
-            c->clients = mem_realloc(c->clients, c->cap * sizeof(*c->clients));
-        }
+        VEC_RESERVE(c->clients, c->count, c->cap, 16);
         c->clients[c->count++] = client;
     }
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/regex.h"
+#include "base/vec.h"
 
 enum { PAGE_SIZE_DEFAULT = 100, PAGE_SIZE_MAX = 500, COLUMNS_MAX = 2048, STEPS_MAX = 30000000 };
 
@@ -189,10 +190,7 @@ void listing_add(struct listing *l, struct slice name, const void *item)
     l->total++;
     if (!name_fits(l, name))
         return;
-    if (l->count == l->cap) {
-        l->cap = MAX_OF(l->cap * 2, (size_t)64);
-        l->entries = mem_realloc(l->entries, l->cap * sizeof(*l->entries));
-    }
+    VEC_RESERVE(l->entries, l->count, l->cap, 64);
     l->entries[l->count] = (struct listing_entry){.item = item, .place = (uint32_t)l->count};
     if (l->sort.len != 0)
         find_key(l, &l->entries[l->count]);

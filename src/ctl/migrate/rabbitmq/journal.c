@@ -19,6 +19,7 @@
 #include "base/fileio.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/vec.h"
 
 enum { HEAD = 12, SLACK = 4 << 20, FILE_MAX = 1 << 30 };
 enum { ACKING = 1, TARGET_HAD = 2 };
@@ -44,10 +45,7 @@ struct journal_page *journal_page(struct journal *j, const char *name)
 
     if (place != NULL)
         return j->pages[json_integer_value(place)];
-    if (j->count == j->cap) {
-        j->cap = MAX_OF(2 * j->cap, (size_t)64);
-        j->pages = mem_realloc(j->pages, j->cap * sizeof(struct journal_page *));
-    }
+    VEC_RESERVE(j->pages, j->count, j->cap, 64);
     json_object_set_new_nocheck(j->places, name, json_integer((json_int_t)j->count));
     return j->pages[j->count++] = mem_zalloc(sizeof(struct journal_page));
 }

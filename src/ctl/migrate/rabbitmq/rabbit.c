@@ -16,6 +16,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "base/vec.h"
 #include "ctl/client/client.h"
 #include "ctl/migrate/rabbitmq/shovel.h"
 #include "ctl/migrate/rabbitmq/management.h"
@@ -42,19 +43,12 @@ struct rabbit {
     json_t *places;                             /* owned object: by key, the index of a row or a vhost */
     struct row **rows;                          /* owned, and each */
     struct shovel_vhost **vhosts;               /* owned, and each */
-    size_t row_count, vhost_count;
+    size_t row_count, row_cap, vhost_count, vhost_cap;
     uint64_t define_us; /* when the definitions are next looked at */
     int code;
 };
 
 /* ---- queues, as the definitions have them ---- */
-
-/* Doubles at each power of two. */
-static void *with_room(void *array, size_t count)
-{
-    return (count & (count - 1)) != 0 ? array
-                                      : mem_realloc(array, MAX_OF(2 * count, (size_t)1) * sizeof(void *));
-}
 
 static struct shovel_vhost *vhost_of(struct rabbit *r, const char *name)
 {
@@ -64,8 +58,8 @@ static struct shovel_vhost *vhost_of(struct rabbit *r, const char *name)
 
     if (place == NULL) {
         json_object_set_new(r->places, key, json_integer((json_int_t)i));
-        r->vhosts = with_room(r->vhosts, r->vhost_count++);
-        r->vhosts[i] = mem_zalloc(sizeof(struct shovel_vhost));
+        VEC_RESERVE(r->vhosts, i, r->vhost_cap, 1);
+        r->vhosts[r->vhost_count++] = mem_zalloc(sizeof(struct shovel_vhost));
         r->vhosts[i]->name = mem_strdup(name);
     }
     mem_free(key);
@@ -86,7 +80,7 @@ static struct row *row_of(struct rabbit *r, const json_t *item, bool make)
     row = mem_zalloc(sizeof(*row));
     row->queue = (struct shovel_queue){.vhost = vhost_of(r, vhost), .name = mem_strdup(name), .key = key};
     json_object_set_new(r->places, key, json_integer((json_int_t)r->row_count));
-    r->rows = with_room(r->rows, r->row_count);
+    VEC_RESERVE(r->rows, r->row_count, r->row_cap, 1);
     return r->rows[r->row_count++] = row;
 }
 
