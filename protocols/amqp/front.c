@@ -136,7 +136,7 @@ void amqp_front_free(struct amqp_front *f)
         access_cache_fini(&f->workers[i].rights);
         buf_fini(&f->workers[i].scratch);
         buf_fini(&f->workers[i].fitted);
-        mem_free(f->workers[i].flows);
+        map_fini(&f->workers[i].flows);
     }
     mem_free(f->workers);
     mem_free(f->keeper);

@@ -33,6 +33,7 @@
 
 #include "base/check.h"
 #include "base/list.h"
+#include "base/map.h"
 #include "cluster/topology/acl/access.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/codec.h"
@@ -110,7 +111,8 @@ struct amqp_worker {
     bool left_cluster;            /* nothing is sent to other nodes any more */
     struct amqp_remotes *remotes; /* queues that other nodes lead; NULL until there is one */
     struct amqp_streams *streams; /* stream queues; the same */
-    struct amqp_flows *flows;     /* owned; NULL until something is published, which any thread may ask */
+    struct map flows;             /* struct amqp_flow */
+    bool has_flows;               /* atomic; any thread may read it */
     struct amqp_tracer *tracer;   /* owned; NULL until the firehose has something */
     struct list failing;          /* sessions whose failures are to be carried out: amqp_session.failing */
     struct list tellings;         /* leaders that ask what its clients hold: unacked_claims.c */

@@ -10,6 +10,7 @@
 #define GM_LOG_CLEAN_PRIVATE_H
 
 #include "base/err.h"
+#include "base/map.h"
 #include "log/clean.h"
 #include "log/private.h"
 
@@ -33,15 +34,14 @@ struct key_map {
 
 /* A producer, as far as the log tells. */
 struct writer {
-    int64_t id;              /* -1: the slot is free */
+    struct map_slot id;
     int64_t last, last_data; /* where its last batch begins, and the last one that is no marker */
     int64_t open;            /* first offset of its transaction under way; -1: none */
     bool kept, kept_open;    /* while batches are sifted: one of it stays; one of that transaction does */
 };
 
 struct survey {
-    struct writer *writers; /* owned */
-    size_t count, size;
+    struct map writers;
     struct buf aborted; /* struct aborted, by producer and offset */
     int64_t stable;     /* all transactions that begin below it are decided */
 };

@@ -5,7 +5,6 @@
 
 #include "base/crc32c.h"
 #include "base/fileio.h"
-#include "base/mem.h"
 #include "log/clean_private.h"
 
 #define BLOCK (256u * 1024)
@@ -88,41 +87,9 @@ int pass_read(struct pass *p, const struct segment *seg, batch_fn fn, void *arg)
 
 /* ---- producers ---- */
 
-static struct writer *slot_of(const struct survey *s, int64_t id)
-{
-    size_t at = (size_t)((uint64_t)id * 0x9e3779b97f4a7c15u >> 32) & (s->size - 1);
-
-    while (s->writers[at].id >= 0 && s->writers[at].id != id)
-        at = (at + 1) & (s->size - 1);
-    return &s->writers[at];
-}
-
 struct writer *survey_writer(const struct survey *s, int64_t id)
 {
-    struct writer *w = s->count == 0 || id < 0 ? NULL : slot_of(s, id);
-
-    return w != NULL && w->id == id ? w : NULL;
-}
-
-static struct writer *add_writer(struct survey *s, int64_t id)
-{
-    struct writer *old = s->writers, *w;
-    size_t n = s->size;
-
-    if (s->count >= n / 2) {
-        s->size = n == 0 ? 16 : n * 2;
-        s->writers = mem_calloc(s->size, sizeof(*s->writers));
-        for (size_t i = 0; i < s->size; i++)
-            s->writers[i].id = s->writers[i].open = -1;
-        for (size_t i = 0; i < n; i++)
-            if (old[i].id >= 0)
-                *slot_of(s, old[i].id) = old[i];
-        mem_free(old);
-    }
-    s->count++;
-    w = slot_of(s, id);
-    *w = (struct writer){.id = id, .last_data = -1, .open = -1};
-    return w;
+    return id < 0 ? NULL : map_lookup(&s->writers, (uint64_t)id);
 }
 
 /* ---- transactions ---- */
@@ -143,7 +110,8 @@ static int control_type(struct pass *p, const struct batch_header *h, const uint
 static void note_marker(struct survey *s, struct writer *w, int type, int64_t offset)
 {
     if (type == MARKER_ABORT && w->open >= 0)
-        buf_put(&s->aborted, &(struct aborted){w->id, w->open, offset}, sizeof(struct aborted));
+        buf_put(&s->aborted, &(struct aborted){(int64_t)map_key(&w->id), w->open, offset},
+                sizeof(struct aborted));
     if (type == MARKER_ABORT || type == MARKER_COMMIT)
         w->open = -1;
 }
@@ -161,10 +129,12 @@ static int note_batch(struct pass *p, void *arg, const struct batch_header *h, c
     if (batch_next(h) > s->stable || batch_next(h) <= p->start || h->producer_id < 0)
         return 0;
     w = survey_writer(s, h->producer_id);
-    if (w == NULL && !transactional && s->count * 4 * sizeof(*w) >= table_max)
+    if (w == NULL && !transactional && s->writers.count * 4 * sizeof(*w) >= table_max)
         return 0; /* each of its batches is taken for its last */
-    if (w == NULL)
-        w = add_writer(s, h->producer_id);
+    if (w == NULL) {
+        w = map_insert(&s->writers, (uint64_t)h->producer_id, sizeof(*w));
+        w->last_data = w->open = -1;
+    }
     w->last = h->base_offset;
     if (h->attributes & BATCH_ATTR_CONTROL) {
         note_marker(s, w, control_type(p, h, data), h->base_offset);
@@ -205,9 +175,9 @@ int survey_take(struct pass *p)
         if (err != 0 && err != ERR_NOT_FOUND)
             return err;
     }
-    for (size_t i = 0; i < s->size; i++)
-        if (s->writers[i].open >= 0)
-            s->stable = MIN_OF(s->stable, s->writers[i].open);
+    for (const struct writer *w = NULL; (w = map_next(&s->writers, w)) != NULL;)
+        if (w->open >= 0)
+            s->stable = MIN_OF(s->stable, w->open);
     if (s->aborted.len != 0)
         qsort(s->aborted.data, s->aborted.len / sizeof(struct aborted), sizeof(struct aborted),
               compare_aborted);
@@ -216,6 +186,6 @@ int survey_take(struct pass *p)
 
 void survey_fini(struct survey *s)
 {
-    mem_free(s->writers);
+    map_fini(&s->writers);
     buf_fini(&s->aborted);
 }

@@ -3,75 +3,53 @@
  * when its leader dies, and that nobody claims, is not counted: the log does not tell which those are. */
 #include "queue/optional_state.h"
 
-#define FREE UINT64_MAX
 #define HANDLE_COUNT_MAX 127u
 #define DUE_AT_ONCE 4096
 
-/* Its slot, or the free one that it would get. */
-static struct queue_returns *slot_of(const struct queue_extra *x, int64_t offset)
-{
-    uint32_t i = (uint32_t)((uint64_t)offset * 0x9e3779b97f4a7c15ull >> 32);
-
-    for (;; i++) {
-        struct queue_returns *c = &x->returns[i & (x->returns_cap - 1)];
-
-        if (c->handle.offset_flags == FREE || queue_handle_offset(&c->handle) == offset)
-            return c;
-    }
-}
-
 static struct queue_returns *find(const struct queue *q, int64_t offset)
 {
-    struct queue_returns *c;
-
-    if (q->extra == NULL || q->extra->returns_cap == 0)
-        return NULL;
-    c = slot_of(q->extra, offset);
-    return c->handle.offset_flags == FREE ? NULL : c;
+    return q->extra == NULL ? NULL : map_lookup(&q->extra->returns, (uint64_t)offset);
 }
 
-static bool is_kept(const struct queue *q, const struct queue_returns *c)
+static struct queue_handle handle_of(const struct queue_returns *c)
 {
-    return c->handle.offset_flags != FREE && ackmap_is_live(&q->acks, queue_handle_offset(&c->handle));
+    return (struct queue_handle){.offset_flags = map_key(&c->offset) << 16 | c->flags, .size = c->size};
+}
+
+static bool is_kept(const void *entry, const void *queue)
+{
+    return ackmap_is_live(&((const struct queue *)queue)->acks, (int64_t)map_key(entry));
 }
 
 void queue_returns_sweep(struct queue *q)
 {
-    struct queue_extra *x = q->extra;
-    struct queue_returns *was = x->returns;
-    uint32_t was_cap = x->returns_cap;
+    struct map *m = &q->extra->returns;
+    size_t old_cap = m->cap;
 
-    x->returns_used = 0;
-    for (uint32_t i = 0; i < was_cap; i++)
-        x->returns_used += is_kept(q, &was[i]);
-    for (x->returns_cap = 4; x->returns_cap <= 2 * x->returns_used;)
-        x->returns_cap *= 2;
-    x->returns = mem_alloc(x->returns_cap * sizeof(*was));
-    memset(x->returns, 0xff, x->returns_cap * sizeof(*was));
-    for (uint32_t i = 0; i < was_cap; i++) {
-        if (is_kept(q, &was[i]))
-            *slot_of(x, queue_handle_offset(&was[i].handle)) = was[i];
-    }
-    queue_memory_resized(sizeof(*was), was_cap, x->returns_cap);
-    mem_free(was);
+    m->entry_size = sizeof(struct queue_returns); /* so that the first allocation is counted here, too */
+    map_rebuild(m, is_kept, q);
+    queue_memory_resized(m->entry_size, old_cap, m->cap);
 }
 
-static void put(struct queue *q, const struct queue_returns *c)
+/* Completes `c` from the handle and stores it. */
+static void put(struct queue *q, const struct queue_handle *h, struct queue_returns *c)
 {
-    struct queue_extra *x = queue_extra(q);
-    struct queue_returns *slot;
+    struct map *m = &queue_extra(q)->returns;
+    struct queue_returns *entry;
 
-    if (x->returns_used >= x->returns_cap / 4 * 3)
+    if (map_is_full(m))
         queue_returns_sweep(q);
-    slot = slot_of(x, queue_handle_offset(&c->handle));
-    x->returns_used += slot->handle.offset_flags == FREE;
-    *slot = *c;
+    entry = map_insert(m, (uint64_t)queue_handle_offset(h), sizeof(*entry));
+    c->offset = entry->offset;
+    c->flags = (uint16_t)h->offset_flags;
+    c->size = h->size;
+    *entry = *c;
 }
 
 void queue_returns_encode(const struct queue_returns *c, struct buf *out)
 {
-    buf_put_uvarint(out, c->handle.offset_flags);
-    buf_put_uvarint(out, c->handle.size);
+    buf_put_uvarint(out, handle_of(c).offset_flags);
+    buf_put_uvarint(out, c->size);
     buf_put_uvarint(out, c->returns);
     buf_put_uvarint(out, c->failures);
     buf_put_uvarint(out, (uint64_t)c->ready_ms);
@@ -80,15 +58,16 @@ void queue_returns_encode(const struct queue_returns *c, struct buf *out)
 int queue_returns_apply(struct queue *q, struct slice value)
 {
     struct reader r = reader_of(value);
-    struct queue_returns c = {.handle.offset_flags = reader_uvarint(&r)};
+    struct queue_handle h = {.offset_flags = reader_uvarint(&r)};
+    struct queue_returns c;
 
-    c.handle.size = (uint32_t)reader_uvarint(&r);
+    h.size = (uint32_t)reader_uvarint(&r);
     c.returns = (uint32_t)reader_uvarint(&r);
     c.failures = (uint32_t)reader_uvarint(&r);
     c.ready_ms = (int64_t)reader_uvarint(&r);
-    if (r.bad || c.handle.offset_flags > INT64_MAX || c.ready_ms < 0)
+    if (r.bad || h.offset_flags > INT64_MAX || c.ready_ms < 0)
         return ERR_CORRUPT;
-    put(q, &c);
+    put(q, &h, &c);
     return 0;
 }
 
@@ -131,14 +110,13 @@ enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h
     if (how == QUEUE_UNSEEN || !queue_may_extend(q) ||
         (at_delivery < HANDLE_COUNT_MAX && c.returns > at_delivery))
         return QUEUE_FATE_READY;
-    c.handle = *h;
     c.returns += c.returns < UINT32_MAX;
     c.failures += failed && c.failures < UINT32_MAX;
     if (q->spec.delivery_limit >= 0 && c.failures > q->spec.delivery_limit)
         return QUEUE_FATE_DEAD;
     delay = delay_of(&q->spec, failed, c.failures);
     c.ready_ms = delay == 0 ? 0 : q->table->now_ms + delay;
-    put(q, &c);
+    put(q, h, &c);
     if (q->on_disk) {
         buf_clear(&q->table->scratch);
         queue_returns_encode(&c, &q->table->scratch);
@@ -156,17 +134,16 @@ void queue_retries_restore(struct queue *q)
     struct queue_extra *x = q->extra;
     struct queue_timers by_offset = {0};
 
-    for (uint32_t i = 0; i < x->returns_cap; i++) {
-        const struct queue_returns *c = &x->returns[i];
-
-        if (is_kept(q, c) && c->ready_ms > q->table->now_ms)
-            queue_timers_push(&by_offset, (struct queue_timer){queue_handle_offset(&c->handle), i});
-    }
+    for (const struct queue_returns *c = NULL; (c = map_next(&x->returns, c)) != NULL;)
+        if (is_kept(c, q) && c->ready_ms > q->table->now_ms)
+            queue_timers_push(&by_offset,
+                              (struct queue_timer){(int64_t)map_key(&c->offset), map_key(&c->offset)});
     while (by_offset.count > 0) {
-        const struct queue_returns *c = &x->returns[queue_timers_pop(&by_offset).what];
+        const struct queue_returns *c = find(q, (int64_t)queue_timers_pop(&by_offset).what);
+        struct queue_handle h = handle_of(c);
 
-        if (queue_claim(q, NULL, &c->handle))
-            wait_until(q, queue_handle_offset(&c->handle), c->ready_ms);
+        if (queue_claim(q, NULL, &h))
+            wait_until(q, queue_handle_offset(&h), c->ready_ms);
     }
     queue_timers_fini(&by_offset);
 }
@@ -178,11 +155,13 @@ void queue_retries_come_due(struct queue *q, int64_t now_ms)
 
     for (; n < DUE_AT_ONCE && queue_timers_next(retries) <= now_ms; n++) {
         const struct queue_returns *c = find(q, (int64_t)queue_timers_pop(retries).what);
+        struct queue_handle h;
 
-        if (c == NULL || !is_kept(q, c)) /* a client of a former leader has settled it */
+        if (c == NULL || !is_kept(c, q)) /* a client of a former leader has settled it */
             continue;
         q->unacked--;
-        queue_requeue(q, &c->handle);
+        h = handle_of(c);
+        queue_requeue(q, &h);
     }
     if (n == 0)
         return;

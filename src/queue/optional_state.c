@@ -25,8 +25,8 @@ void queue_extra_free(struct queue *q)
         ackmap_fini(&x->lanes[i].intents);
     mem_free(x->lanes);
     mem_free(x->sources);
-    queue_memory_resized(sizeof(*x->returns), x->returns_cap, 0);
-    mem_free(x->returns);
+    queue_memory_resized(x->returns.entry_size, x->returns.cap, 0);
+    map_fini(&x->returns);
     queue_timers_fini(&x->retries);
     queue_timers_fini(&x->spans);
     mem_free(x);
@@ -41,7 +41,7 @@ size_t queue_extra_memory(const struct queue *q)
     if (x == NULL)
         return 0;
     bytes = sizeof(*x) + x->dead.cap * sizeof(*x->dead.entries) + x->lane_cap * sizeof(*x->lanes) +
-            x->source_cap * sizeof(*x->sources) + x->returns_cap * sizeof(*x->returns) +
+            x->source_cap * sizeof(*x->sources) + x->returns.cap * x->returns.entry_size +
             (x->retries.cap + x->spans.cap) * sizeof(struct queue_timer);
     for (uint32_t i = 0; i < x->lane_count; i++)
         bytes += ackmap_memory(&x->lanes[i].intents);
@@ -108,11 +108,9 @@ void queue_extra_encode(struct queue *q, struct buf *out)
         put_item(out, &item);
     }
     queue_returns_sweep(q);
-    buf_put_uvarint(out, x->returns_used);
-    for (uint32_t i = 0; i < x->returns_cap; i++) {
-        if (x->returns[i].handle.offset_flags == UINT64_MAX)
-            continue;
-        queue_returns_encode(&x->returns[i], &item);
+    buf_put_uvarint(out, x->returns.count);
+    for (const struct queue_returns *c = NULL; (c = map_next(&x->returns, c)) != NULL;) {
+        queue_returns_encode(c, &item);
         put_item(out, &item);
     }
     buf_put_uvarint(out, x->spans.count + (x->open_span.what != 0));

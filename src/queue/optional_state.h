@@ -4,6 +4,7 @@
 #ifndef GM_QUEUE_OPTIONAL_STATE_H
 #define GM_QUEUE_OPTIONAL_STATE_H
 
+#include "base/map.h"
 #include "queue/internal.h"
 #include "queue/dead_letters.h"
 #include "queue/timers.h"
@@ -22,7 +23,8 @@ struct queue_source {
 
 /* Of a message that came back. */
 struct queue_returns {
-    struct queue_handle handle; /* offset_flags UINT64_MAX: a free slot */
+    struct map_slot offset;
+    uint32_t flags, size; /* of its handle */
     uint32_t returns, failures;
     int64_t ready_ms; /* when it may be delivered again */
 };
@@ -44,9 +46,8 @@ struct queue_extra {
     /* dead_letter_receive.c: by id */
     struct queue_source *sources; /* owned */
     uint32_t source_count, source_cap, sources_swept;
-    /* delivery_count.c: open addressing by offset; entries of settled messages go when the table is rebuilt */
-    struct queue_returns *returns; /* owned */
-    uint32_t returns_used, returns_cap;
+    /* delivery_count.c: queue_returns by offset; entries of settled messages go when the table is rebuilt */
+    struct map returns;
     struct queue_timers retries; /* the leader's: offsets that wait, and count as unacked meanwhile */
     /* expiry.c */
     struct queue_timers spans;

@@ -6,3 +6,4 @@ unit_base_LDADD = libbase.a $(CRITERION_LIBS) $(JEMALLOC_LIBS)
 unit_base_SOURCES += %D%/service_thread_test.c
 unit_base_SOURCES += %D%/utf8_test.c
 unit_base_SOURCES += %D%/vec_test.c
+unit_base_SOURCES += %D%/map_test.c

@@ -203,10 +203,10 @@ static bool take_changes(struct source *s, struct names *changed, bool *busy)
         s->follow->hopeless |= replica_was_emptied(s->replica);
         return false;
     }
-    ok = changed->n == 0 || copy(s, changed);
-    *busy |= changed->n != 0;
+    ok = changed->index.count == 0 || copy(s, changed);
+    *busy |= changed->index.count != 0;
     s->done = reached;
-    if (changed->n != 0)
+    if (changed->index.count != 0)
         names_clear(changed);
     return ok;
 }
@@ -536,9 +536,9 @@ static bool delete_gone(struct follow *f)
 
     for (size_t i = 0; i < f->file_count; i++)
         add_keys(&f->sent, f->files[i]);
-    for (size_t i = 0; i < f->count && f->sent.n != 0; i++)
+    for (size_t i = 0; i < f->count && f->sent.index.count != 0; i++)
         add_keys(&now, f->sources[i].file.bytes);
-    if (now.n == 0 && f->sent.n != 0) {
+    if (now.index.count == 0 && f->sent.index.count != 0) {
         fprintf(stderr, "gomsgctl: %s is empty after reconnecting; %s keeps its keys\n", source_name(f),
                 target_name(f));
         f->hopeless = true;

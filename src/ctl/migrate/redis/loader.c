@@ -246,7 +246,8 @@ static void tell_untimed(const struct names *hashes)
 {
     struct reader r = reader_of(buf_slice(&hashes->all));
 
-    fprintf(stderr, "gomsgctl: hashes copied without their field TTLs: %llu:", (unsigned long long)hashes->n);
+    fprintf(stderr, "gomsgctl: hashes copied without their field TTLs: %llu:",
+            (unsigned long long)hashes->index.count);
     for (int i = 0; i < NAMES_MAX && reader_left(&r) > 0; i++) {
         struct slice key;
         uint32_t db;
@@ -262,7 +263,7 @@ static void tell_untimed(const struct names *hashes)
 
 void loader_tell_left_out(const struct loader *m)
 {
-    if (m->untimed.n != 0)
+    if (m->untimed.index.count != 0)
         tell_untimed(&m->untimed);
     for (unsigned i = 0; i < m->reasons_count; i++) {
         const struct loader_reason *r = &m->reasons[i];

@@ -1,15 +1,16 @@
 #include "ctl/migrate/redis/name_set.h"
 
-#include "base/check.h"
 #include "base/hash.h"
-#include "base/mem.h"
+
+struct name {
+    struct map_slot slot;
+    size_t place; /* its offset in `all`, plus 1 */
+};
 
 void names_clear(struct names *s)
 {
     buf_clear(&s->all);
-    if (s->cap != 0)
-        memset(s->places, 0, s->cap * sizeof(s->places[0]));
-    s->n = 0;
+    map_fini(&s->index);
 }
 
 static struct slice name_at(const struct names *s, size_t place)
@@ -19,35 +20,16 @@ static struct slice name_at(const struct names *s, size_t place)
     return reader_lslice(&r);
 }
 
-static size_t *name_place(const struct names *s, struct slice name)
-{
-    size_t i = hash_bytes(name.data, name.len) & (s->cap - 1);
-
-    while (s->places[i] != 0 && !slice_eq(name_at(s, s->places[i]), name))
-        i = (i + 1) & (s->cap - 1);
-    return &s->places[i];
-}
-
 static bool names_add(struct names *s, struct slice name)
 {
-    size_t *place;
+    uint64_t key = hash_bytes(name.data, name.len) >> 1;
+    struct name *entry;
 
-    if (2 * s->n >= s->cap) {
-        struct names more = {.all = s->all, .cap = MAX_OF(2 * s->cap, (size_t)4096), .n = s->n};
-
-        more.places = mem_calloc(more.cap, sizeof(more.places[0]));
-        for (size_t i = 0; i < s->cap; i++)
-            if (s->places[i] != 0)
-                *name_place(&more, name_at(s, s->places[i])) = s->places[i];
-        mem_free(s->places);
-        *s = more;
-    }
-    place = name_place(s, name);
-    if (*place != 0)
-        return false;
-    *place = s->all.len + 1;
+    while ((entry = map_insert(&s->index, key++, sizeof(*entry)))->place != 0)
+        if (slice_eq(name_at(s, entry->place), name))
+            return false;
+    entry->place = s->all.len + 1;
     buf_put_lslice(&s->all, name);
-    s->n++;
     return true;
 }
 
@@ -74,6 +56,6 @@ void names_split_key(struct slice name, uint32_t *ret_db, struct slice *ret_key)
 void names_fini(struct names *s)
 {
     buf_fini(&s->all);
-    mem_free(s->places);
+    map_fini(&s->index);
     *s = (struct names){0};
 }

@@ -3,11 +3,11 @@
 #define GM_CTL_MIGRATE_REDIS_NAME_SET_H
 
 #include "base/buf.h"
+#include "base/map.h"
 
 struct names {
     struct buf all; /* lslices, in the order in which they came */
-    size_t *places; /* owned table by hash: where a name stands in `all`, and 1; 0: free */
-    size_t cap, n;
+    struct map index;
 };
 
 /* Names that are keys of databases: the number (uvarint) and the key. */

@@ -439,7 +439,7 @@ bool replica_take(struct replica *r, struct names *changed)
     struct names none = *changed;
     bool reached;
 
-    CHECK(changed->n == 0);
+    CHECK(changed->index.count == 0);
     pthread_mutex_lock(&r->lock);
     reached = r->reached || (r->marked && r->offset >= r->mark_offset);
     *changed = r->changed;
