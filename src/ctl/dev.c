@@ -35,6 +35,7 @@
 #include "base/rand.h"
 #include "base/thread.h"
 #include "ctl/certificate_authority.h"
+#include "ctl/client/http.h"
 #include "ctl/render.h"
 #include "ctl/verbs.h"
 
@@ -65,23 +66,6 @@ static unsigned port_of(const struct dev *d, unsigned node, unsigned which)
     if (d->base_port == 0)
         return usual[which] + node - 1;
     return d->base_port + PORTS_PER_NODE * (node - 1) + which;
-}
-
-static int dev_connect(unsigned port)
-{
-    struct sockaddr_in to = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    struct timeval limit = {1, 0};
-
-    if (fd < 0)
-        return -1;
-    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
-    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
-    if (connect(fd, (struct sockaddr *)&to, sizeof(to)) < 0) {
-        close(fd);
-        return -1;
-    }
-    return fd;
 }
 
 static bool is_free(unsigned port)
@@ -302,16 +286,11 @@ static int start_node(const struct dev *d, unsigned node)
 /* The node's own answer to whether it serves. */
 static bool is_ready(const struct dev *d, unsigned node)
 {
-    static const char request[] = "GET /readyz HTTP/1.0\r\n\r\n";
-    char reply[64] = "";
-    int fd = dev_connect(port_of(d, node, 3));
-    bool ready = false;
+    struct wire w = {0};
+    struct http_call call = {&(struct ctl_options){.timeout_ms = 1000}, "127.0.0.1", "/readyz", .usual_port = (int)port_of(d, node, 3)};
+    bool ready = http_call(&w, &call) == 200;
 
-    if (fd >= 0) {
-        if (write(fd, request, sizeof(request) - 1) > 0 && read(fd, reply, sizeof(reply) - 1) > 0)
-            ready = strstr(reply, " 200 ") != NULL;
-        close(fd);
-    }
+    wire_close(&w);
     return ready;
 }
 

@@ -1,7 +1,7 @@
 bin_PROGRAMS += gomsgctl
 gomsgctl_SOURCES = %D%/migrate/redis/checksum.c %D%/migrate/redis/checksum.h %D%/client/client.c %D%/client/client.h %D%/definitions.c %D%/definitions.h %D%/dev.c %D%/dev.h %D%/migrate/redis/export.c %D%/migrate/redis/export.h %D%/migrate/redis/rdb_fetch.c %D%/migrate/redis/rdb_fetch.h %D%/migrate/redis/follow.c %D%/migrate/redis/follow.h %D%/migrate/redis/import.c %D%/migrate/redis/import.h %D%/migrate/redis/loader.c %D%/migrate/redis/loader.h %D%/command_line.c %D%/command_line.h %D%/events_follow.c %D%/events_follow.h %D%/logdump.c %D%/logdump.h %D%/main.c %D%/migrate/redis/name_set.c %D%/migrate/redis/name_set.h %D%/client/redis_cluster.c %D%/client/redis_cluster.h \
 	%D%/migrate/redis/large_keys.c %D%/migrate/redis/large_keys.h %D%/progress.c %D%/progress.h %D%/render.c %D%/render.h %D%/migrate/redis/replica.c %D%/migrate/redis/replica.h %D%/migrate/redis/key_counts.c %D%/migrate/redis/key_counts.h \
-	%D%/migrate/transfer.c %D%/migrate/transfer.h %D%/client/socket.c %D%/client/socket.h \
+	%D%/migrate/transfer.c %D%/migrate/transfer.h %D%/client/http.c %D%/client/http.h %D%/client/socket.c %D%/client/socket.h \
 	%D%/client/amqp.c %D%/client/amqp.h %D%/migrate/rabbitmq/shovel.c %D%/migrate/rabbitmq/shovel.h %D%/migrate/rabbitmq/journal.c %D%/migrate/rabbitmq/journal.h \
 	%D%/migrate/rabbitmq/management.c %D%/migrate/rabbitmq/management.h %D%/migrate/rabbitmq/message_batch.c %D%/migrate/rabbitmq/message_batch.h %D%/migrate/rabbitmq/rabbit.c %D%/migrate/rabbitmq/rabbit.h \
 	%D%/moves.c %D%/moves.h \
@@ -15,8 +15,8 @@ gomsgctl_SOURCES = %D%/migrate/redis/checksum.c %D%/migrate/redis/checksum.h %D%
 	%D%/complete.c %D%/complete.h %D%/flags.c %D%/flags.h %D%/top/rates.c %D%/top/rates.h \
 	%D%/schema.c %D%/schema.def %D%/schema.h %D%/top/screen.c %D%/top/screen.h %D%/top/watch.c %D%/top/watch.h \
 	%D%/verbs.c %D%/verbs.def %D%/verbs.h
-gomsgctl_CFLAGS = $(AM_CFLAGS) $(HIREDIS_CFLAGS) $(JANSSON_CFLAGS) $(SMARTCOLS_CFLAGS)
+gomsgctl_CFLAGS = $(AM_CFLAGS) $(CURL_CFLAGS) $(HIREDIS_CFLAGS) $(JANSSON_CFLAGS) $(SMARTCOLS_CFLAGS)
 # complete.c has the scripts in it.
 %D%/gomsgctl-complete.$(OBJEXT): conf/completion/gomsgctl conf/completion/_gomsgctl conf/completion/gomsgctl.fish
-gomsgctl_LDADD = libamqp.a libkafka.a libsasl.a libmetrics.a libbackup.a libtopology.a libraft.a libpartition.a libstream.a libkv.a liblog.a librdb.a libio.a libconfig.a libbase.a $(CRYPTO_LIBS) $(HIREDIS_LIBS) $(JANSSON_LIBS) $(SMARTCOLS_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) \
+gomsgctl_LDADD = libamqp.a libkafka.a libsasl.a libmetrics.a libbackup.a libtopology.a libraft.a libpartition.a libstream.a libkv.a liblog.a librdb.a libio.a libconfig.a libbase.a $(CRYPTO_LIBS) $(CURL_LIBS) $(HIREDIS_LIBS) $(JANSSON_LIBS) $(SMARTCOLS_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) \
 	$(SNAPPY_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread

@@ -71,8 +71,7 @@ static bool next_frame(struct amqp_link *l, uint64_t until_us, struct amqp_frame
 
 static bool too_late(struct amqp_link *l)
 {
-    snprintf(l->wire.why, sizeof(l->wire.why), "no answer within %g s", l->wire.timeout_ms / 1000.0);
-    return l->open = false;
+    return l->open = wire_timed_out(&l->wire);
 }
 
 static bool take_close(struct amqp_link *l, const struct amqp_heard *m)

@@ -5,7 +5,6 @@
 #include <poll.h>
 #include <sys/socket.h>
 
-#include "base/address.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
@@ -20,18 +19,26 @@ static bool fail(struct wire *w, const char *why)
     return false;
 }
 
-bool wire_dial(struct wire *w, const struct ctl_options *o, const char *address, int usual_port)
+int wire_prepare(struct wire *w, const struct ctl_options *o, const char *address, int usual_port,
+                 struct address *ret)
 {
-    int ms = o->timeout_ms != 0 ? MIN_OF(o->timeout_ms, (int)CONNECT_MS) : CONNECT_MS;
-    char *full = mem_printf("%s:%d", address, usual_port), *why = NULL;
-    struct address a;
-    bool valid = (address_parse(address, &a) == 0 || address_parse(full, &a) == 0) && !a.is_unix;
+    char *full = mem_printf("%s:%d", address, usual_port);
+    bool valid = (address_parse(address, ret) == 0 || address_parse(full, ret) == 0) && !ret->is_unix;
 
     mem_free(full);
     wire_close(w);
-    if (!valid || a.host[0] == '\0')
-        return fail(w, "not HOST:PORT");
     w->timeout_ms = o->timeout_ms != 0 ? o->timeout_ms : ANSWER_MS;
+    return valid && ret->host[0] != '\0' ? MIN_OF(w->timeout_ms, (int)CONNECT_MS) : fail(w, "not HOST:PORT");
+}
+
+bool wire_dial(struct wire *w, const struct ctl_options *o, const char *address, int usual_port)
+{
+    struct address a;
+    int ms = wire_prepare(w, o, address, usual_port, &a);
+    char *why = NULL;
+
+    if (ms == 0)
+        return false;
     w->c = redisConnectWithTimeout(a.host, a.port, (struct timeval){ms / 1000, ms % 1000 * 1000});
     if (w->c == NULL || w->c->err != 0)
         why = mem_strdup(w->c == NULL ? "out of memory" : w->c->errstr);
@@ -110,7 +117,7 @@ bool wire_poll(struct wire *w, int ms)
     return true;
 }
 
-static bool too_late(struct wire *w)
+bool wire_timed_out(struct wire *w)
 {
     snprintf(w->why, sizeof(w->why), "no answer within %g s", w->timeout_ms / 1000.0);
     return false;
@@ -120,5 +127,5 @@ bool wire_await(struct wire *w)
 {
     size_t before = w->in.len;
 
-    return wire_poll(w, w->timeout_ms) && (w->in.len != before || too_late(w));
+    return wire_poll(w, w->timeout_ms) && (w->in.len != before || wire_timed_out(w));
 }

@@ -3,6 +3,7 @@
 #ifndef GM_CTL_CLIENT_SOCKET_H
 #define GM_CTL_CLIENT_SOCKET_H
 
+#include "base/address.h"
 #include "base/buf.h"
 #include "ctl/command_line.h"
 
@@ -17,6 +18,9 @@ struct wire {               /* zero-initialised: closed */
 
 /* `address` is HOST, HOST:PORT or [::1]:PORT. Of the options, those of TLS and the timeout count. */
 bool wire_dial(struct wire *w, const struct ctl_options *o, const char *address, int usual_port);
+/* The same without connecting. Returns the connect timeout in ms, or 0 if the address is invalid. */
+int wire_prepare(struct wire *w, const struct ctl_options *o, const char *address, int usual_port,
+                 struct address *ret);
 void wire_close(struct wire *w); /* keeps `why`; it may be dialled again */
 
 /* Without waiting: sends what it can of `out`; receives into `in`, up to WIRE_IN_MAX. */
@@ -26,5 +30,6 @@ bool wire_receive(struct wire *w);
 bool wire_poll(struct wire *w, int ms);
 /* The same with the wire's timeout, and nothing is a failure. */
 bool wire_await(struct wire *w);
+bool wire_timed_out(struct wire *w); /* sets `why` and returns false */
 
 #endif

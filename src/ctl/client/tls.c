@@ -45,17 +45,10 @@ static void need(const struct ctl_options *o, int done, const char *option, cons
     exit(EXIT_USAGE);
 }
 
-static SSL_CTX *context_of(const struct ctl_options *o)
+void tunnel_configure(SSL_CTX *ctx, const struct ctl_options *o)
 {
-    static SSL_CTX *made[2]; /* for GoMsg, and for a peer */
-    SSL_CTX *ctx = made[o->is_peer];
     const char *key = o->key != NULL ? o->key : o->cert;
 
-    if (ctx != NULL)
-        return ctx;
-    OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL); /* threads may be in it when the program ends */
-    ctx = made[o->is_peer] = SSL_CTX_new(TLS_client_method());
-    CHECK(ctx != NULL);
     SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION);
     SSL_CTX_set_options(ctx, SSL_OP_IGNORE_UNEXPECTED_EOF);
     SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, NULL);
@@ -67,7 +60,19 @@ static SSL_CTX *context_of(const struct ctl_options *o)
         need(o, SSL_CTX_use_certificate_chain_file(ctx, o->cert), "cert", o->cert);
     if (key != NULL)
         need(o, SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM), "key", key);
-    return ctx;
+}
+
+static SSL_CTX *context_of(const struct ctl_options *o)
+{
+    static SSL_CTX *made[2]; /* for GoMsg, and for a peer */
+
+    if (made[o->is_peer] == NULL) {
+        OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL); /* threads may be in it when the program ends */
+        made[o->is_peer] = SSL_CTX_new(TLS_client_method());
+        CHECK(made[o->is_peer] != NULL);
+        tunnel_configure(made[o->is_peer], o);
+    }
+    return made[o->is_peer];
 }
 
 /* What a call that came to `result` waits for on the node's socket; 0: it failed. */
@@ -188,8 +193,8 @@ static char *shake_hands(struct tunnel *t, const char *host, int timeout_ms, boo
         uint64_t now = clock_mono_us();
 
         if (verdict != X509_V_OK)
-            return mem_printf("its certificate is not trusted: %s; specify the CA with --%scacert",
-                              X509_verify_cert_error_string(verdict), is_peer ? "peer-" : "");
+            return mem_printf(TUNNEL_UNTRUSTED, X509_verify_cert_error_string(verdict),
+                              is_peer ? "peer-" : "");
         if (p.events == 0)
             return mem_printf("TLS: %s; %s", last_reason(),
                               is_peer ? "is that a TLS port?" : "-s must be a port of resp.tls_listen");

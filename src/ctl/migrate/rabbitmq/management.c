@@ -1,48 +1,17 @@
 #include "ctl/migrate/rabbitmq/management.h"
 
-#include <openssl/evp.h>
 #include <stdlib.h>
 
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/regex.h"
 #include "ctl/client/client.h"
+#include "ctl/client/http.h"
 #include "ctl/migrate/rabbitmq/shovel.h"
 
 enum { USUAL_PORT = 15672, TLS_PORT = 15671, REASON_MAX = 300 };
 
-/* ---- HTTP: one request a connection, in version 1.0, whose answers are not cut into chunks ---- */
-
-static void put_request(struct buf *out, const struct amqp_door *door, const char *body)
-{
-    char *login = mem_printf("%s:%s", door->user, door->password);
-    size_t len = strlen(login);
-
-    buf_printf(out, "%s /api/definitions HTTP/1.0\r\nHost: %s\r\nAuthorization: Basic ",
-               body == NULL ? "GET" : "POST", door->address);
-    buf_advance(out,
-                (size_t)EVP_EncodeBlock(buf_reserve(out, 2 * len + 8), (const uint8_t *)login, (int)len));
-    if (body != NULL)
-        buf_printf(out, "\r\nContent-Type: application/json\r\nContent-Length: %zu", strlen(body));
-    buf_put_str(out, "\r\n\r\n");
-    buf_put_str(out, body == NULL ? "" : body);
-    mem_free(login);
-}
-
-/* The status, 0 if that is no answer of HTTP. *ret_body is its JSON (owned), or NULL. */
-static int read_answer(const struct buf *in, json_t **ret_body)
-{
-    const uint8_t *end = in->len < 16 ? NULL : memmem(in->data, in->len, "\r\n\r\n", 4);
-    int64_t status;
-
-    *ret_body = NULL;
-    if (end == NULL || memcmp(in->data, "HTTP/1.", 7) != 0 ||
-        !slice_to_i64(slice_of(in->data + 9, 3), &status))
-        return 0;
-    *ret_body =
-        json_loadb((const char *)end + 4, in->len - (size_t)(end + 4 - in->data), JSON_ALLOW_NUL, NULL);
-    return (int)status;
-}
+/* ---- the management API ---- */
 
 static void say_status(const struct amqp_door *door, int status, const json_t *answer)
 {
@@ -59,17 +28,14 @@ static void say_status(const struct amqp_door *door, int status, const json_t *a
 static int request(const struct amqp_door *door, const char *body, json_t **ret_answer)
 {
     struct wire w = {0};
-    int status;
+    int port = door->options->tls ? TLS_PORT : USUAL_PORT;
+    int status = http_call(&w, &(struct http_call){door->options, door->address, "/api/definitions", port,
+                                                   door->user, door->password, body});
 
-    if (wire_dial(&w, door->options, door->address, door->options->tls ? TLS_PORT : USUAL_PORT)) {
-        put_request(&w.out, door, body);
-        while (wire_await(&w))
-            ;
-    }
-    status = read_answer(&w.in, ret_answer);
+    *ret_answer = json_loadb((const char *)w.in.data, w.in.len, JSON_ALLOW_NUL, NULL);
     if (status == 0)
         fprintf(stderr, "gomsgctl: the management API at %s: %s; specify its address with --management\n",
-                door->address, w.in.len == 0 ? w.why : "the answer is not HTTP");
+                door->address, w.why);
     else if (status / 100 != 2)
         say_status(door, status, *ret_answer);
     wire_close(&w);
