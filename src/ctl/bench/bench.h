@@ -10,16 +10,23 @@
 #define GM_CTL_BENCH_BENCH_H
 
 #include "base/buf.h"
+#include "ctl/client/amqp.h"
 #include "ctl/command_line.h"
 #include "ctl/verbs.h"
-#include "ctl/client/socket.h"
 #include "metrics/metrics.h"
 
 enum { BENCH_LANES_MAX = 256, BENCH_LIFE_MS = 600000 };
 
 /* A client that writes and, but for Redis, one that reads what it wrote. */
 struct bench_lane {
-    struct wire writer, reader;
+    union { /* an amqp_link begins with its wire */
+        struct wire writer;
+        struct amqp_link publisher;
+    };
+    union {
+        struct wire reader;
+        struct amqp_link consumer;
+    };
     unsigned index;
     uint64_t sent, answered, received; /* requests */
     uint64_t *due_ns;                  /* owned: of request n at n % depth */
@@ -35,8 +42,7 @@ struct bench {
     struct buf value; /* `size` random bytes */
     struct bench_lane lanes[BENCH_LANES_MAX];
     unsigned lane_count;
-    uint32_t frame_max; /* AMQP's */
-    bool made;          /* there may be data to delete */
+    bool made; /* there may be data to delete */
     struct bench_measure {
         uint64_t errors;
         struct hist latency;
@@ -50,7 +56,7 @@ struct bench_protocol {
     int depth;
     bool (*open)(struct bench *b);
     void (*send)(struct bench *b, struct bench_lane *lane); /* into writer.out */
-    /* Handles what is whole in link->in; returns how many bytes that was. */
+    /* Handles what is whole in link->in; returns how many bytes the caller must consume. */
     size_t (*take)(struct bench *b, struct bench_lane *lane, struct wire *link);
     bool (*close)(struct bench *b);
 };
@@ -66,7 +72,6 @@ bool bench_broke(struct bench *b, const struct wire *link); /* says link->why */
 bool bench_transfer(struct bench *b, struct wire *link, bool readable);
 /* Sends link->out, and waits until more is in link->in. */
 bool bench_await(struct bench *b, struct wire *link);
-void bench_put_plain_login(const struct bench *b, struct buf *out); /* RFC 4616; guest without a user */
 void bench_note(struct bench *b, unsigned measure, uint64_t due_ns, uint64_t count);
 void bench_note_error(struct bench *b, unsigned measure, struct slice text);
 /* The lane's oldest request is answered; returns when it was due. */

@@ -1,86 +1,36 @@
 /* bench amqp: a durable queue a lane, a publisher of persistent messages with confirms, and a
- * consumer that acknowledges. The server's codec makes and reads the frames. */
-#include "ctl/client/amqp.h"
+ * consumer that acknowledges. */
 #include "ctl/bench/bench.h"
+#include "ctl/client/client.h"
 
-enum { CHANNEL = AMQP_LINK_CHANNEL, FRAME_MAX = AMQP_LINK_FRAME_MAX, QUEUE_MAX = 48 };
+enum { CHANNEL = AMQP_LINK_CHANNEL, QUEUE_MAX = 48 };
 
 static struct slice queue_of(const struct bench *b, unsigned index, char text[QUEUE_MAX])
 {
     return slice_of(text, (size_t)snprintf(text, QUEUE_MAX, "%s-%u", b->name, index));
 }
 
-/* ---- frames ---- */
-
-struct method {
-    uint32_t id; /* 0: the frame is no method */
-    struct slice fields;
-};
-
-/* The frame at *at, which moves behind it. False: it is not whole, or b->code says it is the end. */
-static bool next_frame(struct bench *b, const struct buf *bytes, size_t *at, struct method *ret)
+static bool report_failure(struct bench *b, const struct amqp_link *link)
 {
-    struct amqp_frame f;
-    ssize_t len =
-        *at == bytes->len ? 0 : amqp_frame_read(slice_of(bytes->data + *at, bytes->len - *at), FRAME_MAX, &f);
-    struct amqp_channel_close why; /* that of a connection has the same fields */
-
-    *ret = (struct method){0};
-    if (len <= 0)
-        return len != 0 && bench_fail(b, "the answer is not an AMQP 0-9-1 frame");
-    *at += (size_t)len;
-    if (f.type == AMQP_FRAME_METHOD && f.payload.len >= 4)
-        *ret = (struct method){be32_get(f.payload.data), slice_of(f.payload.data + 4, f.payload.len - 4)};
-    if (ret->id != AMQP_ID_connection_close && ret->id != AMQP_ID_channel_close)
-        return true;
-    if (amqp_get_channel_close(ret->fields, &why) != 0)
-        why.reply_text = SLICE_LIT("");
-    return bench_fail(b, "server error: %.*s", (int)why.reply_text.len, (const char *)why.reply_text.data);
+    if (link->code == 0 || link->code == AMQP_UNEXPECTED_FRAME)
+        return bench_broke(b, &link->wire);
+    return bench_fail(b, "server error: %s", link->wire.why);
 }
 
-/* Waits for the method. Its fields hold until the link is used again, if nothing came behind it. */
-static bool expect(struct bench *b, struct wire *link, uint32_t id, struct slice *ret)
+static bool expect(struct bench *b, struct amqp_link *link, uint32_t id)
 {
-    struct method m = {0};
-    size_t at = 0;
-
-    while (m.id != id)
-        if (!next_frame(b, &link->in, &at, &m) && (b->code != EXIT_DONE || !bench_await(b, link)))
-            return false;
-    if (ret != NULL)
-        *ret = m.fields;
-    buf_consume(&link->in, at);
-    return true;
+    return amqp_link_expect(link, id, NULL) || report_failure(b, link);
 }
 
-static bool log_in(struct bench *b, struct wire *link, struct amqp_connection_tune *ret)
+static bool enter(struct bench *b, struct amqp_link *link)
 {
-    struct buf login = {0};
-    struct slice fields;
+    struct amqp_door login = {.user = "guest", .password = "guest"};
 
-    bench_put_plain_login(b, &login);
-    amqp_link_put_login(&link->out, "gomsgctl bench", buf_slice(&login));
-    buf_fini(&login);
-    return expect(b, link, AMQP_ID_connection_tune, &fields) &&
-           (amqp_get_connection_tune(fields, ret) == 0 || bench_fail(b, "connection.tune is malformed"));
-}
-
-static bool enter(struct bench *b, struct wire *link)
-{
-    struct amqp_connection_tune tune = {0};
-
-    if (!bench_dial(b, b->address, link))
+    if (!bench_dial(b, b->address, &link->wire))
         return false;
-    buf_put(&link->out, "AMQP\0\0\11\1", 8);
-    if (!expect(b, link, AMQP_ID_connection_start, NULL) || !log_in(b, link, &tune))
-        return false;
-    b->frame_max = amqp_link_put_tune(&link->out, &tune);
-    amqp_put_connection_open(&link->out, 0,
-                             &(struct amqp_connection_open){.virtual_host = slice_str(b->vhost)});
-    if (!expect(b, link, AMQP_ID_connection_open_ok, NULL))
-        return false;
-    amqp_put_channel_open(&link->out, CHANNEL, &(struct amqp_channel_open){0});
-    return expect(b, link, AMQP_ID_channel_open_ok, NULL);
+    if (b->options.user != NULL)
+        login = (struct amqp_door){.user = b->options.user, .password = client_password(&b->options)};
+    return amqp_link_handshake(link, &login, b->vhost, "gomsgctl bench") || report_failure(b, link);
 }
 
 /* ---- queues ---- */
@@ -89,26 +39,26 @@ static bool open_lane(struct bench *b, struct bench_lane *lane)
 {
     char text[QUEUE_MAX];
     struct slice queue = queue_of(b, lane->index, text);
-    struct wire *reader = &lane->reader;
+    struct amqp_link *reader = &lane->consumer;
     struct buf arguments = {0};
 
-    if (!enter(b, &lane->writer) || !enter(b, reader))
+    if (!enter(b, &lane->publisher) || !enter(b, reader))
         return false;
     amqp_table_put_i32(&arguments, "x-expires", BENCH_LIFE_MS);
     amqp_table_put_str(&arguments, "x-queue-type", SLICE_LIT("classic"));
     amqp_put_queue_declare(
-        &reader->out, CHANNEL,
+        &reader->wire.out, CHANNEL,
         &(struct amqp_queue_declare){.queue = queue, .durable = true, .arguments = buf_slice(&arguments)});
     buf_fini(&arguments);
-    if (!expect(b, reader, AMQP_ID_queue_declare_ok, NULL))
+    if (!expect(b, reader, AMQP_ID_queue_declare_ok))
         return false;
     b->made = true;
     b->lane_count++;
-    amqp_put_basic_consume(&reader->out, CHANNEL,
+    amqp_put_basic_consume(&reader->wire.out, CHANNEL,
                            &(struct amqp_basic_consume){.queue = queue, .exclusive = true});
     amqp_put_confirm_select(&lane->writer.out, CHANNEL, &(struct amqp_confirm_select){0});
-    return expect(b, reader, AMQP_ID_basic_consume_ok, NULL) &&
-           expect(b, &lane->writer, AMQP_ID_confirm_select_ok, NULL);
+    return expect(b, reader, AMQP_ID_basic_consume_ok) &&
+           expect(b, &lane->publisher, AMQP_ID_confirm_select_ok);
 }
 
 static bool open_lanes(struct bench *b)
@@ -121,15 +71,16 @@ static bool open_lanes(struct bench *b)
 
 static bool delete_queues(struct bench *b)
 {
-    struct wire link = {0};
+    struct amqp_link link = {0};
     bool done = enter(b, &link);
     char text[QUEUE_MAX];
 
     for (unsigned i = 0; done && i < b->lane_count; i++) {
-        amqp_put_queue_delete(&link.out, CHANNEL, &(struct amqp_queue_delete){.queue = queue_of(b, i, text)});
-        done = expect(b, &link, AMQP_ID_queue_delete_ok, NULL);
+        amqp_put_queue_delete(&link.wire.out, CHANNEL,
+                              &(struct amqp_queue_delete){.queue = queue_of(b, i, text)});
+        done = expect(b, &link, AMQP_ID_queue_delete_ok);
     }
-    wire_close(&link);
+    wire_close(&link.wire);
     return done;
 }
 
@@ -142,12 +93,12 @@ static void publish(struct bench *b, struct bench_lane *lane)
 
     amqp_put_basic_publish(&lane->writer.out, CHANNEL,
                            &(struct amqp_basic_publish){.routing_key = queue_of(b, lane->index, text)});
-    amqp_put_content(&lane->writer.out, CHANNEL, b->frame_max, slice_of(persistent, sizeof(persistent)),
-                     buf_slice(&b->value));
+    amqp_put_content(&lane->writer.out, CHANNEL, lane->publisher.frame_max,
+                     slice_of(persistent, sizeof(persistent)), buf_slice(&b->value));
 }
 
 /* A lane has one queue, so confirms and deliveries come in the order of publishing. */
-static void take_method(struct bench *b, struct bench_lane *lane, const struct method *m)
+static void take_method(struct bench *b, struct bench_lane *lane, const struct amqp_heard *m)
 {
     struct amqp_connection_blocked blocked;
     struct amqp_basic_deliver delivery;
@@ -167,17 +118,17 @@ static void take_method(struct bench *b, struct bench_lane *lane, const struct m
     }
 }
 
-static size_t take_frames(struct bench *b, struct bench_lane *lane, struct wire *link)
+static size_t take_frames(struct bench *b, struct bench_lane *lane, struct wire *wire)
 {
+    struct amqp_link *link = wire == &lane->writer ? &lane->publisher : &lane->consumer;
     int64_t acknowledged = lane->position;
-    struct method m;
-    size_t at = 0;
+    struct amqp_heard m;
 
-    while (next_frame(b, &link->in, &at, &m))
+    while ((amqp_link_next_buffered(link, &m) || report_failure(b, link)) && m.id != 0)
         take_method(b, lane, &m);
     if (lane->position != acknowledged)
-        amqp_put_basic_ack(&link->out, CHANNEL, &(struct amqp_basic_ack){(uint64_t)lane->position, true});
-    return at;
+        amqp_put_basic_ack(&wire->out, CHANNEL, &(struct amqp_basic_ack){(uint64_t)lane->position, true});
+    return 0; /* the link consumes its own input */
 }
 
 const struct bench_protocol bench_amqp = {"amqp",      {"publish", "consume"}, 100, open_lanes, publish,

@@ -55,16 +55,6 @@ bool bench_await(struct bench *b, struct wire *link)
     return wire_await(link) || bench_broke(b, link);
 }
 
-void bench_put_plain_login(const struct bench *b, struct buf *out)
-{
-    const char *user = b->options.user;
-
-    buf_put_u8(out, 0);
-    buf_put_str(out, user == NULL ? "guest" : user);
-    buf_put_u8(out, 0);
-    buf_put_str(out, user == NULL ? "guest" : client_password(&b->options));
-}
-
 void bench_note(struct bench *b, unsigned measure, uint64_t due_ns, uint64_t count)
 {
     uint64_t now_ns = clock_mono_ns();

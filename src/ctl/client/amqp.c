@@ -89,9 +89,29 @@ static bool take_close(struct amqp_link *l, const struct amqp_heard *m)
     return amqp_link_fail(l, "%.*s", (int)why.reply_text.len, (const char *)why.reply_text.data);
 }
 
+static bool read_method(struct amqp_link *l, const struct amqp_frame *f, struct amqp_heard *ret)
+{
+    if (f->type != AMQP_FRAME_METHOD || f->payload.len < 4 || be32_get(f->payload.data) == 0)
+        return amqp_link_fail(l, "expected a method frame");
+    *ret = (struct amqp_heard){be32_get(f->payload.data), slice_of(f->payload.data + 4, f->payload.len - 4)};
+    return (ret->id != AMQP_ID_connection_close && ret->id != AMQP_ID_channel_close) || take_close(l, ret);
+}
+
+bool amqp_link_next_buffered(struct amqp_link *l, struct amqp_heard *ret)
+{
+    struct amqp_frame f;
+
+    *ret = (struct amqp_heard){0};
+    while (next_frame(l, 0, &f))
+        if (f.type == 0 || f.type == AMQP_FRAME_METHOD)
+            return f.type == 0 || read_method(l, &f, ret);
+    return false;
+}
+
 bool amqp_link_hear(struct amqp_link *l, int ms, struct amqp_heard *ret)
 {
     uint64_t until_us = deadline(l, ms);
+    struct amqp_heard m = {0};
     struct amqp_frame f;
 
     *ret = (struct amqp_heard){0};
@@ -102,12 +122,8 @@ bool amqp_link_hear(struct amqp_link *l, int ms, struct amqp_heard *ret)
         }
         if (f.type == 0)
             return ms >= 0 || too_late(l);
-        if (f.type != AMQP_FRAME_METHOD || f.payload.len < 4 || be32_get(f.payload.data) == 0)
-            return amqp_link_fail(l, "expected a method frame");
-        struct amqp_heard m = {be32_get(f.payload.data), slice_of(f.payload.data + 4, f.payload.len - 4)};
-
-        if (m.id == AMQP_ID_connection_close || m.id == AMQP_ID_channel_close)
-            return take_close(l, &m);
+        if (!read_method(l, &f, &m))
+            return false;
         if (m.id != AMQP_ID_connection_blocked && m.id != AMQP_ID_connection_unblocked) {
             *ret = m;
             return true;
@@ -169,7 +185,7 @@ bool amqp_link_content(struct amqp_link *l, struct buf *properties, struct buf *
 
 /* ---- opening and closing ---- */
 
-void amqp_link_put_login(struct buf *out, const char *product, struct slice plain)
+static void put_login(struct buf *out, const char *product, struct slice plain)
 {
     struct buf capabilities = {0}, properties = {0};
 
@@ -184,7 +200,7 @@ void amqp_link_put_login(struct buf *out, const char *product, struct slice plai
     buf_fini(&properties);
 }
 
-uint32_t amqp_link_put_tune(struct buf *out, const struct amqp_connection_tune *offer)
+static uint32_t put_tune(struct buf *out, const struct amqp_connection_tune *offer)
 {
     uint32_t most = AMQP_LINK_FRAME_MAX;
     uint32_t size =
@@ -194,7 +210,8 @@ uint32_t amqp_link_put_tune(struct buf *out, const struct amqp_connection_tune *
     return size;
 }
 
-static bool log_in(struct amqp_link *l, const struct amqp_door *door)
+bool amqp_link_handshake(struct amqp_link *l, const struct amqp_door *door, const char *vhost,
+                         const char *product)
 {
     struct amqp_connection_tune tune;
     struct buf plain = {0};
@@ -204,23 +221,13 @@ static bool log_in(struct amqp_link *l, const struct amqp_door *door)
     if (!amqp_link_expect(l, AMQP_ID_connection_start, NULL))
         return false;
     buf_printf(&plain, "%c%s%c%s", 0, door->user, 0, door->password);
-    amqp_link_put_login(&l->wire.out, "gomsgctl", buf_slice(&plain));
+    put_login(&l->wire.out, product, buf_slice(&plain));
     buf_fini(&plain);
     if (!amqp_link_expect(l, AMQP_ID_connection_tune, &fields))
         return false;
     if (amqp_get_connection_tune(fields, &tune) != 0)
         return amqp_link_fail(l, "connection.tune is malformed");
-    l->frame_max = amqp_link_put_tune(&l->wire.out, &tune);
-    return true;
-}
-
-bool amqp_link_open(struct amqp_link *l, const struct amqp_door *door, const char *vhost)
-{
-    amqp_link_close(l);
-    l->code = 0;
-    if (!wire_dial(&l->wire, door->options, door->address, door->options->tls ? TLS_PORT : USUAL_PORT) ||
-        !log_in(l, door))
-        return false;
+    l->frame_max = put_tune(&l->wire.out, &tune);
     amqp_put_connection_open(&l->wire.out, 0,
                              &(struct amqp_connection_open){.virtual_host = slice_str(vhost)});
     if (!amqp_link_expect(l, AMQP_ID_connection_open_ok, NULL))
@@ -228,6 +235,14 @@ bool amqp_link_open(struct amqp_link *l, const struct amqp_door *door, const cha
     l->open = true;
     amqp_put_channel_open(&l->wire.out, AMQP_LINK_CHANNEL, &(struct amqp_channel_open){0});
     return amqp_link_expect(l, AMQP_ID_channel_open_ok, NULL);
+}
+
+bool amqp_link_open(struct amqp_link *l, const struct amqp_door *door, const char *vhost)
+{
+    amqp_link_close(l);
+    l->code = 0;
+    return wire_dial(&l->wire, door->options, door->address, door->options->tls ? TLS_PORT : USUAL_PORT) &&
+           amqp_link_handshake(l, door, vhost, "gomsgctl");
 }
 
 void amqp_link_close(struct amqp_link *l)

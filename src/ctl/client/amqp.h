@@ -29,6 +29,9 @@ struct amqp_heard {
 };
 
 bool amqp_link_open(struct amqp_link *l, const struct amqp_door *door, const char *vhost);
+/* The same on a wire that the caller has connected. `product` is the client's name. */
+bool amqp_link_handshake(struct amqp_link *l, const struct amqp_door *door, const char *vhost,
+                         const char *product);
 /* In good order if it can, so that the server has given back what the link held. */
 void amqp_link_close(struct amqp_link *l);
 bool amqp_link_fail(struct amqp_link *l, const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -41,9 +44,7 @@ bool amqp_link_hear(struct amqp_link *l, int ms, struct amqp_heard *ret);
 bool amqp_link_expect(struct amqp_link *l, uint32_t id, struct slice *ret);
 /* Appends the properties and the body that follow a delivery to the two buffers. */
 bool amqp_link_content(struct amqp_link *l, struct buf *properties, struct buf *body);
-
-/* The two answers of the handshake, for those who read the frames themselves. */
-void amqp_link_put_login(struct buf *out, const char *product, struct slice plain);
-uint32_t amqp_link_put_tune(struct buf *out, const struct amqp_connection_tune *offer); /* the frame size */
+/* The next method that is already in wire.in, skipping message content. Does not wait. */
+bool amqp_link_next_buffered(struct amqp_link *l, struct amqp_heard *ret);
 
 #endif
