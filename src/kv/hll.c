@@ -325,7 +325,7 @@ bool hll_make_dense(struct hll *h)
 }
 
 /* ---- counting: Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches",
- * https://arxiv.org/abs/1702.01284, algorithm 6; sums in Redis' order ---- */
+ * https://arxiv.org/abs/1702.01284, the improved raw estimator ---- */
 
 /* Registers by their value. */
 struct histogram {
@@ -342,39 +342,34 @@ static void count_eight(struct histogram *t, uint64_t v)
         t->of[v >> i & 63]++;
 }
 
+/* sigma(x) = x + the sum over k >= 1 of x^(2^k) * 2^(k-1). Corrects for registers that are zero. */
 static double sigma(double x)
 {
-    double y = 1, z = x, last;
+    double sum = x, power = x * x;
 
-    if (x == 1)
-        return INFINITY;
-    do {
-        x *= x;
-        last = z;
-        z += x * y;
-        y += y;
-    } while (z != last);
-    return z;
+    for (int k = 1; power > 0 && power < 1; k++) {
+        sum += ldexp(power, k - 1);
+        power *= power;
+    }
+    return x < 1 ? sum : INFINITY;
 }
 
+/* tau(x) = (1 - x - the sum over k >= 1 of (1 - x^(2^-k))^2 * 2^-k) / 3. Corrects for saturated registers.
+ * Terms after the 64th are below the precision of a double. */
 static double tau(double x)
 {
-    double y = 1, z = 1 - x, last;
+    double rest = 1 - x, root = sqrt(x);
 
-    if (x == 0 || x == 1)
-        return 0;
-    do {
-        x = sqrt(x);
-        last = z;
-        y *= 0.5;
-        z -= (1 - x) * (1 - x) * y;
-    } while (z != last);
-    return z / 3;
+    for (int k = 1; k <= 64 && root < 1; k++) {
+        rest -= ldexp((1 - root) * (1 - root), -k);
+        root = sqrt(root);
+    }
+    return x > 0 ? rest / 3 : 0;
 }
 
 static uint64_t estimate(const struct histogram *t)
 {
-    const double m = HLL_REGISTERS, alpha = 0.721347520444481703680; /* 1 / (2 ln 2) */
+    const double m = HLL_REGISTERS, alpha = M_LOG2E / 2;
     double z = m * tau((m - t->of[VALUE_MAX]) / m);
 
     for (unsigned i = VALUE_MAX - 1; i > 0; i--)

@@ -335,16 +335,11 @@ static int safe_tohex(lua_State *L)
     return 1;
 }
 
-/* ---- chance: POSIX's lrand48, so that a seed gives the numbers that it gives in Redis ---- */
-
-static void seed_chance(struct lua_home *h, uint32_t seed)
-{
-    h->chance = (uint64_t)seed << 16 | 0x330e;
-}
+/* ---- math.random: POSIX's lrand48, so that a seed gives the numbers that it gives in Redis ---- */
 
 static int math_randomseed(lua_State *L)
 {
-    seed_chance(lua_home_of(L), (uint32_t)luaL_checkinteger(L, 1));
+    srand48_r((uint32_t)luaL_checkinteger(L, 1), &lua_home_of(L)->random);
     return 0;
 }
 
@@ -353,9 +348,10 @@ static int math_random(lua_State *L)
     struct lua_home *h = lua_home_of(L);
     int argc = lua_gettop(L);
     double fraction, least, most;
+    long number;
 
-    h->chance = (h->chance * 0x5deece66d + 0xb) & ((1ull << 48) - 1);
-    fraction = (double)((h->chance >> 17) % INT32_MAX) / INT32_MAX;
+    lrand48_r(&h->random, &number);
+    fraction = (double)(number % INT32_MAX) / INT32_MAX;
     if (argc == 0) {
         lua_pushnumber(L, fraction);
         return 1;
@@ -650,7 +646,7 @@ struct lua_home *lua_home_new(struct resp_worker *w, struct functions *functions
 
     h->w = w;
     h->functions = functions;
-    seed_chance(h, (uint32_t)rand_u64(&w->rand)); /* no two workers or nodes draw alike */
+    srand48_r((uint32_t)rand_u64(&w->rand), &h->random); /* no two workers or nodes draw alike */
     h->L = L = lua_newstate(allocate, h);
     CHECK(L != NULL);
     open_all(L);

@@ -8,6 +8,7 @@
 #define GM_RESP_SCRIPTING_LUA_STATE_H
 
 #include <lua.h>
+#include <stdlib.h>
 
 #include "protocols/resp/exec.h"
 
@@ -49,10 +50,10 @@ struct lua_home {
 
     struct script_watchdog *watchdog; /* owned; NULL before the first script */
     size_t memory;
-    size_t kept;     /* of it, what the last collection left */
-    size_t claimed;  /* grown by since the budget was asked */
-    size_t told;     /* of it, what lua_memory_used counts */
-    uint64_t chance; /* the state of math.random */
+    size_t kept;                /* of it, what the last collection left */
+    size_t claimed;             /* grown by since the budget was asked */
+    size_t told;                /* of it, what lua_memory_used counts */
+    struct drand48_data random; /* the state of math.random */
     uint64_t began_ns;
     struct lua_compiled *compiled; /* owned: a hash table by SHA1 */
     uint32_t compiled_mask, compiled_count;
