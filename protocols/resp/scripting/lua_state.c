@@ -750,6 +750,6 @@ void lua_home_free(struct lua_home *h)
     tell_memory(h);
     buf_fini(&h->out);
     mem_free(h->argv);
-    mem_free(h->compiled);
+    map_fini(&h->compiled);
     mem_free(h);
 }

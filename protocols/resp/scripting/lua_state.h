@@ -10,6 +10,7 @@
 #include <lua.h>
 #include <stdlib.h>
 
+#include "base/map.h"
 #include "protocols/resp/exec.h"
 
 /* resp_worker.script_phase */
@@ -21,9 +22,10 @@ enum lua_phase {
 };
 
 struct lua_compiled {
+    struct map_slot slot;
     char sha[41];
     uint32_t flags;   /* script.c */
-    int ref;          /* of the function, in the registry; 0: a free place */
+    int ref;          /* of the function, in the registry; never 0 */
     uint64_t used_at; /* script.c: how many scripts EVAL had added when its last use was noted */
 };
 
@@ -55,9 +57,8 @@ struct lua_home {
     size_t told;                /* of it, what lua_memory_used counts */
     struct drand48_data random; /* the state of math.random */
     uint64_t began_ns;
-    struct lua_compiled *compiled; /* owned: a hash table by SHA1 */
-    uint32_t compiled_mask, compiled_count;
-    uint64_t flushes; /* those of the scripts (script.c) when it was made */
+    struct map compiled; /* lua_compiled by SHA1 */
+    uint64_t flushes;    /* those of the scripts (script.c) when it was made */
 };
 
 #define LUA_MEMORY_MAX (1ull << 30) /* of one worker's scripts */

@@ -6,6 +6,7 @@
 #include "base/budget.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "base/thread.h"
 #include "protocols/resp/scripting/busy.h"
@@ -332,24 +333,17 @@ static bool compile(lua_State *L, struct reply *r, struct slice text, uint32_t *
     return false;
 }
 
-static uint32_t slot_of_sha(const struct lua_home *h, const char *sha)
+static uint64_t first_key_of(const char *sha)
 {
-    uint64_t word;
-
-    memcpy(&word, sha, sizeof(word));
-    return (uint32_t)((word * 0x9e3779b97f4a7c15ull) >> 40) & h->compiled_mask;
+    return hash_bytes(sha, 16) >> 1;
 }
 
 static struct lua_compiled *find_compiled(struct lua_home *h, const char *sha)
 {
-    if (h->compiled_count == 0)
-        return NULL;
-    for (uint32_t i = slot_of_sha(h, sha);; i = (i + 1) & h->compiled_mask) {
-        struct lua_compiled *c = &h->compiled[i];
+    for (uint64_t key = first_key_of(sha);; key++) {
+        struct lua_compiled *c = map_lookup(&h->compiled, key);
 
-        if (c->ref == 0)
-            return NULL;
-        if (memcmp(c->sha, sha, SHA1_HEX) == 0)
+        if (c == NULL || memcmp(c->sha, sha, SHA1_HEX) == 0)
             return c;
     }
 }
@@ -357,22 +351,15 @@ static struct lua_compiled *find_compiled(struct lua_home *h, const char *sha)
 /* The function on top of the stack. */
 static struct lua_compiled *keep_compiled(struct lua_home *h, const char *sha, uint32_t flags)
 {
+    uint64_t key = first_key_of(sha);
     struct lua_compiled *c;
-    uint32_t i;
 
-    if (h->compiled == NULL) {
-        h->compiled_mask = 4095;
-        _Static_assert(COMPILED_MAX < 4096 / 2, "probing ends soon");
-        h->compiled = mem_calloc(4096, sizeof(h->compiled[0]));
-    }
-    for (i = slot_of_sha(h, sha); h->compiled[i].ref != 0;)
-        i = (i + 1) & h->compiled_mask;
-    c = &h->compiled[i];
+    while ((c = map_insert(&h->compiled, key, sizeof(*c)))->ref != 0)
+        key++;
     memcpy(c->sha, sha, SHA1_HEX + 1);
     c->flags = flags;
     c->used_at = UINT64_MAX;
     c->ref = luaL_ref(h->L, LUA_REGISTRYINDEX);
-    h->compiled_count++;
     return c;
 }
 
@@ -386,7 +373,7 @@ static struct lua_home *home_of(struct resp_worker *w)
 {
     uint64_t flushes = __atomic_load_n(&w->front->scripts->flushes, __ATOMIC_ACQUIRE);
 
-    if (w->lua != NULL && (GM_UNLIKELY(w->lua->flushes != flushes) || w->lua->compiled_count >= COMPILED_MAX))
+    if (w->lua != NULL && (GM_UNLIKELY(w->lua->flushes != flushes) || w->lua->compiled.count >= COMPILED_MAX))
         drop_home(w);
     if (w->lua == NULL) {
         w->lua = lua_home_new(w, NULL);
