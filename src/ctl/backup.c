@@ -340,14 +340,12 @@ static bool read_arguments(struct backup *b, int argc, char *const *argv)
 static void warn_of_cache_mode(const struct ctl_options *o)
 {
     int code;
-    char *text = client_ask(o, 3, (char *[]){"config", "get", "kv.persistence"}, true, &code);
-    json_t *rows = text != NULL ? json_loads(text, 0, NULL) : NULL;
+    json_t *rows = client_ask_json(o, 3, (char *[]){"config", "get", "kv.persistence"}, true, &code);
     const char *value = json_string_value(json_object_get(json_array_get(rows, 0), "value"));
 
     if (value != NULL && strcmp(value, "none") == 0)
         fprintf(stderr, "gomsgctl: kv.persistence is none, so the backup holds no Redis keys\n");
     json_decref(rows);
-    mem_free(text);
 }
 
 int backup_main(const struct ctl_options *o, int argc, char *const *argv)

@@ -52,18 +52,16 @@ static int export_to(const struct ctl_options *o, int argc, char **argv)
 {
     char *words[] = {argv[0], argv[1], argc > 3 ? argv[3] : NULL};
     int code;
-    char *text = client_ask(o, argc - 1, words, false, &code);
-    json_t *answer = text == NULL ? NULL : json_loads(text, 0, NULL);
+    json_t *answer = client_ask_json(o, argc - 1, words, false, &code);
     const char *definitions = json_string_value(json_object_get(answer, "text"));
 
     if (definitions != NULL) {
         code = write_file(argv[2], definitions);
-    } else if (text != NULL) {
+    } else if (answer != NULL) {
         fprintf(stderr, "gomsgctl: the server's response contains no definitions\n");
         code = EXIT_REFUSED;
     }
     json_decref(answer);
-    mem_free(text);
     return code;
 }
 

@@ -31,27 +31,13 @@ bool moves_has_verb(const char *words)
 
 /* ---- asking and showing ---- */
 
-static json_t *ask(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
-{
-    char *text = client_ask(o, argc, argv, quiet, ret_code);
-    json_t *answer = text == NULL ? NULL : json_loads(text, JSON_ALLOW_NUL, NULL);
-
-    if (text != NULL && answer == NULL) {
-        if (!quiet)
-            fprintf(stderr, "gomsgctl: the server's response is not JSON\n");
-        *ret_code = EXIT_REFUSED;
-    }
-    mem_free(text);
-    return answer;
-}
-
 /* `cluster WORD [ARGUMENT]` */
 static json_t *ask_cluster(const struct ctl_options *o, const char *word, const char *argument, bool quiet,
                            int *ret_code)
 {
     char *argv[] = {(char[]){"cluster"}, (char *)word, (char *)argument};
 
-    return ask(o, argument == NULL ? 2 : 3, argv, quiet, ret_code);
+    return client_ask_json(o, argument == NULL ? 2 : 3, argv, quiet, ret_code);
 }
 
 static int64_t number_of(const json_t *object, const char *name)
@@ -243,7 +229,7 @@ static int run_drain(const struct ctl_options *o, int argc, char **argv, bool wa
 {
     struct watch w = {.o = o, .goal = argc > 3 ? NO_REPLICAS : NO_LEADERS};
     int code;
-    json_t *answer = ask(o, argc, argv, false, &code);
+    json_t *answer = client_ask_json(o, argc, argv, false, &code);
 
     if (answer != NULL && wait) {
         w.node = number_of(answer, "node");
@@ -261,7 +247,7 @@ static int run_retire(const struct ctl_options *o, int argc, char **argv, bool w
 {
     struct watch w = {.o = o, .goal = REMOVED, .node = strtoll(argv[2], NULL, 10)};
     int code;
-    json_t *answer = ask(o, argc, argv, false, &code);
+    json_t *answer = client_ask_json(o, argc, argv, false, &code);
 
     if (answer != NULL && !wait)
         show_moves(o, answer);

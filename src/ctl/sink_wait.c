@@ -37,12 +37,10 @@ int sink_wait(const struct ctl_options *o, int argc, char **argv, uint64_t until
     int code = EXIT_DONE;
 
     while (code == EXIT_DONE && !arrived) {
-        char *text = client_ask(o, argc, argv, false, &code);
-        json_t *rows = text == NULL ? NULL : json_loads(text, 0, NULL);
+        json_t *rows = client_ask_json(o, argc, argv, false, &code);
 
         arrived = has_arrived(rows, goals);
         json_decref(rows);
-        mem_free(text);
         if (code == EXIT_DONE && !arrived && clock_mono_us() > until_us) {
             fprintf(stderr, "gomsgctl: the sink has not caught up in time; gomsgctl keys lag shows why\n");
             code = EXIT_REFUSED;

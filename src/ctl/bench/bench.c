@@ -43,8 +43,8 @@ struct run {
 static bool ask_node(struct run *r)
 {
     struct bench *b = r->b;
-    char *text = client_ask(&b->options, 1, (char *[]){(char[]){"status"}}, false, &b->code), key[16];
-    json_t *status = text == NULL ? NULL : json_loads(text, 0, NULL);
+    json_t *status = client_status(&b->options, &b->code);
+    char key[16];
     json_int_t room = json_integer_value(json_object_get(json_object_get(status, "log"), "disk_free_bytes"));
 
     snprintf(key, sizeof(key), "%s%s", r->protocol->name, b->options.tls ? "_tls" : "");
@@ -52,7 +52,6 @@ static bool ask_node(struct run *r)
     if (room > 0)
         r->most = (uint64_t)room / 4 / ((uint64_t)(b->size + OVERHEAD) * (uint64_t)b->batch);
     json_decref(status);
-    mem_free(text);
     return b->code == EXIT_DONE &&
            (b->address != NULL ||
             bench_fail(b, "the node has no listener for %s; specify one with --address", key));

@@ -406,3 +406,22 @@ char *client_ask(const struct ctl_options *o, int argc, char *const *argv, bool 
     redisFree(c);
     return text;
 }
+
+json_t *client_ask_json(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
+{
+    char *text = client_ask(o, argc, argv, quiet, ret_code);
+    json_t *answer = text == NULL ? NULL : json_loads(text, JSON_ALLOW_NUL, NULL);
+
+    if (text != NULL && answer == NULL) {
+        if (!quiet)
+            fprintf(stderr, "gomsgctl: the server's response is not JSON\n");
+        *ret_code = EXIT_REFUSED;
+    }
+    mem_free(text);
+    return answer;
+}
+
+json_t *client_status(const struct ctl_options *o, int *ret_code)
+{
+    return client_ask_json(o, 1, (char *[]){(char[]){"status"}}, false, ret_code);
+}

@@ -16,6 +16,9 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
 /* Sends `GOMSG words…` on a new connection. The JSON text (owned), with EXIT_DONE in *ret_code; else NULL,
  * and why was said unless `quiet`. */
 char *client_ask(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code);
+/* The same, parsed. Owned, or NULL. */
+json_t *client_ask_json(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code);
+json_t *client_status(const struct ctl_options *o, int *ret_code);
 /* Whether a quiet login was refused for its name or password, which is said now. Waiting does not mend that. */
 bool client_tell_wrong_password(void);
 /* Of an answer to `status`, the first listener for the protocol, on the host by which the node was reached.

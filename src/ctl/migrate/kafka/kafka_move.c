@@ -188,16 +188,14 @@ static bool read_line(struct move *m, const struct ctl_line *l, const struct ver
 static char *own_address(const struct ctl_options *o, int *ret_code)
 {
     const char *listener = o->tls ? "kafka_tls" : "kafka";
-    char *text = client_ask(o, 1, (char *[]){(char[]){"status"}}, false, ret_code);
-    json_t *status = text == NULL ? NULL : json_loads(text, 0, NULL);
+    json_t *status = client_status(o, ret_code);
     char *address = client_listener(status, listener, o);
 
-    if (text != NULL && address == NULL) {
+    if (status != NULL && address == NULL) {
         fprintf(stderr, "gomsgctl: the node has no listener for %s; specify one with --address\n", listener);
         *ret_code = EXIT_REFUSED;
     }
     json_decref(status);
-    mem_free(text);
     return address;
 }
 

@@ -46,13 +46,12 @@ static int request(const struct amqp_door *door, const char *body, json_t **ret_
 
 static json_t *get_here(const struct ctl_options *o, int *ret_code)
 {
-    char *text = client_ask(o, 2, (char *[]){(char[]){"definitions"}, (char[]){"export"}}, false, ret_code);
-    json_t *answer = text == NULL ? NULL : json_loads(text, 0, NULL);
+    json_t *answer =
+        client_ask_json(o, 2, (char *[]){(char[]){"definitions"}, (char[]){"export"}}, false, ret_code);
     const char *inner = json_string_value(json_object_get(answer, "text"));
     json_t *definitions = inner == NULL ? NULL : json_loads(inner, JSON_ALLOW_NUL, NULL);
 
     json_decref(answer);
-    mem_free(text);
     return definitions;
 }
 

@@ -408,19 +408,17 @@ static bool move(struct rabbit *r)
 
 static bool ask_node(struct rabbit *r)
 {
-    char *text = client_ask(r->options, 1, (char *[]){(char[]){"status"}}, false, &r->code);
-    json_t *status = text == NULL ? NULL : json_loads(text, 0, NULL);
+    json_t *status = client_status(r->options, &r->code);
     const char *listener = r->options->tls ? "amqp_tls" : "amqp";
 
     r->cluster_id = mem_strdup(management_name(status, "cluster_id"));
     r->own_address =
         r->address != NULL ? mem_strdup(r->address) : client_listener(status, listener, r->options);
-    if (text != NULL && r->own_address == NULL) {
+    if (status != NULL && r->own_address == NULL) {
         fprintf(stderr, "gomsgctl: the node has no listener for %s; specify one with --address\n", listener);
         r->code = EXIT_REFUSED;
     }
     json_decref(status);
-    mem_free(text);
     return r->code == EXIT_DONE;
 }
 

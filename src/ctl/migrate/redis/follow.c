@@ -636,16 +636,14 @@ static bool move(struct follow *f)
 /* A control socket feeds no follower. Owned; NULL: it was said why. */
 static char *find_port(const struct ctl_options *o, int *ret_code)
 {
-    char *text = client_ask(o, 1, (char *[]){(char[]){"status"}}, false, ret_code);
-    json_t *status = text == NULL ? NULL : json_loads(text, 0, NULL);
+    json_t *status = client_status(o, ret_code);
     char *address = client_listener(status, "resp", o);
 
-    if (text != NULL && address == NULL) {
+    if (status != NULL && address == NULL) {
         fprintf(stderr, "gomsgctl: the node has no resp.listen; specify a TLS port with -s\n");
         *ret_code = EXIT_REFUSED;
     }
     json_decref(status);
-    mem_free(text);
     return address;
 }
 
