@@ -221,4 +221,12 @@ kv_stream_load_bytes(const struct kv_stream_load *l); /* that placing it writes 
 /* At a key that is missing. The stream is the keyspace's from here on. */
 void kv_stream_load_place(struct kv_stream_load *l, struct kv_ctx *c, struct slice key);
 
+/* An id as effects encode it. */
+static inline struct kv_stream_id kv_stream_id_read(struct reader *r)
+{
+    uint64_t ms = reader_uvarint(r);
+
+    return (struct kv_stream_id){ms, reader_uvarint(r)};
+}
+
 #endif

@@ -57,13 +57,6 @@ void stream_put_id(struct buf *b, struct kv_stream_id id)
     buf_put_uvarint(b, id.seq);
 }
 
-static struct kv_stream_id get_id(struct reader *rd)
-{
-    uint64_t ms = reader_uvarint(rd);
-
-    return (struct kv_stream_id){ms, reader_uvarint(rd)};
-}
-
 static void put_state(struct buf *b, const struct kv_stream *s)
 {
     stream_put_id(b, s->last_id);
@@ -180,7 +173,7 @@ static int apply_add(struct kv_ref *r, struct reader *rd)
     struct kv_stream *s;
 
     while (!rd->bad && reader_left(rd) > 0) {
-        struct kv_stream_id id = get_id(rd);
+        struct kv_stream_id id = kv_stream_id_read(rd);
         uint64_t n = reader_uvarint(rd), k;
         const uint8_t *from = rd->p;
 
@@ -200,11 +193,11 @@ static int apply_add(struct kv_ref *r, struct reader *rd)
 
 static int apply_state(struct kv_ref *r, struct reader *rd)
 {
-    struct kv_stream_id last = get_id(rd), deleted;
+    struct kv_stream_id last = kv_stream_id_read(rd), deleted;
     uint64_t added = reader_uvarint(rd);
     struct kv_stream *s;
 
-    deleted = get_id(rd);
+    deleted = kv_stream_id_read(rd);
     if (rd->bad)
         return ERR_CORRUPT;
     s = stream_entry(r);
@@ -276,7 +269,7 @@ static int apply(struct kv_stream *s, enum effect_kind kind, struct reader *rd)
 
     switch (kind) {
     case EFFECT_KV_STREAM_TRIM:
-        id = get_id(rd);
+        id = kv_stream_id_read(rd);
         if (!rd->bad)
             stream_cut(s, id);
         break;
@@ -291,7 +284,7 @@ static int apply(struct kv_stream *s, enum effect_kind kind, struct reader *rd)
         break;
     case EFFECT_KV_STREAM_GROUP:
         name = reader_lslice(rd);
-        id = get_id(rd);
+        id = kv_stream_id_read(rd);
         read = reader_varint(rd);
         if (rd->bad)
             break;

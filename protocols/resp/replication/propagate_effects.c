@@ -70,13 +70,6 @@ static void say_scored(const struct effect *e, struct reader *r)
 
 /* ---- streams ---- */
 
-static struct kv_stream_id get_id(struct reader *r)
-{
-    uint64_t ms = reader_uvarint(r);
-
-    return (struct kv_stream_id){ms, reader_uvarint(r)};
-}
-
 static struct kv_stream_id get_listed_id(struct reader *r, struct kv_stream_id before)
 {
     uint64_t ms = before.ms + (uint64_t)reader_varint(r);
@@ -106,7 +99,7 @@ static void say_added(const struct effect *e, struct reader *r)
     reader_uvarint(r); /* entries ever added: the follower counts them */
     while (reader_left(r) > 0) {
         begin(e, "XADD");
-        say_id(get_id(r));
+        say_id(kv_stream_id_read(r));
         for (uint64_t n = 2 * reader_uvarint(r); n > 0; n--)
             say(reader_lslice(r));
         say_end();
@@ -116,17 +109,17 @@ static void say_added(const struct effect *e, struct reader *r)
 static void say_state(const struct effect *e, struct reader *r)
 {
     begin(e, "XSETID");
-    say_id(get_id(r));
+    say_id(kv_stream_id_read(r));
     say_word("ENTRIESADDED");
     say_int((int64_t)reader_uvarint(r));
     say_word("MAXDELETEDID");
-    say_id(get_id(r));
+    say_id(kv_stream_id_read(r));
     say_end();
 }
 
 static void say_trimmed(const struct effect *e, struct reader *r)
 {
-    struct kv_stream_id id = get_id(r);
+    struct kv_stream_id id = kv_stream_id_read(r);
 
     begin(e, "XTRIM");
     if (kv_stream_id_next(&id)) {
@@ -220,7 +213,7 @@ static bool say_of_stream(struct partition_guard *g, const struct effect *e, str
         if (is_claimed(e, all))
             return true;
         begin_group(e, "SETID", &r);
-        say_id(get_id(&r));
+        say_id(kv_stream_id_read(&r));
         say_word("ENTRIESREAD");
         say_int(reader_varint(&r));
         break;

@@ -156,13 +156,6 @@ static struct slice rest_of(struct reader *r)
     return reader_slice(r, reader_left(r));
 }
 
-static struct kv_stream_id read_id(struct reader *r)
-{
-    uint64_t ms = reader_uvarint(r);
-
-    return (struct kv_stream_id){ms, reader_uvarint(r)};
-}
-
 static void read_elements(struct change *ch, enum kv_type type, struct reader *r)
 {
     while (reader_left(r) != 0) {
@@ -193,7 +186,7 @@ static void read_entries(struct change *ch, struct reader *r)
 {
     (void)reader_uvarint(r); /* how many were ever added */
     while (reader_left(r) != 0) {
-        struct kv_stream_id id = read_id(r);
+        struct kv_stream_id id = kv_stream_id_read(r);
 
         for (uint64_t i = 0, pairs = reader_uvarint(r); i < pairs; i++) {
             struct slice field = reader_lslice(r);
@@ -261,7 +254,7 @@ void steps_of_effect(struct change *ch, const struct effect *e)
         read_entries(ch, &r);
         break;
     case EFFECT_KV_STREAM_TRIM:
-        remove_entries(ch, "through", read_id(&r));
+        remove_entries(ch, "through", kv_stream_id_read(&r));
         break;
     case EFFECT_KV_STREAM_DEL:
         read_listed_ids(ch, &r);
