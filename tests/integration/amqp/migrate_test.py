@@ -403,12 +403,50 @@ def logins_tls_and_strange_answers() -> None:
             node, "import", peer, "--once", "--rate", "1m", *secured, address="127.0.0.1:%d" % peer.ports["amqp_tls"]
         ).end()
         assert drain(node, "q") == [b"secret"] and not glob.glob(node.root + "/*.journal")
+        with Authority("127.0.0.1") as other:
+            for api, authority, text in (
+                (secured[1], other, "certificate is not trusted"),
+                ("127.1:%d" % peer.ports["http_tls"], ca, "not trusted: hostname mismatch"),
+                (plain[2], ca, "is that a TLS port?"),
+            ):
+                refused = move(node, "import", peer, "--management", api, "--peer-cacert", authority.file("ca.crt"))
+                assert refused.end(3) is None and text in refused.said(), refused.said()
         for answer in b"\1\0\0\xff\xff\xff\xff", b"\1\0\0\0\0\0\2ab\xce", b"HTTP/1.1 400 \x1b[2J\r\n\r\n":
             with socket.create_server(("127.0.0.1", 0)) as listener:
                 address = "127.0.0.1:%d" % listener.getsockname()[1]
                 with move(node, "import", peer, "--once", address=address) as moving, listener.accept()[0] as s:
                     s.sendall(answer)
                     assert "frame" in moving.end(1)[0]["note"]
+
+
+def management_api_failures_are_reported() -> None:
+    chunked = b'Transfer-Encoding: chunked\r\n\r\n5\r\n{"rea\r\na\r\nson":"no"}\r\n0\r\n\r\n'
+    with Node(*SMALL).start() as node, socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(60)
+        address = "127.0.0.1:%d" % listener.getsockname()[1]
+        for answer, code, text in (
+            (b"HTTP/1.1 403 Forbidden\r\n" + chunked, 1, "returned 403: no\n"),
+            (b"HTTP/1.1 302 Found\r\nLocation: /other\r\n\r\n", 1, "returned 302"),
+            (b"HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n{", 3, "incomplete definitions"),
+            (b"-ERR unknown command\r\n", 3, "the answer is not HTTP"),
+            (b"", 3, "closed the connection"),
+            (None, 3, "no answer within 2 s"),
+        ):
+            words = (
+                "import",
+                "rabbitmq",
+                address,
+                "--management",
+                address,
+                "--timeout",
+                "2s" if answer is None else "60s",
+            )
+            with Move(node, *words, http_proxy=address, no_proxy="") as moving, listener.accept()[0] as s:
+                assert s.recv(4096).startswith(b"GET /api/definitions HTTP/1.1\r\nHost: " + address.encode())
+                if answer is not None:
+                    s.sendall(answer)
+                    s.close()
+                assert moving.end(code) is None and text in moving.said(), moving.said()
 
 
 def a_cluster_takes_and_gives_each_message_once() -> None:
@@ -461,6 +499,7 @@ if __name__ == "__main__":
                 what_cannot_move_stays_and_is_named,
                 *([a_stream_that_is_still_written_fails_the_cut_over] if LONG else []),
                 logins_tls_and_strange_answers,
+                management_api_failures_are_reported,
                 a_cluster_takes_and_gives_each_message_once,
             ]
         )
