@@ -107,3 +107,23 @@ void topo_cmd_capture_delete(struct buf *out, struct slice name)
     topo_cmd_config_delete(out, buf_slice(&setting));
     buf_fini(&setting);
 }
+
+struct target_search {
+    struct slice topic;
+    bool found;
+};
+
+static void note_target(const struct topo_capture *c, void *arg)
+{
+    struct target_search *search = arg;
+
+    search->found |= slice_eq(c->topic, search->topic);
+}
+
+bool topo_is_capture_target(const struct topology *v, struct slice topic)
+{
+    struct target_search search = {topic, false};
+
+    topo_each_capture(v, note_target, &search);
+    return search.found;
+}

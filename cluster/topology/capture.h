@@ -31,6 +31,7 @@ bool topo_captures_are_alike(const struct topo_capture *a, const struct topo_cap
 /* Ordered by name. */
 void topo_each_capture(const struct topology *v, void (*fn)(const struct topo_capture *c, void *arg),
                        void *arg);
+bool topo_is_capture_target(const struct topology *v, struct slice topic);
 bool topo_database_is_captured(const struct topology *v, uint32_t database);
 
 /* The command that is appended next holds only while all captures are as `v` has them (precondition.h). */

@@ -136,6 +136,12 @@ const char *topology_answer_text(int err)
     return err == ERR_NO_LEADER ? "no majority of the cluster answers: nothing can be changed now" : err_text(err);
 }
 
+void topology_proposal_free(struct topology_proposal *p)
+{
+    buf_fini(&p->command);
+    mem_free(p);
+}
+
 void topology_propose(struct topology_store *t, struct topology_proposal *p)
 {
     p->err = 0;

@@ -50,18 +50,6 @@ static bool is_for_topics(struct slice key)
 
 /* ---- one topic ---- */
 
-struct target_search {
-    struct slice topic;
-    bool found;
-};
-
-static void note_target(const struct topo_capture *c, void *arg)
-{
-    struct target_search *search = arg;
-
-    search->found |= slice_eq(c->topic, search->topic);
-}
-
 static const char *sink_setting(const struct topo_topic *t, char text[TOPO_DEFAULTS_NAME])
 {
     snprintf(text, TOPO_DEFAULTS_NAME, TOPO_SINK_SETTING "%016" PRIx64, t->id);
@@ -70,11 +58,10 @@ static const char *sink_setting(const struct topo_topic *t, char text[TOPO_DEFAU
 
 static bool is_spared(const struct topology *v, const struct topo_topic *t)
 {
-    struct target_search search = {t->name, false};
     char sink[TOPO_DEFAULTS_NAME];
 
-    topo_each_capture(v, note_target, &search);
-    return search.found || topo_config(v, sink_setting(t, sink)).data != NULL || topo_is_redis_stream(t);
+    return topo_is_capture_target(v, t->name) || topo_config(v, sink_setting(t, sink)).data != NULL ||
+           topo_is_redis_stream(t);
 }
 
 static bool inherits(const struct topology *v, const struct topo_topic *t)

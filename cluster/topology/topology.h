@@ -365,6 +365,8 @@ struct topology_proposal {
 };
 /* Any thread. Commands proposed in order by one thread are applied in that order while one node leads; many are synced together. */
 void topology_propose(struct topology_store *t, struct topology_proposal *p);
+/* Frees an allocated proposal and its command: the `done` of one whose result is not needed. */
+void topology_proposal_free(struct topology_proposal *p);
 /* An answer's error in words for people; never that an unknown outcome is none. */
 const char *topology_answer_text(int err);
 /* Proposes and waits; for start-up, the admin thread and tests, not on a worker. Frees nothing. */

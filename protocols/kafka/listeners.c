@@ -70,12 +70,6 @@ bool kafka_listener_endpoint(const struct kafka_session *s, int32_t node, struct
     return false;
 }
 
-static void proposed(struct topology_proposal *p)
-{
-    buf_fini(&p->command);
-    mem_free(p);
-}
-
 void kafka_listeners_tick(struct kafka_front *f, struct worker *w)
 {
     const struct topology *v = topology_view(f->options.topology);
@@ -88,7 +82,7 @@ void kafka_listeners_tick(struct kafka_front *f, struct worker *w)
         return;
     f->listeners_again_us = worker_now_us(w) + TOPOLOGY_PROPOSE_MS * 1000ull;
     p = mem_zalloc(sizeof(*p));
-    p->done = proposed;
+    p->done = topology_proposal_free;
     if (f->listener_items.len == 0)
         topo_cmd_config_delete(&p->command, slice_str(name));
     else

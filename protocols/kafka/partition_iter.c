@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "protocols/kafka/session.h"
+#include "protocols/kafka/access.h"
 
 /* The first row of a type that this version has; NULL: none. */
 static const struct kafka_field *find(const struct kafka_field *fields, int version, uint8_t type,
@@ -140,4 +141,13 @@ bool kafka_walk_next(struct kafka_walk *w)
         if (!next_topic(w))
             return false;
     }
+}
+
+int16_t kafka_partition_refusal(struct kafka_session *s, uint32_t operation, const struct kafka_walk *w)
+{
+    int16_t code = kafka_topic_refusal(s, operation, w->topic, w->ref.name);
+
+    if (code == 0 && (w->topic == NULL || w->index < 0 || (uint32_t)w->index >= w->topic->partitions))
+        return KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
+    return code;
 }

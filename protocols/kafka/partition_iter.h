@@ -55,4 +55,8 @@ void kafka_walk_go_on(struct kafka_walk *w, const struct topology *view, ptrdiff
  * arrays are closed. */
 bool kafka_walk_next(struct kafka_walk *w);
 
+struct kafka_session;
+/* kafka_topic_refusal for the current partition, which must also exist. */
+int16_t kafka_partition_refusal(struct kafka_session *s, uint32_t operation, const struct kafka_walk *w);
+
 #endif

@@ -130,18 +130,6 @@ static int find(struct exec *x, struct slice key, const struct query *q, uint64_
     return 0;
 }
 
-struct telling {
-    struct reply *r;
-    bool with_scores;
-};
-
-static void tell(struct slice member, double score, void *arg)
-{
-    const struct telling *t = arg;
-
-    reply_scored(t->r, member, score, t->with_scores);
-}
-
 static void put(struct slice member, double score, void *arg)
 {
     kv_scores_put(arg, member, score);
@@ -150,7 +138,7 @@ static void put(struct slice member, double score, void *arg)
 /* The key at argv[at], the ends behind it, then options. With STORES argv[1] gets the elements. */
 static void range(struct exec *x, uint32_t at, struct query q, unsigned how)
 {
-    struct telling t = {&x->r, false};
+    struct scored_reply t = {&x->r, false};
     uint64_t first = 0, count;
     struct slice key = x->argv[at];
     bool swapped;
@@ -182,7 +170,7 @@ static void range(struct exec *x, uint32_t at, struct query q, unsigned how)
     } else {
         t.with_scores = q.with_scores;
         reply_array(&x->r, q.with_scores && x->r.proto == 2 ? 2 * count : count);
-        kv_zset_walk(exec_kv(x, key), key, first, count, q.reverse, tell, &t);
+        kv_zset_walk(exec_kv(x, key), key, first, count, q.reverse, reply_scored_each, &t);
     }
 }
 

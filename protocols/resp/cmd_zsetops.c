@@ -197,25 +197,13 @@ static bool parse_options(struct exec *x, uint32_t at, enum shape shape, struct 
 
 /* ---- the commands ---- */
 
-struct telling {
-    struct reply *r;
-    bool with_scores;
-};
-
-static void tell(struct slice member, double score, void *arg)
-{
-    const struct telling *t = arg;
-
-    reply_scored(t->r, member, score, t->with_scores);
-}
-
 static void answer(struct exec *x, const struct combination *c)
 {
-    struct telling t = {&x->r, c->with_scores};
+    struct scored_reply t = {&x->r, c->with_scores};
     uint64_t n = kv_scores_count(c->result);
 
     reply_array(&x->r, c->with_scores && x->r.proto == 2 ? 2 * n : n);
-    kv_scores_each(c->result, tell, &t);
+    kv_scores_each(c->result, reply_scored_each, &t);
 }
 
 static void store(struct exec *x, const struct combination *c)

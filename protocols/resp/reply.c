@@ -180,13 +180,20 @@ void reply_double(struct reply *r, double v)
     }
 }
 
-void reply_scored(struct reply *r, struct slice member, double score, bool with_score)
+static void reply_scored(struct reply *r, struct slice member, double score, bool with_score)
 {
     if (with_score && r->proto == 3)
         reply_array(r, 2);
     reply_bulk(r, member);
     if (with_score)
         reply_double(r, score);
+}
+
+void reply_scored_each(struct slice member, double score, void *arg)
+{
+    const struct scored_reply *t = arg;
+
+    reply_scored(t->r, member, score, t->with_scores);
 }
 
 void reply_verbatim(struct reply *r, const char *format, struct slice text)

@@ -88,7 +88,11 @@ void reply_null_array(struct reply *r); /* RESP2 "*-1" */
 void reply_bool(struct reply *r, bool v);
 void reply_double(struct reply *r, double v);
 /* A member of a sorted set and, if asked for, its score: a pair in RESP3, two elements in RESP2. */
-void reply_scored(struct reply *r, struct slice member, double score, bool with_score);
+struct scored_reply {
+    struct reply *r;
+    bool with_scores;
+};
+void reply_scored_each(struct slice member, double score, void *arg); /* `arg` is a struct scored_reply */
 /* `format` has three letters, "txt". */
 void reply_verbatim(struct reply *r, const char *format, struct slice text);
 void reply_bulk_int(struct reply *r, int64_t v); /* a number as a bulk string */

@@ -43,18 +43,12 @@ static const struct {
 #undef X
 };
 
-static int put_dumped(const char *text, size_t len, void *arg)
-{
-    buf_put(arg, text, len);
-    return 0;
-}
-
 static void put_name(struct buf *out, const char *member, struct slice name)
 {
     json_t *text = admin_json_slice(name);
 
     buf_printf(out, ",\"%s\":", member);
-    CHECK(json_dump_callback(text, put_dumped, out, JSON_ENCODE_ANY) == 0);
+    CHECK(json_dump_callback(text, admin_json_write, out, JSON_ENCODE_ANY) == 0);
     json_decref(text);
 }
 
@@ -223,19 +217,13 @@ void server_events_handover(struct server *s, uint32_t partition)
     topo_events_wake();
 }
 
-/* When it fails, this term has no event; the controller does its work all the same. */
-static void announced(struct topology_proposal *p)
-{
-    buf_fini(&p->command);
-    mem_free(p);
-}
-
 void server_events_leading(struct server *s, uint64_t term)
 {
     struct topology_proposal *p = mem_zalloc(sizeof(*p));
     struct buf value = {0};
 
-    p->done = announced;
+    /* When it fails, this term has no event; the controller does its work all the same. */
+    p->done = topology_proposal_free;
     p->only_term = term;
     buf_put_uvarint(&value, topology_node_id(s->topology));
     buf_put_uvarint(&value, term);

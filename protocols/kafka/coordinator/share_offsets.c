@@ -93,15 +93,6 @@ static bool has_room(struct kafka_session *s, size_t more)
     return kafka_asked(s)->rpcs.count + more <= RPCS_MAX;
 }
 
-static int16_t partition_code(struct kafka_session *s, uint32_t operation, const struct kafka_walk *w)
-{
-    int16_t code = kafka_topic_refusal(s, operation, w->topic, w->ref.name);
-
-    if (code == 0 && (w->topic == NULL || w->index < 0 || (uint32_t)w->index >= w->topic->partitions))
-        return KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
-    return code;
-}
-
 /* ---- the group ---- */
 
 struct entry {
@@ -221,7 +212,7 @@ static bool ask_of_group(struct kafka_session *s, struct kin *in, size_t *steps)
     if (e.code == 0 && (e.code = leave(s, &e)) != 0)
         amend(s, x.order.nth, e.code);
     while (kafka_walk_next(&w)) {
-        int16_t code = e.code != 0 ? e.code : partition_code(s, MAY_DESCRIBE, &w);
+        int16_t code = e.code != 0 ? e.code : kafka_partition_refusal(s, MAY_DESCRIBE, &w);
 
         if (code == 0 && !has_room(s, 1))
             code = KAFKA_ERR_INVALID_REQUEST;
@@ -351,7 +342,7 @@ static int ask_to_set(struct kafka_session *s, const struct kafka_request *rq)
     amend(s, 0, claim(s, &e));
     kafka_walk_begin(&w, &in, kafka_view(s), NULL);
     while (noted(s, 0) == 0 && kafka_walk_next(&w)) {
-        int16_t code = partition_code(s, MAY_READ, &w);
+        int16_t code = kafka_partition_refusal(s, MAY_READ, &w);
 
         order.offset = kin_i64(&in, "StartOffset", -1);
         if (code == 0 && (order.offset < 0 || !has_room(s, 1)))

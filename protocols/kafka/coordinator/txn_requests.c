@@ -171,15 +171,6 @@ int kafka_txn_init(struct kafka_session *s, struct kafka_request *rq)
 
 /* ---- AddPartitionsToTxn, AddOffsetsToTxn -------------------------------------------------- */
 
-static int16_t partition_code(struct kafka_session *s, const struct kafka_walk *w)
-{
-    int16_t code = kafka_topic_refusal(s, MAY_WRITE, w->topic, w->ref.name);
-
-    if (code == 0 && (w->topic == NULL || w->index < 0 || (uint32_t)w->index >= w->topic->partitions))
-        return KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
-    return code;
-}
-
 /* `group` NULL: the request's topic partitions. */
 static int add(struct visit *v, const struct txn_target *group)
 {
@@ -198,7 +189,7 @@ static int add(struct visit *v, const struct txn_target *group)
     } else if (err == TXN_OK) {
         kafka_walk_request(&w, v->rq, kafka_view(v->s), NULL);
         while (kafka_walk_next(&w))
-            if (partition_code(v->s, &w) == 0)
+            if (kafka_partition_refusal(v->s, MAY_WRITE, &w) == 0)
                 txn_add(&v->g.kv, &v->t, &(struct txn_target){w.topic->name, w.topic->id, (uint32_t)w.index});
     }
     if (leave(v, err))
@@ -217,7 +208,7 @@ int kafka_handle_add_partitions_to_txn(struct kafka_session *s, struct kafka_req
     read_producer(&v);
     kafka_walk_request(&w, rq, kafka_view(s), NULL);
     while (v.code == 0 && kafka_walk_next(&w))
-        if (partition_code(s, &w) != 0)
+        if (kafka_partition_refusal(s, MAY_WRITE, &w) != 0)
             v.code = KAFKA_ERR_OPERATION_NOT_ATTEMPTED;
     if (add(&v, NULL) != 0)
         return KAFKA_RETRY;
@@ -225,7 +216,9 @@ int kafka_handle_add_partitions_to_txn(struct kafka_session *s, struct kafka_req
     kout_i32(o, "ThrottleTimeMs", 0);
     kafka_walk_request(&w, rq, kafka_view(s), o);
     while (kafka_walk_next(&w)) {
-        int16_t own = v.code == 0 || v.code == KAFKA_ERR_OPERATION_NOT_ATTEMPTED ? partition_code(s, &w) : 0;
+        int16_t own = v.code == 0 || v.code == KAFKA_ERR_OPERATION_NOT_ATTEMPTED
+                          ? kafka_partition_refusal(s, MAY_WRITE, &w)
+                          : 0;
 
         kout_i32(o, "PartitionIndex", w.index);
         kout_i16(o, "ErrorCode", own != 0 ? own : v.code);

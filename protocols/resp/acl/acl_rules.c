@@ -155,7 +155,7 @@ static const struct command *find(struct slice name)
                : command_find_sub(c, slice_of(bar + 1, (size_t)(name.data + name.len - bar - 1)));
 }
 
-static bool has_blanks(struct slice s)
+bool acl_has_blanks(struct slice s)
 {
     for (size_t i = 0; i < s.len; i++)
         if (isspace(s.data[i]) || s.data[i] == 0)
@@ -181,7 +181,7 @@ static const char *set_named(struct acl_selector *s, struct slice name, bool all
     if (top->container >= 0)
         return "Allowing first-arg of a subcommand is not supported";
     arg = slice_of(bar + 1, (size_t)(name.data + name.len - bar - 1));
-    if (arg.len == 0 || has_blanks(arg))
+    if (arg.len == 0 || acl_has_blanks(arg))
         return SYNTAX;
     if (top->handler == NULL)
         return UNKNOWN;
@@ -221,7 +221,7 @@ static const char *add_keys(struct acl_selector *s, struct slice rule)
         at++;
     }
     pattern = slice_of(rule.data + at, rule.len - at);
-    if (has_blanks(pattern))
+    if (acl_has_blanks(pattern))
         return SYNTAX;
     for (struct reader r = reader_of(buf_slice(&s->keys)); reader_left(&r) > 0;) {
         uint8_t *known = s->keys.data + (r.p - s->keys.data);
@@ -243,7 +243,7 @@ static const char *add_channels(struct acl_selector *s, struct slice pattern)
         return "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not "
                "have any "
                "effect. Try 'resetchannels' to start with an empty list of channels";
-    if (has_blanks(pattern))
+    if (acl_has_blanks(pattern))
         return SYNTAX;
     for (struct reader r = reader_of(buf_slice(&s->channels)); reader_left(&r) > 0;)
         if (slice_eq(reader_lslice(&r), pattern))

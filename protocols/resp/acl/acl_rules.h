@@ -61,6 +61,7 @@ void acl_rules_each(const struct acl_rules *r, struct slice user, acl_rule_fn *f
 bool acl_has_words_for(const struct topo_rule *rule);
 /* Adds such a rule to the user's own selector, or takes it out. NULL, or what is wrong. */
 const char *acl_rules_edit(struct acl_rules *r, bool add, const struct topo_rule *rule);
+bool acl_has_blanks(struct slice s); /* white space or NUL, which no name or pattern may contain */
 
 /* ---- asking; `host` is the client's address, as conn_peer_ip has it ---- */
 /* Joins them with the table's rules for this user; before they are asked anything. */

@@ -2,7 +2,6 @@
  *
  * A user's rules are read from the topology, changed here, and proposed with those that they were made from.
  */
-#include <ctype.h>
 #include <stdio.h>
 
 #include "base/err.h"
@@ -197,14 +196,6 @@ static uint32_t next_rule(const struct exec *x, uint32_t i, struct buf *rule)
     return i;
 }
 
-static bool has_blanks(struct slice s)
-{
-    for (size_t i = 0; i < s.len; i++)
-        if (isspace(s.data[i]) || s.data[i] == 0)
-            return true;
-    return false;
-}
-
 void cmd_acl_setuser(struct exec *x)
 {
     struct slice name = x->argv[2];
@@ -213,7 +204,7 @@ void cmd_acl_setuser(struct exec *x)
     struct acl_rules r;
     struct buf rule = {0};
 
-    if (has_blanks(name)) {
+    if (acl_has_blanks(name)) {
         reply_error(&x->r, "ERR Usernames can't contain spaces or null characters");
         return;
     }

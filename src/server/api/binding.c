@@ -248,19 +248,13 @@ void api_binding_delete(struct api_request *r)
     json_decref(k.object);
 }
 
-static int put_piece(const char *piece, size_t len, void *out)
-{
-    buf_put(out, piece, len);
-    return 0;
-}
-
 /* The first bytes that `known` was given with this meaning. */
 static struct slice first_spelling(json_t *known, struct slice arguments)
 {
     json_t *table = api_table_json(arguments), *bytes;
     struct buf meaning = {0};
 
-    json_dump_callback(table, put_piece, &meaning, JSON_COMPACT | JSON_SORT_KEYS);
+    json_dump_callback(table, admin_json_write, &meaning, JSON_COMPACT | JSON_SORT_KEYS);
     bytes = json_object_getn(known, (const char *)meaning.data, meaning.len);
     if (bytes == NULL) {
         bytes = json_stringn_nocheck((const char *)arguments.data, arguments.len);

@@ -76,7 +76,9 @@ bool server_has_majority(const struct server *s); /* the node has a lease, or is
 uint32_t server_connections(struct server *s, const char *protocol);
 
 /* ---- json.c ---- */
-json_t *admin_json_slice(struct slice s);     /* a JSON string; bytes that are not UTF-8 become U+FFFD */
+json_t *admin_json_slice(struct slice s); /* a JSON string; bytes that are not UTF-8 become U+FFFD */
+/* For json_dump_callback: appends to the struct buf at `arg`. */
+int admin_json_write(const char *text, size_t len, void *arg);
 struct slice api_slice(const json_t *string); /* data NULL: it is not a string */
 
 #endif

@@ -42,3 +42,9 @@ struct slice api_slice(const json_t *string)
 {
     return slice_of(json_string_value(string), json_string_length(string));
 }
+
+int admin_json_write(const char *text, size_t len, void *arg)
+{
+    buf_put(arg, text, len);
+    return 0;
+}

@@ -299,25 +299,12 @@ static uint64_t topic_id_of(struct server *s, struct slice name, struct buf *why
     return id;
 }
 
-struct search {
-    struct slice topic;
-    bool found;
-};
-
-static void look_at_capture(const struct topo_capture *c, void *arg)
-{
-    struct search *search = arg;
-
-    search->found |= slice_eq(c->topic, search->topic);
-}
-
 static bool gets_changes(struct server *s, struct slice topic)
 {
-    struct search search = {topic, false};
+    bool found = topo_is_capture_target(topology_pin(s->topology), topic);
 
-    topo_each_capture(topology_pin(s->topology), look_at_capture, &search);
     topology_unpin(s->topology);
-    return search.found;
+    return found;
 }
 
 json_t *admin_keys_sink(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)

@@ -130,13 +130,6 @@ static void follow_leaders(struct sinks *all, struct sink *k, const struct topol
     }
 }
 
-/* When it fails, the next change of the topology brings another attempt. */
-static void forgotten(struct topology_proposal *p)
-{
-    buf_fini(&p->command);
-    mem_free(p);
-}
-
 static void forget(struct sinks *all, uint64_t topic_id)
 {
     struct topology_proposal *p;
@@ -144,7 +137,8 @@ static void forget(struct sinks *all, uint64_t topic_id)
     if (all->bus != NULL && !topology_is_leading(all->server->topology))
         return;
     p = mem_zalloc(sizeof(*p));
-    p->done = forgotten;
+    /* When it fails, the next change of the topology brings another attempt. */
+    p->done = topology_proposal_free;
     sink_setting_delete(&p->command, topic_id);
     topology_propose(all->server->topology, p);
 }

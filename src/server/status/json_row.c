@@ -28,15 +28,9 @@ bool row_has_column(const struct row *row, const char *name, size_t len)
     return false;
 }
 
-static int put_piece(const char *text, size_t len, void *arg)
-{
-    buf_put(arg, text, len);
-    return 0;
-}
-
 void api_json_append(struct buf *out, json_t *value)
 {
-    CHECK(json_dump_callback(value, put_piece, out, JSON_COMPACT | JSON_ENCODE_ANY) == 0);
+    CHECK(json_dump_callback(value, admin_json_write, out, JSON_COMPACT | JSON_ENCODE_ANY) == 0);
     json_decref(value);
 }
 
